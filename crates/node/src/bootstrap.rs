@@ -3,18 +3,17 @@
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use env::{Clock, Disk, Random, RemovedFiles};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
 use raft::{ConfState, EntryId, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
-use state::{LeaseExpiry, LeaseExpiryOptions, Member, ReplayedState, State};
+use state::{Member, ReplayedState, State};
 use wal::{RecoveredLog, SnapshotId, Wal};
 
 use crate::auto_compactor::AutoCompactor;
 use crate::context::{Context, Limits};
-use crate::leases::Lessor;
+use crate::leases::SharedLessor;
 use crate::lifecycle_log::{self, MemberLog};
 use crate::member_list::{self, node_id};
 use crate::member_stats::StartTime;
@@ -33,9 +32,6 @@ use crate::{Bootstrap, Fatal, Options, force_new_cluster};
 /// Limit on the bytes of requests that a leader accepts before they are committed. Without it, its
 /// memory would grow while no quorum answers.
 const MAX_UNCOMMITTED_BYTES: Option<NonZeroU64> = NonZeroU64::new(256 << 20);
-
-/// Interval between checkpoints of the remaining time of a long lease.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The disk and the clock of a member.
 #[derive(Debug, Clone)]
@@ -500,11 +496,6 @@ impl Bootstrapper<'_> {
         } = log;
         let bootstrap_peers = self.bootstrap_peers();
         let now = self.environment.clock.now();
-        let expiry = LeaseExpiryOptions {
-            expired_retry_interval: self.options.request_timeout(),
-            checkpoint_interval: Some(CHECKPOINT_INTERVAL),
-            ..LeaseExpiryOptions::default()
-        };
         let context = Arc::new(Context {
             environment: self.environment.clone(),
             start_time: StartTime { monotonic: now, unix: self.environment.clock.unix() },
@@ -516,7 +507,7 @@ impl Bootstrapper<'_> {
             removed_files: Arc::clone(&self.removed_files),
             request_ids: RequestIds::new(member_id, self.environment.clock.unix()),
             member_status: MemberStatus::default(),
-            lessor: Lessor::new(LeaseExpiry::new(expiry)),
+            lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
             slow_apply_log: SlowApplyLog {
                 clock: Arc::clone(&self.environment.clock),

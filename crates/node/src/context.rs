@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use env::RemovedFiles;
 
-use crate::leases::Lessor;
+use crate::leases::SharedLessor;
 use crate::lifecycle_log::MemberLog;
 use crate::member_stats::StartTime;
 use crate::member_status::MemberStatus;
@@ -32,7 +32,7 @@ pub(crate) struct Context {
     pub(crate) removed_files: Arc<RemovedFiles>,
     pub(crate) request_ids: RequestIds,
     pub(crate) member_status: MemberStatus,
-    pub(crate) lessor: Lessor,
+    pub(crate) lessor: SharedLessor,
     pub(crate) tokens: SimpleTokens,
     pub(crate) slow_apply_log: SlowApplyLog,
     pub(crate) peers: PeersHandle,

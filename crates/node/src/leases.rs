@@ -1,40 +1,37 @@
-//! Renewal, remaining TTL and checkpoints of leases. Only the leader knows when they expire; other
-//! members forward these requests to it.
+//! Renewal and remaining TTL of leases. Only the leader knows when they expire; other members
+//! forward these requests to it.
+//!
+//! # Guarantees
+//!
+//! 1. A lease whose renewal was acknowledged with TTL t lasts at least t from the moment the
+//!    renewal was sent, unless it is revoked, whoever leads afterwards, pintle or etcd.
+//! 2. A client that renews on time through a healthy member keeps its leases.
+//!
+//! Renewals are not in the log. The first guarantee holds because each new leader restarts all
+//! leases and adds an election timeout: a leader answers only if a quorum has confirmed it less
+//! than that long ago (`lessor`), and if no checkpoint would shorten the lease
+//! ([`state::LeaseExpiry`]).
+//!
+//! For the second, no renewal waits for another one, a forwarded renewal is repeated as soon as the
+//! leader changes (`crate::forward`), and a leader that was out of reach gives the waiting renewals
+//! time to arrive (`crate::raft_loop::leases`).
+//!
+//! The methods of [`Context`] use no timers, so the simulation runs them too.
 
-use std::sync::{Mutex, MutexGuard};
+mod lessor;
+pub(crate) mod unrenewed_file;
+
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest};
-use state::{LeaseExpiry, LeaseId, Renewal};
+use state::LeaseId;
 
+use crate::context::Context;
 use crate::peers::PeerError;
-use crate::raft_loop::PERSISTENT_CHECKPOINTS;
 use crate::{Error, Node, metrics};
-
-/// Time between two checks of a keep-alive whether an expired lease is revoked.
-const REVOKE_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Largest number of leases in one checkpoint request.
-const MAX_CHECKPOINTS_PER_REQUEST: usize = 1000;
-/// Pause between two attempts to reach the leader.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The expiry times of all leases. The raft loop and keep-alives share them, so the lock must be
-/// held for a short time only.
-#[derive(Debug)]
-pub(crate) struct Lessor {
-    expiry: Mutex<LeaseExpiry>,
-}
-
-impl Lessor {
-    pub(crate) fn new(expiry: LeaseExpiry) -> Self {
-        Self { expiry: Mutex::new(expiry) }
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, LeaseExpiry> {
-        self.expiry.lock().expect("no holder of this lock panics")
-    }
-}
+use lessor::Lessor;
+pub(crate) use lessor::SharedLessor;
 
 /// Remaining TTL and keys of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,67 +53,22 @@ impl Node {
     /// Renews a lease, through the leader. Returns the renewed TTL in seconds, or `None` if the
     /// lease does not exist.
     pub async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Error> {
-        self.within_request_timeout(async {
-            loop {
-                match self.renew_lease_here(id).await {
-                    Err(Error::NotPrimary) => {}
-                    outcome => return outcome,
-                }
-                let leader = self.wait_leader().await?;
-                if leader != self.context.member_id
-                    && let Some(transport) = self.context.peers.get()
-                {
-                    match transport.renew_lease(leader, id).await {
-                        Ok(ttl) => return Ok(Some(ttl)),
-                        Err(PeerError::NotFound) => return Ok(None),
-                        Err(_) => {}
-                    }
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        })
-        .await
+        self.within_request_timeout(self.context.renew_lease(id)).await
     }
 
     /// As [`Node::renew_lease`], but fails with [`Error::NotPrimary`] if this member does not lead.
     pub async fn renew_lease_here(&self, id: i64) -> Result<Option<i64>, Error> {
-        let id = LeaseId(id);
-        let deadline = self.now() + self.context.limits.request_timeout;
-        loop {
-            let renewal = self.context.lessor.lock().renew(self.now(), id);
-            match renewal {
-                Renewal::Renewed { ttl } => {
-                    // A deposed leader may not know of its successor yet, which counts the TTL from
-                    // its own election. The barrier proves that nobody was elected before the
-                    // renewal.
-                    self.read_barrier().await?;
-                    if !self.context.lessor.lock().is_primary() {
-                        return Err(Error::NotPrimary);
-                    }
-                    metrics::LEASES_RENEWED.inc();
-                    return Ok(Some(ttl));
-                }
-                Renewal::NotFound => {
-                    // The grant may be committed, but not applied here yet.
-                    self.read_barrier().await?;
-                    if self.shared.views().leases.lease(id).is_none() {
-                        return Ok(None);
-                    }
-                }
-                Renewal::NotPrimary => return Err(Error::NotPrimary),
-                Renewal::ClearCheckpoint => {
-                    let checkpoint = LeaseCheckpoint { id: id.0, remaining_ttl: 0 };
-                    let checkpoints = vec![checkpoint];
-                    let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
-                    self.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() })
-                        .await?;
-                }
-                // The revoke is proposed already. The response "not found" waits until it is
-                // applied.
-                Renewal::Expired if self.now() >= deadline => return Err(Error::Timeout),
-                Renewal::Expired => tokio::time::sleep(REVOKE_POLL_INTERVAL).await,
-            }
-        }
+        self.within_request_timeout(self.context.renew_lease_here(id)).await
+    }
+
+    /// Renews many leases on the leader, and returns their TTLs. So that none delays the others,
+    /// those that are unknown, expired or checkpointed get `None`: [`Node::renew_lease_here`] has
+    /// their answers.
+    pub async fn renew_leases_here(&self, ids: &[i64]) -> Result<Vec<Option<i64>>, Error> {
+        let renewal = self.context.ask_lessor(|lessor, now, at| lessor.renew_many(now, at, ids));
+        let ttls = self.within_request_timeout(renewal).await?;
+        metrics::LEASES_RENEWED.inc_by(ttls.iter().flatten().count() as u64);
+        Ok(ttls)
     }
 
     /// Returns the remaining TTL of a lease, and its keys if `keys` is set, from the leader.
@@ -126,25 +78,11 @@ impl Node {
         id: i64,
         keys: bool,
     ) -> Result<Option<LeaseTimeToLive>, Error> {
-        self.within_request_timeout(async {
-            loop {
-                match self.lease_time_to_live_here(id, keys).await {
-                    Err(Error::NotPrimary) => {}
-                    outcome => return outcome,
-                }
-                let leader = self.wait_leader().await?;
-                if leader != self.context.member_id
-                    && let Some(transport) = self.context.peers.get()
-                {
-                    match transport.lease_time_to_live(leader, id, keys).await {
-                        Ok(lease) => return Ok(Some(lease)),
-                        Err(PeerError::NotFound) => return Ok(None),
-                        Err(_) => {}
-                    }
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        })
+        self.within_request_timeout(self.context.call_leader(
+            || self.lease_time_to_live_here(id, keys),
+            |peers, leader| peers.lease_time_to_live(leader, id, keys),
+            forwarded_result,
+        ))
         .await
     }
 
@@ -155,60 +93,79 @@ impl Node {
         id: i64,
         keys: bool,
     ) -> Result<Option<LeaseTimeToLive>, Error> {
-        if !self.context.lessor.lock().is_primary() {
-            return Err(Error::NotPrimary);
-        }
-        self.read_barrier().await?;
         let id = LeaseId(id);
-        let leases = self.shared.views().leases.clone();
-        let Some(lease) = leases.lease(id) else { return Ok(None) };
-        let remaining = {
-            let expiry = self.context.lessor.lock();
-            match expiry.remaining(self.now(), id) {
-                None if expiry.is_primary() => return Ok(None),
-                None => return Err(Error::NotPrimary),
-                Some(remaining) => remaining,
-            }
-        };
-        let keys = if keys { leases.keys(id).unwrap_or_default() } else { Vec::new() };
-        Ok(Some(LeaseTimeToLive { remaining_seconds: remaining, granted_seconds: lease.ttl, keys }))
-    }
-
-    /// Writes checkpoints of the remaining TTLs that the next leader, or this member after a
-    /// restart, would not know otherwise. Does nothing if a member may not keep them.
-    pub(crate) async fn checkpoint_leases(&self, election_timeout: Duration) {
-        let cluster_version = self.shared.views().members.cluster_version();
-        if cluster_version.is_none_or(|version| version < PERSISTENT_CHECKPOINTS) {
-            return;
-        }
-        let remaining = self.context.lessor.lock().final_checkpoints(self.now(), election_timeout);
-        for batch in remaining.chunks(MAX_CHECKPOINTS_PER_REQUEST) {
-            let checkpoints = batch.iter().map(|(id, remaining_ttl)| LeaseCheckpoint {
-                id: id.0,
-                remaining_ttl: *remaining_ttl,
-            });
-            let lease_checkpoint =
-                Some(LeaseCheckpointRequest { checkpoints: checkpoints.collect() });
-            let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
-            if let Err(error) = self.propose(request).await {
-                tracing::warn!(%error, "failed to save what is left of leases");
-                return;
-            }
-        }
+        let remaining = self.context.ask_lessor(|lessor, now, at| lessor.remaining(now, at, id));
+        let remaining = self.within_request_timeout(remaining).await?;
+        let leases = &self.shared.views().leases;
+        Ok(remaining.zip(leases.lease(id)).map(|(remaining_seconds, lease)| LeaseTimeToLive {
+            remaining_seconds,
+            granted_seconds: lease.ttl,
+            keys: if keys { leases.keys(id).unwrap_or_default() } else { Vec::new() },
+        }))
     }
 
     /// Returns the ids of all leases: on the leader by expiry time, on other members, which do not
     /// know that, by ascending id.
     pub fn leases(&self) -> Vec<i64> {
-        let expiry = self.context.lessor.lock();
-        if expiry.is_primary() {
-            let mut expiry_times = expiry.expiry_times();
+        let lessor = self.context.lessor.lock();
+        if lessor.expiry.is_primary() {
+            let mut expiry_times = lessor.expiry.expiry_times();
             // Sorting takes long, and the raft loop needs the lock.
-            drop(expiry);
+            drop(lessor);
             expiry_times.sort_unstable();
             return expiry_times.into_iter().map(|(_, id)| id.0).collect();
         }
-        drop(expiry);
+        drop(lessor);
         self.shared.views().leases.list().into_iter().map(|lease| lease.id.0).collect()
+    }
+}
+
+impl Context {
+    /// As [`Node::renew_lease`], without a time limit.
+    pub(crate) async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Error> {
+        let here = || self.renew_lease_here(id);
+        self.call_leader(here, |peers, leader| peers.renew_lease(leader, id), forwarded_result)
+            .await
+    }
+
+    /// As [`Node::renew_lease_here`], without a time limit.
+    pub(crate) async fn renew_lease_here(&self, id: i64) -> Result<Option<i64>, Error> {
+        let ttl = self.ask_lessor(|lessor, now, at| lessor.renew(now, at, LeaseId(id))).await?;
+        metrics::LEASES_RENEWED.inc_by(u64::from(ttl.is_some()));
+        Ok(ttl)
+    }
+
+    /// Calls `ask` with the current time and the arrival time of the request, until it has an
+    /// answer or this member does not lead.
+    async fn ask_lessor<T>(
+        &self,
+        ask: impl Fn(&mut Lessor, Duration, Duration) -> Poll<T>,
+    ) -> Result<T, Error> {
+        let (clock, status) = (&self.environment.clock, &self.member_status);
+        let arrived = clock.now();
+        // Other voters may have acknowledged a grant or a revoke that is not applied here yet.
+        if !status.reads_without_quorum.is_set() {
+            status.wait_applied(status.committed.read()).await;
+        }
+        loop {
+            let changed = self.lessor.changed.notified();
+            if status.stopped.is_set() || status.leader.read() != self.member_id {
+                return Err(Error::NotPrimary);
+            }
+            if let Poll::Ready(answer) = ask(&mut self.lessor.lock(), clock.now(), arrived) {
+                return Ok(answer);
+            }
+            self.wake();
+            changed.await;
+        }
+    }
+}
+
+/// Returns the result of a forwarded request, or `None` if it must be repeated.
+fn forwarded_result<T>(response: Result<T, PeerError>) -> Option<Result<Option<T>, Error>> {
+    match response {
+        Ok(found) => Some(Ok(Some(found))),
+        Err(PeerError::NotFound) => Some(Ok(None)),
+        Err(_) => None,
     }
 }

@@ -30,6 +30,7 @@ mod db_snapshot;
 mod defragment;
 mod error;
 mod force_new_cluster;
+mod forward;
 mod gauges;
 mod history_thread;
 mod leases;
@@ -85,7 +86,7 @@ pub use request_text::{human_bytes, text};
 pub use running::Running;
 pub use snapshot::SnapshotMessage;
 pub use state::{AuthInfo, Member, MemberId, Rejected, RequiredPermission};
-pub use stepped::Stepped;
+pub use stepped::{PendingRenewal, Stepped};
 
 /// The version of etcd that this member implements.
 pub const SERVER_VERSION: &str = "3.7.1";

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::Fatal;
 
@@ -20,6 +20,9 @@ pub(crate) struct MemberStatus {
     pub(crate) leader: Number,
     pub(crate) committed: Number,
     pub(crate) applied: Number,
+    applied_changed: Notify,
+    /// Notified at each tick of raft.
+    pub(crate) ticked: Notify,
     /// This member leads, and has applied everything from before its term.
     pub(crate) leads: Flag,
     /// This member is the only voter and has committed an entry of its term. So it has applied
@@ -56,6 +59,28 @@ impl MemberStatus {
     /// Returns whether syncs of the log are short enough for a step to wait for them.
     pub(crate) fn has_fast_syncs(&self) -> bool {
         self.sync_micros.read() < FAST_SYNC_MICROS
+    }
+
+    pub(crate) fn set_applied(&self, index: u64) {
+        self.applied.set(index);
+        self.applied_changed.notify_waiters();
+    }
+
+    /// Waits until the entry with this index is applied.
+    pub(crate) async fn wait_applied(&self, index: u64) {
+        loop {
+            let changed = self.applied_changed.notified();
+            if self.applied.read() >= index {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Waits until a member with another id leads.
+    pub(crate) async fn wait_leader_other_than(&self, id: u64) {
+        // The sender lives as long as `self`.
+        let _ = self.leaders().wait_for(|leader| *leader != 0 && *leader != id).await;
     }
 
     pub(crate) fn set_leader(&self, leader: u64, now: Duration) {

@@ -17,8 +17,6 @@ use crate::{Error, Node, metrics, version_compat};
 const MIN_CONNECTED_TIME: Duration = Duration::from_secs(5);
 /// Share of the leader's log that a learner must have before it is promoted.
 const LEARNER_READY_RATIO: f64 = 0.9;
-/// Pause between two attempts to reach the leader.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Time that the removal of a leader waits for the transfer of its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -126,22 +124,16 @@ impl Node {
                 return Err(error);
             }
         }
-        let forwarded = async {
-            loop {
-                let leader = self.wait_leader().await?;
-                let Some(transport) = self.context.peers.get() else { return Err(Error::NoLeader) };
-                match transport.promote(leader, id, token.clone()).await {
-                    Ok(members) => return Ok(members),
-                    Err(PeerError::NotFound) => {
-                        return Err(Error::Rejected(state::Rejected::MemberNotFound));
-                    }
-                    Err(PeerError::Refused(text)) => return Err(promotion_error(&text)),
-                    Err(PeerError::Timeout | PeerError::Unreachable(_)) => {
-                        tokio::time::sleep(RETRY_INTERVAL).await;
-                    }
-                }
-            }
-        };
+        let forwarded = self.context.call_leader(
+            || self.promote_member_here(id),
+            |peers, leader| peers.promote(leader, id, token.clone()),
+            |response| match response {
+                Ok(members) => Some(Ok(members)),
+                Err(PeerError::NotFound) => Some(Err(state::Rejected::MemberNotFound.into())),
+                Err(PeerError::Refused(text)) => Some(Err(promotion_error(&text))),
+                Err(PeerError::Timeout | PeerError::Unreachable(_)) => None,
+            },
+        );
         self.within_request_timeout(forwarded).await
     }
 

@@ -58,6 +58,8 @@ pub struct Options {
     pub compact_hash_check_interval: Option<Duration>,
     /// `--downgrade-check-time`.
     pub downgrade_check_interval: Duration,
+    /// Interval between checkpoints of a lease, with the feature gate `LeaseCheckpoint`.
+    pub lease_checkpoint_interval: Duration,
     /// The feature gate `InitialCorruptCheck`.
     pub initial_corrupt_check: bool,
     /// `--initial-election-tick-advance`.
@@ -137,6 +139,9 @@ pub struct Feature {
 }
 
 impl Options {
+    /// etcd's interval between checkpoints of a lease, for which there is no flag.
+    pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
+
     /// Returns the defaults of etcd's flags, without client URLs and without a cluster.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         Self {
@@ -165,6 +170,7 @@ impl Options {
             corrupt_check_interval: None,
             compact_hash_check_interval: None,
             downgrade_check_interval: Duration::from_secs(5),
+            lease_checkpoint_interval: Self::LEASE_CHECKPOINT_INTERVAL,
             initial_corrupt_check: false,
             initial_election_tick_advance: true,
             warning_apply_duration: Duration::from_millis(100),

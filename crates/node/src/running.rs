@@ -104,17 +104,11 @@ impl Running {
         if !node.is_leader() {
             return log.transfer_skipped_by_follower(node.context.member_status.leader.read());
         }
-        // If most members are stopping, there is no quorum to answer.
-        let election_timeout = self.options.tick * self.options.election_ticks;
-        if tokio::time::timeout(election_timeout, node.checkpoint_leases(election_timeout))
-            .await
-            .is_err()
-        {
-            tracing::warn!("what is left of leases was not saved: no quorum has answered");
-        }
         if node.context.member_status.reads_without_quorum.is_set() {
             return log.transfer_skipped_by_single_voter();
         }
+        // If most members are stopping, there is no quorum to answer.
+        let election_timeout = self.options.tick * self.options.election_ticks;
         let transferred = match node.longest_connected_voter() {
             Some(to) => tokio::time::timeout(election_timeout, node.move_leader(to))
                 .await

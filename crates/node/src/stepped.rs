@@ -2,6 +2,7 @@
 //! work of the other threads, in any order.
 
 mod inspection;
+mod leases;
 mod peers;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use crate::queue::{Command, Input, Proposal};
 use crate::raft_loop::{AppliedRequest, RaftLoop};
 use crate::vacuum::Vacuum;
 use crate::{Error, Fatal, Options, members};
+pub use leases::PendingRenewal;
 
 /// The result of a request, with the revision of the store after it.
 type Outcome = Result<(Reply, i64), Error>;

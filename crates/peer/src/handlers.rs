@@ -24,6 +24,7 @@ use crate::authorizer::Authorizer;
 use crate::cluster_info::{ASK_FOR_V2, MemberJson};
 use crate::codec::StreamType;
 use crate::headers::{self, CLUSTER_ID};
+use crate::lease_renewals::{BATCH_CONTENT_TYPE, BATCH_PATH, decode_numbers, encode_numbers};
 use crate::metrics;
 use crate::rejection::Rejection;
 use crate::snapshot_receiver;
@@ -78,7 +79,7 @@ pub(crate) async fn handle(
     };
     let path = request.uri().path().to_owned();
     let allowed = match path.as_str() {
-        "/raft" | "/raft/snapshot" | "/leases" | "/leases/internal" => Method::POST,
+        "/raft" | "/raft/snapshot" | "/leases" | "/leases/internal" | BATCH_PATH => Method::POST,
         _ if path.starts_with("/members/promote/") => Method::POST,
         "/raft/probing" | "/members" | "/members/hashkv" | "/version" | "/downgrade/enabled" => {
             Method::GET
@@ -102,6 +103,7 @@ pub(crate) async fn handle(
         "/version" => return version(&node, request.uri().query() == Some(ASK_FOR_V2)),
         "/downgrade/enabled" => downgrade_enabled(&node).await,
         "/leases" => return renew_lease(shared, &node, request).await,
+        BATCH_PATH => return renew_leases(shared, &node, request).await,
         "/leases/internal" => return lease_time_to_live(shared, &node, request).await,
         path if path.starts_with("/raft/stream/") => {
             let mut response = attach_stream(shared, &node, &request, close_connection);
@@ -459,6 +461,27 @@ async fn renew_lease(shared: &Shared, node: &Node, request: Request<Incoming>) -
             new_response(StatusCode::OK, "application/protobuf", response.encode_to_vec())
         }
         Ok(None) => lease_not_found(),
+        Err(error) => lease_error_response(&error),
+    }
+}
+
+/// Renews a batch of leases; see [`crate::lease_renewals`].
+async fn renew_leases(shared: &Shared, node: &Node, request: Request<Incoming>) -> HttpResponse {
+    if let Err(response) = check_headers(shared, request.headers()) {
+        return *response;
+    }
+    let ids = match read_body(shared, request.into_body(), MAX_REQUEST_BYTES).await {
+        Ok(bytes) => decode_numbers(&bytes),
+        Err(response) => return *response,
+    };
+    let Some(ids) = ids else {
+        return error_response(StatusCode::BAD_REQUEST, "error unmarshalling request");
+    };
+    match node.renew_leases_here(&ids).await {
+        Ok(ttls) => {
+            let ttls = encode_numbers(ttls.into_iter().map(Option::unwrap_or_default));
+            new_response(StatusCode::OK, BATCH_CONTENT_TYPE, ttls)
+        }
         Err(error) => lease_error_response(&error),
     }
 }

@@ -26,7 +26,7 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Write timeout of requests from the pool.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Upper limit of idle connections in a pool.
-const MAX_IDLE_CONNECTIONS: usize = 8;
+pub(crate) const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// A failed request to another member.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -213,7 +213,8 @@ impl ConnectionPool {
     fn take_idle(&self, url: &str) -> Option<SendRequest<Body>> {
         let mut idle = self.idle.lock().expect("no thread panics with this lock");
         idle.retain(|(_, sender)| !sender.is_closed());
-        let index = idle.iter().position(|(idle_url, _)| idle_url == url)?;
+        // The last used one is taken, so that the other member closes those that are not needed.
+        let index = idle.iter().rposition(|(idle_url, _)| idle_url == url)?;
         Some(idle.swap_remove(index).1)
     }
 

@@ -28,7 +28,7 @@
 //!
 //! Files in reading order: `codec`, `headers`, `write_timeout`, `http_client`, `rejection`,
 //! `cluster_info`, `append_counter`, `stream_writer`, `remote_peer`, `stream_reader`, `pipeline`,
-//! `snapshot_sender`, `probe`, `transport`, `authorizer`, `server`, `handlers`,
+//! `snapshot_sender`, `probe`, `lease_renewals`, `transport`, `authorizer`, `server`, `handlers`,
 //! `snapshot_receiver`.
 
 mod append_counter;
@@ -40,6 +40,7 @@ mod codec;
 mod handlers;
 mod headers;
 mod http_client;
+mod lease_renewals;
 mod metrics;
 mod pipeline;
 mod probe;

@@ -1,7 +1,7 @@
 //! Another member: its URLs, streams and connections.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use proto::raftpb::Message;
@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::append_counter::{AppendCounter, is_append};
 use crate::codec::StreamType;
 use crate::http_client::{ConnectionPool, Dialer, RequestError};
+use crate::lease_renewals::RenewalQueue;
 use crate::metrics;
 use crate::pipeline::Pipeline;
 use crate::rejection::{Rejection, Rejections};
@@ -32,6 +33,8 @@ pub(crate) struct RemotePeer {
     /// Missing if appends are not counted.
     pub(crate) append_counter: Option<Arc<AppendCounter>>,
     pub(crate) pool: ConnectionPool,
+    /// Started with the first renewal that is forwarded to the member.
+    pub(crate) renewals: OnceLock<RenewalQueue>,
     active_streams: Mutex<ActiveStreams>,
     /// Requests that the other member has rejected.
     rejections: Rejections,
@@ -69,6 +72,7 @@ impl RemotePeer {
             pipeline,
             append_counter,
             pool: ConnectionPool::new(dialer),
+            renewals: OnceLock::new(),
             active_streams: Mutex::default(),
             rejections: Rejections::default(),
             tasks: Mutex::default(),

@@ -14,9 +14,7 @@ use node::{
     PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
 };
 use proto::Message as _;
-use proto::etcdserverpb::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, Member,
-};
+use proto::etcdserverpb::{LeaseTimeToLiveRequest, Member};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::raftpb;
 use serde::Deserialize;
@@ -27,6 +25,7 @@ use crate::append_counter::{AppendCounter, TotalCounter};
 use crate::cluster_info::{ASK_FOR_V2, MemberJson, VersionJson, get};
 use crate::codec::StreamType;
 use crate::http_client::{self, Dialer, RequestError};
+use crate::lease_renewals::RenewalQueue;
 use crate::pipeline::{self, Pipeline, peer_request};
 use crate::rejection::Rejections;
 use crate::remote_peer::RemotePeer;
@@ -225,15 +224,14 @@ impl Shared {
     }
 
     /// Sends a request to a member, and tries its URLs in turn.
-    async fn request(
+    pub(crate) async fn request(
         self: &Arc<Self>,
         member: u64,
         request: impl Fn() -> Request<http_client::Body>,
     ) -> Result<Bytes, RequestError> {
-        let unknown_member = || RequestError::Connection(format!("member {member:x} is not known"));
-        let peer = self.peer(member).ok_or_else(unknown_member)?;
+        let peer = self.peer(member).ok_or_else(|| unknown_member(member))?;
         let response = async {
-            let mut last_error = unknown_member();
+            let mut last_error = unknown_member(member);
             for _ in 0..peer.urls().len() {
                 let url = peer.url();
                 match peer.pool.send(&url, &request, self.identity.dial_timeout).await {
@@ -270,7 +268,7 @@ impl Drop for RemovalCheck<'_> {
     }
 }
 
-fn peer_error(error: RequestError) -> PeerError {
+pub(crate) fn peer_error(error: RequestError) -> PeerError {
     match error {
         RequestError::Timeout | RequestError::Status { status: 408, .. } => PeerError::Timeout,
         RequestError::Status { status: 404, .. } => PeerError::NotFound,
@@ -279,7 +277,11 @@ fn peer_error(error: RequestError) -> PeerError {
     }
 }
 
-fn malformed_response(error: &dyn std::fmt::Display) -> PeerError {
+fn unknown_member(id: u64) -> RequestError {
+    RequestError::Connection(format!("member {id:x} is not known"))
+}
+
+pub(crate) fn malformed_response(error: &dyn std::fmt::Display) -> PeerError {
     PeerError::Unreachable(format!("malformed answer: {error}"))
 }
 
@@ -371,14 +373,10 @@ impl PeerTransport for Transport {
     }
 
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {
-        let shared = Arc::clone(&self.shared);
-        self.shared.spawn_request(async move {
-            let bytes = Bytes::from(LeaseKeepAliveRequest { id: lease }.encode_to_vec());
-            let request = || peer_request(&shared, "/leases", PROTOBUF, bytes.clone());
-            let response = shared.request(member, request).await.map_err(peer_error)?;
-            let response = LeaseKeepAliveResponse::decode(response);
-            response.map(|response| response.ttl).map_err(|error| malformed_response(&error))
-        })
+        let Some(peer) = self.shared.peer(member) else {
+            return Box::pin(std::future::ready(Err(peer_error(unknown_member(member)))));
+        };
+        peer.renewals.get_or_init(|| RenewalQueue::start(&self.shared, member)).renew(lease)
     }
 
     fn lease_time_to_live(
@@ -487,4 +485,4 @@ impl PeerTransport for Transport {
     }
 }
 
-const PROTOBUF: &str = "application/protobuf";
+pub(crate) const PROTOBUF: &str = "application/protobuf";

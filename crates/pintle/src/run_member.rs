@@ -233,6 +233,7 @@ fn node_options(config: &Config, bootstrap: Option<Bootstrap>) -> node::Options 
             .enabled("CompactHashCheck")
             .then_some(config.checks.compact_hash_check_time),
         downgrade_check_interval: config.checks.downgrade_check_time,
+        lease_checkpoint_interval: node::Options::LEASE_CHECKPOINT_INTERVAL,
         initial_corrupt_check: config.feature_gates.enabled("InitialCorruptCheck"),
         initial_election_tick_advance: config.raft.initial_election_tick_advance,
         warning_apply_duration: config.warning_apply_duration,

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`,
-//! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `faults`,
-//! `member_changes`, `final_checks`.
+//! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
+//! `lease_holder`, `member_changes`, `final_checks`.
 
 mod client_workload;
 mod clients;
@@ -22,9 +22,11 @@ mod event_queue;
 mod faults;
 mod final_checks;
 mod host;
+mod lease_holder;
 mod member_changes;
 mod network;
 mod plan;
+mod renewals;
 mod v2_clients;
 mod watchers;
 
@@ -44,6 +46,7 @@ use clients::{Client, ClientHistory};
 use committed_state::CommittedState;
 use event_queue::{Event, EventQueue, HostIndex, SentSnapshot};
 use host::{Host, options, options_of};
+use lease_holder::LeaseHolder;
 use member_changes::JoiningMember;
 use network::{Delivery, LinkQuality, Network};
 use plan::FaultMix;
@@ -125,6 +128,7 @@ struct Cluster {
     faults: FaultMix,
     committed_state: CommittedState,
     clients: Vec<Client>,
+    holder: LeaseHolder,
     history: ClientHistory,
     watches: Vec<ClusterWatcher>,
     v2: V2History,
@@ -179,6 +183,7 @@ impl Cluster {
             faults,
             committed_state: CommittedState::new(min_lease_ttl, common.v2_history_len)?,
             clients,
+            holder: LeaseHolder::default(),
             history: ClientHistory::default(),
             watches: (0..3).map(|_| ClusterWatcher::new(&mut random)).collect(),
             v2,
@@ -204,6 +209,9 @@ impl Cluster {
         }
         for watcher in 0..self.v2.watchers.len() {
             self.events.schedule_after(Duration::from_millis(600), Event::V2Watch { watcher });
+        }
+        if self.plan.scenario == Scenario::LeaderFaults {
+            self.start_lease_holder();
         }
         self.apply_clock_bug();
         self.events.schedule_after(Duration::from_secs(2), Event::Fault);
@@ -271,12 +279,8 @@ impl Cluster {
             Event::ClientTimeout { client, request_number } => {
                 self.time_out(client, request_number)
             }
-            Event::RenewLease { client, request_number, at, lease } => {
-                self.renew_at_leader(client, request_number, at, lease)
-            }
-            Event::LeaseRenewed { client, request_number, ttl } => {
-                self.complete_renewal(client, request_number, ttl)
-            }
+            Event::Renewal { from, to, renewal } => self.deliver_renewal(from, to, renewal),
+            Event::RenewHeldLease { lease } => self.renew_held_lease(lease),
             Event::Watch { watcher } => self.connect_watcher(watcher),
             Event::V2Watch { watcher } => self.connect_v2_watcher(watcher),
             Event::Fault => self.fault(),
@@ -430,10 +434,11 @@ impl Cluster {
         self.committed_state.update(&self.hosts[host])?;
         self.check_v2_keys(host)?;
         self.record_leader(host);
-        self.record_expired_leases();
+        self.record_expired_leases()?;
         self.send(host)?;
         self.schedule_sync(host);
         self.deliver_results(host)?;
+        self.poll_renewals(host)?;
         self.poll_watchers(host)?;
         self.schedule_step(host);
         Ok(())

@@ -25,12 +25,11 @@ impl LeaseChecker {
         self.ends.insert(id, now + Duration::from_secs(ttl.unsigned_abs()));
     }
 
-    /// Records a new leader: each lease has the remaining time of its last checkpoint.
-    pub(crate) fn restarted(&mut self, now: Duration, leases: &Leases) {
-        let check_all_logged = |left: i64| now + Duration::from_secs(left.unsigned_abs());
-        let leases = leases.list().into_iter();
-        self.ends =
-            leases.map(|lease| (lease.id.0, check_all_logged(lease.seconds_left()))).collect();
+    /// Records a crash. Answers stay valid, except for leases that a request may have revoked.
+    pub(crate) fn crashed(&mut self, proposals: &ProposalList) {
+        for revoke in proposals.recent().filter_map(|proposal| proposal.request.lease_revoke) {
+            self.ends.remove(&revoke.id);
+        }
     }
 
     /// Checks the leases that no longer exist. Returns the number of those that have expired.
@@ -44,10 +43,10 @@ impl LeaseChecker {
             .ends
             .iter()
             .filter(|(id, _)| leases.lease(LeaseId(**id)).is_none())
-            .map(|(id, check_all_logged)| (*id, *check_all_logged))
+            .map(|(id, end)| (*id, *end))
             .collect();
         let mut ended = 0;
-        for (id, check_all_logged) in removed {
+        for (id, end) in removed {
             self.ends.remove(&id);
             let revokes = |request: &proto::etcdserverpb::InternalRaftRequest| {
                 request.lease_revoke.as_ref().is_some_and(|revoke| revoke.id == id)
@@ -56,8 +55,8 @@ impl LeaseChecker {
                 continue;
             }
             ended += 1;
-            ensure(now >= check_all_logged, Checker::Lease, || {
-                format!("lease {id} ended at {now:?}, not at {check_all_logged:?} or after")
+            ensure(now >= end, Checker::Lease, || {
+                format!("lease {id} ended at {now:?}, not at {end:?} or after")
             })?;
         }
         Ok(ended)

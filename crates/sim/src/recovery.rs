@@ -13,7 +13,6 @@ use wal::{SnapshotId, Wal};
 
 use crate::check::{decoded, keys_of_lease};
 use crate::file_damage;
-use crate::leases::LeaseChecker;
 use crate::model::Model;
 use crate::proposals::ProposalStatus;
 use crate::recording_disk::{RecordingDisk, RemovedSegments, lock_segments};
@@ -33,6 +32,7 @@ impl Run {
             self.collect_answers(now);
         }
         self.member = None;
+        self.leases.crashed(&self.proposals);
         self.v2_watchers.iter_mut().for_each(V2Watcher::disconnect);
         loop {
             match cut {
@@ -98,8 +98,6 @@ impl Run {
     /// Steps the member until it serves requests.
     fn wait_until_serving(&mut self) -> CheckResult<MemberState> {
         let last = self.log.len() as u64;
-        // Earlier answers about leases count only as far as checkpoints were stored.
-        self.leases = LeaseChecker::default();
         for _ in 0..40 {
             if self.plan.bug != Some(Bug::NeverStepped)
                 && self.step_member()? == MemberState::Failed
@@ -107,9 +105,6 @@ impl Run {
                 return Ok(MemberState::Failed);
             }
             if self.member().reads_without_quorum() && self.member().applied().index >= last {
-                let now = self.clock.now();
-                let views = self.member().views().clone();
-                self.leases.restarted(now, &views.leases);
                 return Ok(MemberState::Running);
             }
             self.clock.advance(Duration::from_millis(100));

@@ -1,15 +1,13 @@
 //! A simulated run of one member.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use env::{Clock as _, DiskCall, ManualClock, Random, SimDisk};
 use node::{Bootstrap, Environment, Error, Fatal, Options, Stepped};
-use proto::etcdserverpb::{
-    InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, RangeRequest,
-};
+use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use proto::raftpb::Entry;
-use state::{LeaseId, Renewal};
 
 use crate::check::Answer;
 use crate::digest::Digest;
@@ -360,7 +358,10 @@ impl Run {
         self.recording_disk.forget_failures(earlier_failures);
         let Self { member, leases, proposals, watch, report, .. } = self;
         let member = member.as_ref().expect("the member was stepped");
-        report.expired += leases.check(now, &member.views().leases, proposals)?;
+        // Before that, it may not have replayed the grants.
+        if member.leads() {
+            report.expired += leases.check(now, &member.views().leases, proposals)?;
+        }
         if let Some(watch) = watch {
             report.events += watch.poll();
         }
@@ -518,20 +519,8 @@ impl Run {
     fn renew(&mut self) -> CheckResult {
         let now = self.clock.now();
         let id = 1 + self.random.below(4) as i64;
-        let speed = if self.plan.bug == Some(Bug::FastClock) { 2 } else { 1 };
-        match self.member().renew_lease(now * speed, LeaseId(id)) {
-            Renewal::Renewed { ttl } => self.leases.renewed(now, id, ttl),
-            Renewal::ClearCheckpoint => {
-                let checkpoint = LeaseCheckpoint { id, remaining_ttl: 0 };
-                let clear = LeaseCheckpointRequest { checkpoints: vec![checkpoint] };
-                let request = InternalRaftRequest {
-                    lease_checkpoint: Some(clear),
-                    ..InternalRaftRequest::default()
-                };
-                let id = self.member().propose(request.clone());
-                self.proposals.push(id, request)?;
-            }
-            Renewal::Expired | Renewal::NotFound | Renewal::NotPrimary => {}
+        if let Poll::Ready(Ok(Some(ttl))) = self.member().renew_lease(id).poll() {
+            self.leases.renewed(now, id, ttl);
         }
         Ok(())
     }

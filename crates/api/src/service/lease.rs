@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use node::RequiredPermission;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -15,6 +16,9 @@ use super::{Services, decode, decode_received, encode, kv};
 use crate::rpc::{self, Caller, Replies, Requests};
 use crate::status::Status;
 use crate::trace;
+
+/// Limit on the renewals of one stream that are in progress. Further requests wait.
+const MAX_RENEWALS_PER_STREAM: usize = 1024;
 
 pub(super) async fn grant(
     services: Arc<Services>,
@@ -45,28 +49,37 @@ pub(super) async fn revoke(
     kv::propose(&services, &caller, proposal).await
 }
 
-/// Renews a lease for each request. The response for an unknown lease has the TTL 0.
+/// Renews a lease for each request. Clients renew all their leases on one stream, so the renewals
+/// run concurrently. The responses have the order of the requests.
 pub(super) async fn keep_alive(
     services: Arc<Services>,
     caller: Caller,
     mut requests: Box<dyn Requests>,
     mut replies: Box<dyn Replies>,
 ) -> Result<(), Status> {
-    while let Some(request) = rpc::next(&mut *requests).await {
-        let request: LeaseKeepAliveRequest = decode_received(request?)?;
-        // Read first, since the revision must not be newer than the state that the renewal saw.
-        let header = services.node.header();
-        let keys = RequiredPermission::WriteLeaseKeys(LeaseId(request.id));
-        services.permit_authenticated(&caller, keys).await?;
-        let renewal_span = caller.span.as_ref();
-        let renewal_span = renewal_span
-            .map(|span| span.child("lease_renew", vec![trace::number("id", request.id)]));
-        let ttl = services.node.renew_lease(request.id).await?.unwrap_or(0);
-        drop(renewal_span);
-        let reply = LeaseKeepAliveResponse { header: Some(header), id: request.id, ttl };
-        rpc::send(&mut *replies, encode(&reply)).await?;
+    let mut renewals = stream::poll_fn(|cx| requests.poll_next(cx))
+        .map(|request| renew(&services, &caller, request))
+        .buffered(MAX_RENEWALS_PER_STREAM);
+    while let Some(reply) = renewals.next().await {
+        rpc::send(&mut *replies, reply?).await?;
     }
     Ok(())
+}
+
+/// Renews one lease. The response for an unknown lease has the TTL 0.
+async fn renew(
+    services: &Services,
+    caller: &Caller,
+    request: Result<Bytes, Status>,
+) -> Result<Bytes, Status> {
+    let LeaseKeepAliveRequest { id } = decode_received(request?)?;
+    // Read first, since the revision must not be newer than the state that the renewal saw.
+    let header = Some(services.node.header());
+    services.permit_authenticated(caller, RequiredPermission::WriteLeaseKeys(LeaseId(id))).await?;
+    let span = caller.span.as_ref();
+    let _span = span.map(|span| span.child("lease_renew", vec![trace::number("id", id)]));
+    let ttl = services.node.renew_lease(id).await?.unwrap_or(0);
+    Ok(encode(&LeaseKeepAliveResponse { header, id, ttl }))
 }
 
 pub(super) async fn time_to_live(

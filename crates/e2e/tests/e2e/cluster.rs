@@ -13,6 +13,7 @@ mod lease;
 mod lease_client;
 pub(crate) mod load;
 mod lost_log;
+mod many_leases;
 mod membership;
 mod memory;
 mod mixed;

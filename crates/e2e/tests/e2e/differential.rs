@@ -109,9 +109,7 @@ fn compare_logs(mut ours: TestServer, mut theirs: TestServer, seed: u64) {
         server.member.stop().unwrap();
         log_entries(&server.member.data_dir(), server.temp_dir.path())
     });
-    let [Some(mut actual), Some(expected)] = logs else { return };
-    // pintle writes a checkpoint of the remaining TTLs when it stops.
-    actual.pop_if(|entry| entry.contains("checkpoint"));
+    let [Some(actual), Some(expected)] = logs else { return };
     for (number, (actual, expected)) in actual.iter().zip(&expected).enumerate() {
         assert_eq!(actual, expected, "seed {seed}: entry {number} of the log");
     }

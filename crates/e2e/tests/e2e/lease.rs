@@ -133,8 +133,7 @@ fn the_remaining_ttl_counts_down() {
     });
 }
 
-/// A killed member does not know how long it was down. etcd starts the whole TTL again; pintle
-/// keeps at least the remaining one.
+/// A killed member does not know how long it was down. It starts the whole TTL again.
 #[test]
 fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
     compare_servers(&[], async |session| {

@@ -29,7 +29,7 @@ impl RaftLoop {
             // Members that are behind need only the encoded form.
             let storage = self.parts.raft.storage_mut();
             storage.update_payloads(first..last.next(), |payload| payload.request = None);
-            self.context.member_status.applied.set(last.0);
+            self.context.member_status.set_applied(last.0);
             self.compact_log()?;
         }
         Ok(())
@@ -40,7 +40,7 @@ impl RaftLoop {
         match entry.body {
             EntryBody::Empty | EntryBody::RejectedConfChange => {
                 self.parts.state.apply_empty(at);
-                self.lead_if_elected(at.term);
+                self.lead_if_elected(at);
                 Ok(())
             }
             EntryBody::Normal(payload) => self.apply_payload(at, &payload),
@@ -50,7 +50,8 @@ impl RaftLoop {
 
     /// Starts the work of a leader when it applies the first entry of its term. By then it has
     /// applied everything from before.
-    fn lead_if_elected(&mut self, term: u64) {
+    fn lead_if_elected(&mut self, at: EntryId) {
+        let term = at.term;
         self.new_term_begins();
         let status = self.parts.raft.status();
         if status.soft_state.role != StateRole::Leader
@@ -59,8 +60,7 @@ impl RaftLoop {
         {
             return;
         }
-        let leases = self.parts.state.views().leases.list();
-        self.context.lessor.lock().promote(self.now, self.options.election_timeout, leases);
+        self.promote_lessor(at);
         self.leader_term = Some(term);
         self.update_leader_flags();
     }
@@ -177,17 +177,22 @@ impl RaftLoop {
             Effect::LeaseGranted(lease) => {
                 metrics::LEASES_GRANTED.inc();
                 metrics::LEASE_TTLS.observe(lease.ttl as f64);
-                self.context.lessor.lock().granted(now, lease);
+                // The step may have begun before the grant was sent, or have waited for the disk.
+                let now = self.context.environment.clock.now();
+                self.context.lessor.lock().expiry.granted(now, lease);
             }
             Effect::LeaseRevoked(id) => {
                 metrics::LEASES_REVOKED.inc();
-                self.context.lessor.lock().revoked(id);
+                self.context.lessor.lock().expiry.revoked(id);
+                self.context.lessor.changed.notify_waiters();
             }
             Effect::LeasesCheckpointed(checkpoints) => {
-                let mut expiry = self.context.lessor.lock();
+                let mut lessor = self.context.lessor.lock();
                 for (id, remaining) in checkpoints {
-                    expiry.checkpointed(now, id, remaining);
+                    lessor.expiry.checkpointed(now, id, remaining);
                 }
+                self.context.lessor.changed.notify_waiters();
+                self.leases.checkpoints_stored();
             }
             Effect::ClusterVersion { before, now } => {
                 self.context.member_log().cluster_version_changed(before, now);

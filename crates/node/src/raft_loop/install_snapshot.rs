@@ -88,7 +88,8 @@ impl RaftLoop {
         // Users may have been deleted, or have other passwords, in the new state.
         self.context.tokens.clear();
         self.follow_up.replaced = Some(self.parts.state.views().clone());
-        self.context.member_status.applied.set(index);
+        self.context.member_status.set_applied(index);
+        self.leases.checkpoints_stored();
         self.update_peers();
         metrics::SNAPSHOT_APPLYING.set(0);
         tracing::info!("snapshot-index" = index, "applied snapshot");

@@ -4,12 +4,13 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `propose`, `log`, `apply`, `read_index`, `messages`,
-//! `failover`, `install_snapshot`, `v2`.
+//! `failover`, `leases`, `install_snapshot`, `v2`.
 
 mod apply;
 mod failover;
 mod heartbeats;
 mod install_snapshot;
+mod leases;
 mod log;
 mod messages;
 mod propose;
@@ -38,16 +39,12 @@ use crate::{Fatal, metrics};
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 pub(crate) use install_snapshot::ReceivedSnapshot;
+use leases::LeaseSchedule;
 use log::PendingAppends;
 use messages::OutgoingSnapshots;
 use propose::MemberChangeProposal;
-pub(crate) use propose::{PERSISTENT_CHECKPOINTS, no_space_alarm_request};
+pub(crate) use propose::no_space_alarm_request;
 use read_index::PendingReads;
-
-/// Interval of checks for expired leases.
-const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause between two batches of expired leases, which leaves time for the requests of clients.
-const LEASE_BATCH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
 const TICKS_TO_HEAR: u32 = 3;
@@ -61,7 +58,7 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) batch_limit: usize,
     /// Whether a member makes a pre-vote before it starts a term.
     pub(crate) pre_vote: bool,
-    /// Whether to checkpoint leases even if the cluster version does not persist checkpoints.
+    /// The feature gate `LeaseCheckpoint`.
     pub(crate) checkpoint_leases: bool,
     /// Number of applied entries kept in memory for members that are a little behind.
     pub(crate) catchup_entries: u64,
@@ -177,7 +174,7 @@ pub(crate) struct RaftLoop {
     unwritten_hard_state: Option<HardState>,
     now: Duration,
     next_tick: Duration,
-    next_lease_check: Duration,
+    leases: LeaseSchedule,
     next_seal: Duration,
     /// The revision of an automatic compaction that was proposed and is not applied yet, and the
     /// time of the proposal.
@@ -228,7 +225,7 @@ impl RaftLoop {
             unwritten_hard_state: (found.commit.0 > 0).then_some(found),
             now,
             next_tick: now + options.tick,
-            next_lease_check: now + LEASE_CHECK_INTERVAL,
+            leases: LeaseSchedule::new(now),
             next_seal: now + options.batch_interval,
             auto_compaction: None,
             sealed: None,
@@ -301,6 +298,8 @@ impl RaftLoop {
             while self.parts.raft.has_ready() {
                 self.process_ready()?;
             }
+            self.clear_checkpoints_if_due();
+            self.serve_lessor(false);
             if !self.complete_appends()? && !self.parts.raft.has_ready() {
                 break;
             }
@@ -316,8 +315,13 @@ impl RaftLoop {
             self.soft_state_changed(soft_state)?;
         }
         self.context.member_status.term.set(self.parts.raft.status().hard_state.term.0);
+        // Published before other members hear of it, and acknowledge the entries.
+        self.context.member_status.committed.set(self.parts.raft.status().hard_state.commit.0);
         for read in ready.read_states.drain(..) {
-            self.pending_reads.confirmed(read.index.0, &read.context.encoded);
+            self.round_confirmed(read.index.0, &read.context.encoded);
+        }
+        if self.parts.raft.status().transferee.is_some() {
+            self.context.lessor.lock().is_transferring = true;
         }
         // A leader sends its messages before it appends the entries itself.
         self.send(&mut ready.messages);
@@ -335,7 +339,6 @@ impl RaftLoop {
         if let Some(apply) = ready.apply.take() {
             self.apply(apply)?;
         }
-        self.context.member_status.committed.set(self.parts.raft.status().hard_state.commit.0);
         // Readers see an installed snapshot only after this step.
         if self.follow_up.replaced.is_none() {
             self.pending_reads.applied(self.parts.state.applied().index);
@@ -399,6 +402,8 @@ impl RaftLoop {
         let without_quorum = self.leader_term.is_some() && self.is_sole_voter();
         self.context.member_status.reads_without_quorum.set(without_quorum);
         self.context.member_status.leads.set(self.leader_term.is_some());
+        self.context.lessor.lock().is_sole_voter = without_quorum;
+        self.context.lessor.changed.notify_waiters();
     }
 
     fn is_sole_voter(&self) -> bool {
@@ -445,7 +450,9 @@ impl RaftLoop {
             let written = self.parts.snapshots.job(due).run()?;
             self.parts.snapshots.record(&written.record, &mut self.parts.wal)?.run()?;
         }
-        Ok(self.parts.wal.sync()?)
+        self.parts.wal.sync()?;
+        self.stop_lessor();
+        Ok(())
     }
 
     /// Takes the compaction that the last run did not finish.
@@ -504,6 +511,10 @@ impl RaftLoop {
 
     fn advance_time(&mut self) {
         let now = self.now;
+        if now >= self.next_tick {
+            self.serve_lessor(true);
+            self.context.member_status.ticked.notify_waiters();
+        }
         // Catches up on ticks, but not on all of them after the machine was suspended.
         for _ in 0..10 {
             if now < self.next_tick {
@@ -519,11 +530,7 @@ impl RaftLoop {
         self.give_up_if_due();
         self.pending_reads.tick(now);
         self.compact_if_due();
-        if now < self.next_lease_check || !self.leads() {
-            return;
-        }
-        let more = self.expire_leases() | self.expire_v2_nodes();
-        self.next_lease_check = now + if more { LEASE_BATCH_PAUSE } else { LEASE_CHECK_INTERVAL };
+        self.expire_if_due();
     }
 
     /// Returns whether this member leads and has applied everything from before its term.

@@ -3,23 +3,14 @@
 use std::time::Duration;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
-    AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, LeaseCheckpoint,
-    LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
-};
+use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest};
 use raft::{ConfChange, DropReason, Message, StateRole, StepError};
-
-use state::Version;
 
 use super::{PendingRequest, RaftLoop};
 use crate::queue::{Command, Proposal, ResponseSender};
 use crate::wire::Payload;
 use crate::{Error, Fatal, lifecycle_log, metrics, version_compat};
 
-/// The first version whose members store checkpoints of leases in the db file.
-pub(crate) const PERSISTENT_CHECKPOINTS: Version = Version::new(3, 6);
-/// Limit on leases that expire or are checkpointed in one batch.
-const LEASE_BATCH: usize = 1000;
 /// Limit on requests that wait for a leader.
 const HELD_LIMIT: usize = 5000;
 /// Time after the first entry of a new leader in which a request of an earlier term may still be
@@ -183,60 +174,6 @@ impl RaftLoop {
             metrics::PROPOSALS_FAILED.inc();
             let _ = pending.answer.send(Err(Error::LeaderLost));
         }
-    }
-
-    /// Proposes to revoke expired leases and to checkpoint the remaining time of others. Returns
-    /// whether there may be more than fit in one batch.
-    pub(super) fn expire_leases(&mut self) -> bool {
-        let now = self.now;
-        let checkpoint = self.options.checkpoint_leases || self.members_persist_checkpoints();
-        let (expired, checkpoints) = {
-            let mut expiry = self.context.lessor.lock();
-            let due = match checkpoint {
-                true => expiry.due_checkpoints(now, LEASE_BATCH),
-                false => Vec::new(),
-            };
-            (expiry.expired(now, LEASE_BATCH), due)
-        };
-        let more = expired.len().max(checkpoints.len()) == LEASE_BATCH;
-        for id in expired {
-            metrics::LEASES_EXPIRED.inc();
-            let revoke = LeaseRevokeRequest { id: id.0 };
-            self.propose_as_leader(InternalRaftRequest {
-                lease_revoke: Some(revoke),
-                header: self.root_header(),
-                ..Default::default()
-            });
-        }
-        if !checkpoints.is_empty() {
-            let checkpoints = checkpoints
-                .into_iter()
-                .map(|(id, remaining_ttl)| LeaseCheckpoint { id: id.0, remaining_ttl })
-                .collect();
-            self.propose_as_leader(InternalRaftRequest {
-                lease_checkpoint: Some(LeaseCheckpointRequest { checkpoints }),
-                ..Default::default()
-            });
-        }
-        more
-    }
-
-    /// Returns the header for requests of the leader, which need a user if authentication is
-    /// enabled.
-    fn root_header(&self) -> Option<RequestHeader> {
-        let auth = &self.parts.state.views().auth;
-        auth.is_enabled().then(|| RequestHeader {
-            username: "root".to_owned(),
-            auth_revision: auth.revision(),
-            ..RequestHeader::default()
-        })
-    }
-
-    /// Returns whether all members store the remaining time of leases. If not, every new leader and
-    /// every restart renews all leases.
-    fn members_persist_checkpoints(&self) -> bool {
-        let agreed = self.parts.state.views().members.cluster_version();
-        agreed.is_some_and(|version| version >= PERSISTENT_CHECKPOINTS)
     }
 
     /// Proposes an automatic compaction if one is due.

@@ -83,8 +83,7 @@ impl PendingReads {
 
     /// Handles the confirmation of a round by a quorum: all writes that were acknowledged before it
     /// are at or before `index`. Earlier rounds are confirmed with it.
-    pub(super) fn confirmed(&mut self, index: u64, context: &[u8]) {
-        let Ok(number) = context.try_into().map(u64::from_be_bytes) else { return };
+    fn confirmed(&mut self, index: u64, number: u64) {
         if !self.rounds.iter().any(|round| round.number == number) {
             return;
         }
@@ -107,7 +106,21 @@ impl PendingReads {
     }
 }
 
+/// Returns the context by which raft identifies a round.
+pub(super) fn round_context(number: u64) -> Payload {
+    Payload::from(Bytes::copy_from_slice(&number.to_be_bytes()))
+}
+
 impl RaftLoop {
+    /// Handles the confirmation of a round for reads or for leases.
+    pub(super) fn round_confirmed(&mut self, index: u64, context: &[u8]) {
+        let Ok(number) = context.try_into().map(u64::from_be_bytes) else { return };
+        self.pending_reads.confirmed(index, number);
+        if self.context.lessor.lock().round_confirmed(number) {
+            self.context.lessor.changed.notify_waiters();
+        }
+    }
+
     /// Starts a round for the waiting reads, if there is a leader.
     pub(super) fn request_read_index(&mut self) {
         if self.leader().is_none() || !self.pending_reads.can_start_round() {
@@ -116,8 +129,7 @@ impl RaftLoop {
         // The leader identifies rounds by number alone, so it must be unique among members.
         let number = self.context.request_ids.next();
         self.pending_reads.start_round(number, self.now);
-        let context = Payload::from(Bytes::copy_from_slice(&number.to_be_bytes()));
-        match self.parts.raft.read_index(context) {
+        match self.parts.raft.read_index(round_context(number)) {
             Ok(()) => {}
             Err(StepError::Dropped(_)) => self.pending_reads.cancel_round(number),
             // The round is repeated after `RETRY_AFTER`, or the member stops.

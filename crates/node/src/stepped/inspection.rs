@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::raftpb;
-use state::{EntryId, LeaseId, Renewal, Views};
+use state::{EntryId, LeaseId, Views};
 
 use super::Stepped;
 
@@ -28,14 +28,9 @@ impl Stepped {
         self.raft_loop.log_entry(index)
     }
 
-    /// Renews a lease.
-    pub fn renew_lease(&self, now: Duration, id: LeaseId) -> Renewal {
-        self.context.lessor.lock().renew(now, id)
-    }
-
-    /// Returns the remaining seconds of a lease, negative if it is overdue; `None` on a follower.
+    /// Returns the remaining seconds of a lease, negative if it has expired; `None` on a follower.
     pub fn lease_left(&self, now: Duration, id: LeaseId) -> Option<i64> {
-        self.context.lessor.lock().remaining(now, id)
+        self.context.lessor.lock().expiry.remaining(now, id)
     }
 
     /// Returns whether the member is the only voter and has applied everything ever acknowledged.

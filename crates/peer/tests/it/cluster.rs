@@ -91,6 +91,12 @@ fn members_respond_to_requests_of_other_members() {
         assert_eq!(transport.hash_kv(leader_id, 9).await, Err(refused));
         assert_eq!(transport.renew_lease(leader_id, 77).await, Ok(100));
         assert_eq!(transport.renew_lease(leader_id, 78).await, Err(PeerError::NotFound));
+        let renewals = (0..3000).map(|at| transport.renew_lease(leader_id, 77 + at % 100 / 99));
+        for (at, renewal) in renewals.map(tokio::spawn).collect::<Vec<_>>().into_iter().enumerate()
+        {
+            let expected = if at % 100 == 99 { Err(PeerError::NotFound) } else { Ok(100) };
+            assert_eq!(renewal.await.expect("the task does not panic"), expected);
+        }
         let lease =
             transport.lease_time_to_live(leader_id, 77, true).await.expect("the leader responds");
         assert_eq!((lease.granted_seconds, lease.keys.len()), (100, 0));

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use env::Random;
 use node::Error;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest};
-use state::{LeaseId, RangeReply, Renewal};
+use state::RangeReply;
 
 use super::Cluster;
 use super::client_workload::{ClientRequest, ClientWorkload};
 use super::event_queue::{Event, HostIndex};
 use super::plan::ClusterBug;
+use super::renewals::Origin;
 use crate::check::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request, Timestamp};
 use crate::model_reply::ModelReply;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -145,7 +145,7 @@ impl Cluster {
             ClientRequest::Renew { id } => {
                 let lease = *id;
                 self.clients[client].pending = Some(pending);
-                return self.request_renewal(client, request_number, host, lease);
+                return self.renew(host, lease, Origin::Client { client, request_number });
             }
             client_request => {
                 let Some(request) = client_request.to_raft_request() else { return Ok(()) };
@@ -227,10 +227,6 @@ impl Cluster {
     fn end(&mut self, client: usize, end: RequestResult) -> CheckResult {
         let Some(pending) = self.clients[client].pending.take() else { return Ok(()) };
         match (end, &pending.client_request) {
-            (RequestResult::ReadConfirmed, ClientRequest::Renew { id }) => {
-                let id = *id;
-                return self.renew_lease_at_host(client, pending, id);
-            }
             (RequestResult::ReadConfirmed, ClientRequest::Kv(Request::Range(range))) => {
                 let range = range.clone();
                 self.read(client, pending, &range)?;
@@ -350,7 +346,7 @@ impl Cluster {
     }
 
     pub(super) fn time_out(&mut self, client: usize, request_number: u64) -> CheckResult {
-        match &self.clients[client].pending {
+        match self.clients.get(client).and_then(|client| client.pending.as_ref()) {
             Some(pending) if pending.request_number == request_number => {
                 let hosts = self.hosts.len();
                 let state = &mut self.clients[client];
@@ -371,91 +367,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Renews a lease. A follower forwards the request to the leader.
-    fn request_renewal(
-        &mut self,
-        client: usize,
-        request_number: u64,
-        host: HostIndex,
-        lease: i64,
-    ) -> CheckResult {
-        let Some(member) = &self.hosts[host].member else { return Ok(()) };
-        if member.leads() {
-            return self.renew_at_leader(client, request_number, host, lease);
-        }
-        let leader = member.raft().soft_state.leader.map_or(0, raft::NodeId::get);
-        let Some(&at) = self.by_id.get(&leader) else {
-            return self.end(client, RequestResult::Unknown);
-        };
-        if !self.network.is_cut(host, at) {
-            let delay = self.network.delay();
-            self.events
-                .schedule_after(delay, Event::RenewLease { client, request_number, at, lease });
-        }
-        Ok(())
-    }
-
-    /// The leader confirms its role before it renews a lease.
-    pub(super) fn renew_at_leader(
-        &mut self,
-        client: usize,
-        request_number: u64,
-        at: HostIndex,
-        lease: i64,
-    ) -> CheckResult {
-        let incarnation = self.hosts[at].incarnation;
-        let Some(pending) = &mut self.clients[client].pending else { return Ok(()) };
-        let Some(member) = self.hosts[at].member.as_mut() else { return Ok(()) };
-        if pending.request_number != request_number
-            || pending.client_request != (ClientRequest::Renew { id: lease })
-            || !member.leads()
-        {
-            return Ok(());
-        }
-        (pending.host, pending.incarnation, pending.id) = (at, incarnation, Some(member.read()));
-        self.step(at)
-    }
-
-    fn renew_lease_at_host(
-        &mut self,
-        client: usize,
-        pending: PendingRequest,
-        lease: i64,
-    ) -> CheckResult {
-        let (at, request_number, now) = (pending.host, pending.request_number, self.now());
-        self.clients[client].pending = Some(pending);
-        let machine = &mut self.hosts[at];
-        let local_time = machine.clock.set(now);
-        let Some(member) = machine.member.as_mut() else { return Ok(()) };
-        let ttl = match member.renew_lease(local_time, LeaseId(lease)) {
-            Renewal::Renewed { ttl } => Some(ttl),
-            Renewal::NotFound => None,
-            Renewal::ClearCheckpoint => {
-                let checkpoint = LeaseCheckpoint { id: lease, remaining_ttl: 0 };
-                let clear = LeaseCheckpointRequest { checkpoints: vec![checkpoint] };
-                let request = InternalRaftRequest {
-                    lease_checkpoint: Some(clear),
-                    ..InternalRaftRequest::default()
-                };
-                let id = member.propose(request.clone());
-                self.committed_state.record_proposal(id, request)?;
-                return self.step(at);
-            }
-            // The request waits until the lease has expired or another member is the leader.
-            Renewal::Expired | Renewal::NotPrimary => return Ok(()),
-        };
-        let delay = self.network.delay();
-        self.events.schedule_after(delay, Event::LeaseRenewed { client, request_number, ttl });
-        Ok(())
-    }
-
     pub(super) fn complete_renewal(
         &mut self,
         client: usize,
         request_number: u64,
         ttl: Option<i64>,
     ) -> CheckResult {
-        match &self.clients[client].pending {
+        match self.clients.get(client).and_then(|client| client.pending.as_ref()) {
             Some(pending) if pending.request_number == request_number => {
                 self.end(client, RequestResult::LeaseRenewed(ttl))
             }
@@ -487,11 +405,11 @@ impl Cluster {
     }
 
     /// Records the leases that have expired.
-    pub(super) fn record_expired_leases(&mut self) {
-        let at = self.now();
+    pub(super) fn record_expired_leases(&mut self) -> CheckResult {
         for id in std::mem::take(&mut self.committed_state.ended) {
             self.report.expired += 1;
-            self.history.leases.push(LeaseRecord::NotFound { id, at });
+            self.record_lease_end(id)?;
         }
+        Ok(())
     }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use proto::raftpb;
 
+use super::renewals::ForwardedRenewal;
+
 /// The position of a host in the list of hosts.
 pub(super) type HostIndex = usize;
 
@@ -43,10 +45,10 @@ pub(super) enum Event {
     Client { client: usize },
     /// A client's request times out.
     ClientTimeout { client: usize, request_number: u64 },
-    /// A lease renewal arrives at the leader.
-    RenewLease { client: usize, request_number: u64, at: HostIndex, lease: i64 },
-    /// The answer to a renewal arrives.
-    LeaseRenewed { client: usize, request_number: u64, ttl: Option<i64> },
+    /// A forwarded renewal or its response arrives.
+    Renewal { from: HostIndex, to: HostIndex, renewal: ForwardedRenewal },
+    /// A renewal of the client with many leases is due.
+    RenewHeldLease { lease: i64 },
     /// A watcher connects again.
     Watch { watcher: usize },
     /// A watcher of the v2 API connects again.
@@ -120,13 +122,7 @@ impl EventQueue {
     /// Removes all events of clients.
     pub(super) fn remove_client_events(&mut self) {
         self.events.retain(|_, event| {
-            !matches!(
-                event,
-                Event::Client { .. }
-                    | Event::ClientTimeout { .. }
-                    | Event::RenewLease { .. }
-                    | Event::LeaseRenewed { .. }
-            )
+            !matches!(event, Event::Client { .. } | Event::ClientTimeout { .. })
         });
     }
 }

@@ -19,6 +19,7 @@ impl Cluster {
         match self.plan.scenario {
             Scenario::FlappingLink => return self.flap_one_link(),
             Scenario::LeaderCrashes { others } => return self.crash_leader(others),
+            Scenario::LeaderFaults => return self.next_leader_fault(),
             Scenario::RandomFaults | Scenario::NoFaults => {}
         }
         let pause = 1 + self.random.below(2 * self.faults.pause_ms);
@@ -99,14 +100,18 @@ impl Cluster {
         if !self.hosts[host].is_running() {
             return Ok(());
         }
-        self.report.pauses += 1;
         let longest = [300, 2500, 8000][self.random.index(3)];
         let pause = Duration::from_millis(self.random.below(longest));
+        self.pause_host(host, pause);
+        Ok(())
+    }
+
+    pub(super) fn pause_host(&mut self, host: HostIndex, pause: Duration) {
+        self.report.pauses += 1;
         let until = self.now() + pause;
         self.hosts[host].paused_until = Some(until);
         let incarnation = self.hosts[host].incarnation;
         self.events.schedule_at(until, Event::Resume { host, incarnation });
-        Ok(())
     }
 
     fn partition(&mut self) -> CheckResult {
@@ -154,7 +159,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn cut_both(&mut self, one: HostIndex, other: HostIndex) {
+    pub(super) fn cut_both(&mut self, one: HostIndex, other: HostIndex) {
         if one != other {
             self.network.cut(one, other);
             self.network.cut(other, one);
@@ -222,11 +227,7 @@ impl Cluster {
         let host = self.any_host();
         let slow = [0, 2_000, 40_000, 400_000, 1_500_000][self.random.index(5)];
         let sync_duration = (slow > 0).then_some(Duration::from_micros(slow));
-        let machine = &mut self.hosts[host];
-        machine.sync_duration = sync_duration;
-        if let Some(member) = &mut machine.member {
-            member.sync_inline(sync_duration.is_none());
-        }
+        self.hosts[host].set_sync_duration(sync_duration);
         Ok(())
     }
 
@@ -276,7 +277,7 @@ impl Cluster {
         self.step(host)
     }
 
-    fn transfer(&mut self) -> CheckResult {
+    pub(super) fn transfer(&mut self) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
         let to = self.random.index(self.hosts.len());
         let id = self.hosts[to].id;

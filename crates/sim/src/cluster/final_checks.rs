@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use raft::StateRole;
-use state::LeaseId;
 
 use super::Cluster;
 use super::event_queue::{Event, HostIndex};
@@ -70,10 +69,10 @@ impl Cluster {
     fn renew_all(&mut self) {
         let (leases, now) = (self.committed_state.model.leases.clone(), self.now());
         for host in &mut self.hosts {
-            let local_time = host.clock.set(now);
+            host.clock.set(now);
             for id in leases.keys() {
                 if let Some(member) = &host.member {
-                    member.renew_lease(local_time, LeaseId(*id));
+                    let _ = member.renew_lease_here(*id).poll();
                 }
             }
         }
@@ -130,7 +129,7 @@ impl Cluster {
 
     /// Returns whether there is a leader that all members follow, and all have nearly the same
     /// commit index.
-    fn has_converged(&self) -> bool {
+    pub(super) fn has_converged(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(leads) = &self.hosts[leader].member else { return false };
         let status = leads.raft();

@@ -16,6 +16,7 @@ use proto::raftpb;
 use wal::{SnapshotId, Wal};
 
 use super::clock::HostClock;
+use super::renewals::{ActiveRenewal, ForwardedRenewal};
 use crate::digest::Digest;
 use crate::recording_disk::{RecordingDisk, RemovedSegments};
 use crate::recovery::{WAL, log_with_purged_segments};
@@ -26,6 +27,7 @@ use crate::reference::MAX_LEARNERS;
 pub(super) struct SentMessages {
     pub(super) messages: Vec<raftpb::Message>,
     pub(super) snapshots: Vec<(raftpb::Message, DbSnapshot)>,
+    renewals: Vec<ForwardedRenewal>,
 }
 
 /// Records the messages that a member sends to its peers.
@@ -44,7 +46,7 @@ impl PeerRecorder {
     }
 }
 
-/// Fails all requests to peers: the simulation only carries raft messages.
+/// Fails a request to a peer: the simulation only carries raft messages and renewals.
 fn unreachable_peer<T: Send + 'static>() -> PeerResponse<T> {
     let error = PeerError::Unreachable("only messages are carried".to_owned());
     Box::pin(std::future::ready(Err(error)))
@@ -72,8 +74,10 @@ impl PeerTransport for PeerRecorder {
         None
     }
 
-    fn renew_lease(&self, _: u64, _: i64) -> PeerResponse<i64> {
-        unreachable_peer()
+    fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {
+        let (renewal, response) = ForwardedRenewal::new(member, lease);
+        self.sent().renewals.push(renewal);
+        response
     }
 
     fn lease_time_to_live(&self, _: u64, _: i64, _: bool) -> PeerResponse<LeaseTimeToLive> {
@@ -101,6 +105,7 @@ pub(super) struct Host {
     removed_segments: RemovedSegments,
     pub(super) clock: HostClock,
     pub(super) member: Option<Stepped>,
+    pub(super) renewals: Vec<ActiveRenewal>,
     peers: Arc<PeerRecorder>,
     /// The member's id, 0 before the first start.
     pub(super) id: u64,
@@ -135,6 +140,7 @@ impl Host {
             removed_segments,
             clock: HostClock::new(start),
             member: None,
+            renewals: Vec::new(),
             peers: Arc::default(),
             id: 0,
             incarnation: 0,
@@ -179,6 +185,7 @@ impl Host {
     /// Crashes the process, or the whole machine if `cut` is set.
     pub(super) fn crash(&mut self, cut: bool) {
         self.member = None;
+        self.renewals.clear();
         self.incarnation += 1;
         self.paused_until = None;
         (self.wake, self.syncing) = (None, 0);
@@ -207,6 +214,17 @@ impl Host {
 
     pub(super) fn take_sent(&mut self) -> SentMessages {
         std::mem::take(&mut *self.peers.sent())
+    }
+
+    pub(super) fn take_forwarded_renewals(&mut self) -> Vec<ForwardedRenewal> {
+        std::mem::take(&mut self.peers.sent().renewals)
+    }
+
+    pub(super) fn set_sync_duration(&mut self, duration: Option<Duration>) {
+        self.sync_duration = duration;
+        if let Some(member) = &mut self.member {
+            member.sync_inline(duration.is_none());
+        }
     }
 
     pub(super) fn receive(&mut self, message: raftpb::Message, db: &[u8]) -> Result<(), Error> {

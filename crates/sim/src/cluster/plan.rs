@@ -46,6 +46,9 @@ pub enum Scenario {
     /// The leader and `others` other members crash together, and restart long after the next
     /// election. Links and disks have random speeds.
     LeaderCrashes { others: usize },
+    /// One leader after the other is frozen, stalled, cut off, killed or replaced, while a client
+    /// holds many leases.
+    LeaderFaults,
 }
 
 impl Scenario {
@@ -78,6 +81,10 @@ pub enum ClusterBug {
     FastClock,
     /// Leases never expire.
     EndlessLease,
+    /// The leader acknowledges a renewal while a checkpoint of its lease is not applied yet.
+    IgnoresProposedCheckpoint,
+    /// A forwarded renewal waits for the response of a leader that has been replaced.
+    WaitsForOldLeader,
     /// One member skips an entry.
     SkippedApply,
     /// No messages are delivered after the last fault.

@@ -1,6 +1,6 @@
 //! Tests that the checkers of clusters detect planted bugs.
 
-use sim::{Checker, ClusterBug, ClusterPlan, run_cluster};
+use sim::{Checker, ClusterBug, ClusterPlan, Scenario, run_cluster};
 
 /// Checks that one of these checkers detects the bug, in up to three seeds.
 #[track_caller]
@@ -77,6 +77,25 @@ fn detects_clocks_that_are_too_fast() {
 #[test]
 fn detects_a_lease_that_never_expires() {
     is_detected(ClusterBug::EndlessLease, &[Checker::Lease]);
+}
+
+/// Returns the first violation that a bug causes while leaders fail.
+fn violation_with_leader_faults(bug: ClusterBug) -> String {
+    let (scenario, members) = (Scenario::LeaderFaults, Some(3));
+    let plan = ClusterPlan { bug: Some(bug), scenario, members, ..ClusterPlan::default() };
+    (0..200).find_map(|seed| run_cluster(seed, plan).err()).expect("the bug is detected").what
+}
+
+#[test]
+fn detects_a_renewal_that_a_checkpoint_undoes() {
+    let violation = violation_with_leader_faults(ClusterBug::IgnoresProposedCheckpoint);
+    assert!(violation.contains("valid until"), "{violation}");
+}
+
+#[test]
+fn detects_a_renewal_that_waits_for_the_old_leader() {
+    let violation = violation_with_leader_faults(ClusterBug::WaitsForOldLeader);
+    assert!(violation.contains("although it was renewed on time"), "{violation}");
 }
 
 #[test]

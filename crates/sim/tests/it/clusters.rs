@@ -84,6 +84,16 @@ fn a_flapping_link_does_not_depose_the_leader() {
     }
 }
 
+#[test]
+fn a_client_keeps_its_leases_while_leaders_fail() {
+    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
+    let seeds = first..first + number("PINTLE_SEEDS").unwrap_or(24);
+    let scenario = Scenario::LeaderFaults;
+    let (sum, failed) = run_all(seeds, |seed| ClusterPlan { scenario, ..plan(seed) });
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(sum.renewals > 500 && sum.expired > 100, "{sum:?}");
+}
+
 /// A voter may be added after the last fault and must still be started. Watchers must find the few
 /// remaining members.
 #[test]

@@ -51,7 +51,8 @@ impl State {
             let id = LeaseId(checkpoint.id);
             let Some(lease) = leases.checkpoint(id, checkpoint.remaining_ttl) else { continue };
             noted.push((id, lease.remaining_ttl));
-            if persist {
+            // The db file may have a checkpoint from a time when they were persisted.
+            if persist || lease.remaining_ttl == 0 {
                 self.write([schema::lease_put(&lease)]);
             }
         }

@@ -12,8 +12,12 @@ use crate::LeaseId;
 ///   demote ◄────────────────────────────────────────────────── revoked(id) ◄────┘
 /// ```
 ///
-/// An expired lease is kept until its revoke is applied. It is reported again after
-/// `expired_retry_interval`, because the proposal may have been lost.
+/// A lease has expired once [`LeaseExpiry::expired`] has returned it; until then it can be renewed.
+/// It is kept until its revoke is applied, and is reported again after `expired_retry_interval`,
+/// because the proposal may have been lost.
+///
+/// The next leader starts a lease from its checkpoint. So no renewal succeeds while the lease has
+/// one, applied or only proposed.
 #[derive(Debug)]
 pub struct LeaseExpiry {
     options: LeaseExpiryOptions,
@@ -21,6 +25,10 @@ pub struct LeaseExpiry {
     deadlines: BTreeMap<LeaseId, Deadline>,
     expiry_queue: BTreeSet<(Duration, LeaseId)>,
     checkpoint_queue: BTreeSet<(Duration, LeaseId)>,
+    /// The leases of the last result of [`LeaseExpiry::next_checkpoints`].
+    proposed_checkpoints: BTreeSet<LeaseId>,
+    /// Leases whose renewal waits until their checkpoint is cleared.
+    checkpoints_to_clear: BTreeSet<LeaseId>,
 }
 
 /// Options of [`LeaseExpiry`].
@@ -28,9 +36,8 @@ pub struct LeaseExpiry {
 pub struct LeaseExpiryOptions {
     /// Time after which an expired lease is reported again if it has not been revoked.
     pub expired_retry_interval: Duration,
-    /// Interval between checkpoints of the remaining TTL of a long lease. Shorter leases are
-    /// checkpointed when they have not been renewed for a third of their TTL. `None` disables
-    /// checkpoints.
+    /// Interval between checkpoints of leases that have more than this time left. With `None`, no
+    /// checkpoints are taken, and stored ones do not shorten their leases.
     pub checkpoint_interval: Option<Duration>,
     /// The maximum number of leases that expire per second after a change of leader. Deadlines are
     /// spread accordingly.
@@ -55,9 +62,9 @@ pub enum Renewal {
         /// The granted TTL in seconds, for the reply.
         ttl: i64,
     },
-    /// A checkpoint has shortened the lease. The caller must propose a checkpoint with remaining
-    /// TTL 0, then renew again.
-    ClearCheckpoint,
+    /// The lease was renewed on this leader, but a checkpoint would shorten it on the next one. The
+    /// caller must wait until that is cleared, then renew again.
+    Checkpointed,
     /// The lease has expired and is being revoked. The caller must wait until it is gone and then
     /// reply "not found".
     Expired,
@@ -71,12 +78,20 @@ pub enum Renewal {
 struct Deadline {
     lease: Lease,
     expires: Duration,
-    /// The time in `expiry_queue`: when the lease expires or, if it has expired, when it is
-    /// reported again.
-    report_at: Duration,
+    /// The time in `expiry_queue`. A renewal does not move it, which would take most of its time.
+    check_at: Duration,
     checkpoint_at: Option<Duration>,
-    /// Whether the lease was renewed after it was granted or after this member became the leader.
-    is_renewed: bool,
+    phase: Phase,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Granted before this member became the leader, and not renewed since.
+    Inherited,
+    /// Granted or renewed by this leader.
+    Active,
+    /// Its revoke was proposed.
+    Expired,
 }
 
 impl LeaseExpiry {
@@ -88,6 +103,8 @@ impl LeaseExpiry {
             deadlines: BTreeMap::new(),
             expiry_queue: BTreeSet::new(),
             checkpoint_queue: BTreeSet::new(),
+            proposed_checkpoints: BTreeSet::new(),
+            checkpoints_to_clear: BTreeSet::new(),
         }
     }
 
@@ -96,44 +113,54 @@ impl LeaseExpiry {
         self.primary
     }
 
+    /// Returns whether there are no deadlines.
+    pub fn is_empty(&self) -> bool {
+        self.deadlines.is_empty()
+    }
+
     /// Starts all deadlines. Called when this member leads and has applied all entries of earlier
-    /// terms. Every lease gets its remaining TTL plus `extend`: one election timeout, during which
-    /// no client could renew it.
+    /// terms. Every lease gets its TTL or its checkpoint, plus `extend`.
+    ///
+    /// Leases in `unrenewed` get the time that is listed there instead, but at least `extend`. It
+    /// must be the last result of [`LeaseExpiry::unrenewed`] on the previous leader.
     pub fn promote(
         &mut self,
         now: Duration,
         extend: Duration,
         leases: impl IntoIterator<Item = Lease>,
+        unrenewed: &BTreeMap<LeaseId, Duration>,
     ) {
         self.demote();
         self.primary = true;
         for lease in leases {
-            self.insert(now, lease, expiry_time(now + extend, lease));
+            let left = match (unrenewed.get(&lease.id), self.options.checkpoint_interval) {
+                (Some(left), _) => extend.max(*left),
+                (None, Some(_)) => extend + seconds(lease.seconds_left()),
+                (None, None) => extend + seconds(lease.ttl),
+            };
+            self.insert(now, lease, left, Phase::Inherited);
         }
         if self.deadlines.len() >= self.options.revoke_rate {
-            self.spread(now, extend);
+            self.spread(now);
         }
     }
 
     /// Removes all deadlines. Called when this member no longer leads.
     pub fn demote(&mut self) {
-        self.primary = false;
-        self.deadlines.clear();
-        self.expiry_queue.clear();
-        self.checkpoint_queue.clear();
+        *self = Self::new(self.options);
     }
 
     /// Starts the deadline of a lease whose grant was applied.
     pub fn granted(&mut self, now: Duration, lease: Lease) {
         if self.primary {
-            self.insert(now, lease, expiry_time(now, lease));
+            self.insert(now, lease, seconds(lease.ttl), Phase::Active);
         }
     }
 
     /// Removes the deadline of a lease whose revoke was applied.
     pub fn revoked(&mut self, id: LeaseId) {
         if let Some(deadline) = self.deadlines.remove(&id) {
-            self.expiry_queue.remove(&(deadline.report_at, id));
+            self.expiry_queue.remove(&(deadline.check_at, id));
             if let Some(at) = deadline.checkpoint_at {
                 self.checkpoint_queue.remove(&(at, id));
             }
@@ -153,54 +180,53 @@ impl LeaseExpiry {
         if !self.primary {
             return Renewal::NotPrimary;
         }
-        let Some(deadline) = self.deadlines.get(&id).copied() else { return Renewal::NotFound };
-        if deadline.expires <= now {
+        let Some(deadline) = self.deadlines.get_mut(&id) else { return Renewal::NotFound };
+        if deadline.phase == Phase::Expired {
             return Renewal::Expired;
         }
-        // This applies even if this leader takes no checkpoints itself. In etcd the lease would
-        // then live only for the remaining TTL, although the client is told the full one.
-        if deadline.lease.remaining_ttl > 0 {
-            return Renewal::ClearCheckpoint;
+        deadline.phase = Phase::Active;
+        deadline.expires = now.saturating_add(seconds(deadline.lease.ttl));
+        if deadline.expires < deadline.check_at {
+            // The extension of a new leader ends with the first renewal.
+            self.expiry_queue.remove(&(deadline.check_at, id));
+            deadline.check_at = deadline.expires;
+            self.expiry_queue.insert((deadline.check_at, id));
         }
-        self.move_deadline(id, expiry_time(now, deadline.lease));
-        if let Some(deadline) = self.deadlines.get_mut(&id) {
-            deadline.is_renewed = true;
+        if deadline.lease.remaining_ttl > 0 || self.proposed_checkpoints.contains(&id) {
+            self.checkpoints_to_clear.insert(id);
+            return Renewal::Checkpointed;
         }
         Renewal::Renewed { ttl: deadline.lease.ttl }
     }
 
-    /// Returns up to `limit` expired leases, the longest expired first. Each one is returned once
-    /// per [`LeaseExpiryOptions::expired_retry_interval`].
-    pub fn expired(&mut self, now: Duration, limit: usize) -> Vec<LeaseId> {
+    /// Returns up to `limit` leases whose deadline is not after `until`, the earliest first. Each
+    /// one is returned once per [`LeaseExpiryOptions::expired_retry_interval`].
+    pub fn expired(&mut self, until: Duration, limit: usize) -> Vec<LeaseId> {
         let mut expired = Vec::new();
-        while expired.len() < limit {
-            let Some(&(at, id)) = self.expiry_queue.first() else { break };
-            if at > now {
-                break;
-            }
-            self.expiry_queue.pop_first();
-            if let Some(deadline) = self.deadlines.get_mut(&id) {
-                deadline.report_at = now + self.options.expired_retry_interval;
-                self.expiry_queue.insert((deadline.report_at, id));
+        while expired.len() < limit
+            && let Some((at, id)) = pop_due(&mut self.expiry_queue, until)
+        {
+            let Some(deadline) = self.deadlines.get_mut(&id) else { continue };
+            if deadline.expires > at {
+                deadline.check_at = deadline.expires;
+            } else {
+                deadline.check_at = until + self.options.expired_retry_interval;
+                deadline.phase = Phase::Expired;
                 expired.push(id);
             }
+            self.expiry_queue.insert((deadline.check_at, id));
         }
         expired
     }
 
-    /// Returns when [`LeaseExpiry::expired`] or [`LeaseExpiry::due_checkpoints`] next returns a
-    /// lease.
-    pub fn next_wakeup(&self) -> Option<Duration> {
-        let next_times = [self.expiry_queue.first(), self.checkpoint_queue.first()];
-        next_times.into_iter().flatten().map(|(at, _)| *at).min()
-    }
-
-    /// Returns the remaining TTL in whole seconds, which is negative for an expired lease. Returns
-    /// `None` if the lease does not exist or this member is not the primary.
+    /// Returns the remaining TTL in whole seconds, which is negative only for an expired lease.
+    /// Returns `None` if the lease does not exist or this member is not the primary.
     pub fn remaining(&self, now: Duration, id: LeaseId) -> Option<i64> {
-        let deadline = self.deadlines.get(&id)?;
-        let left = nanos(deadline.expires) - nanos(now);
-        Some(i64::try_from(left / NANOS_PER_SECOND).unwrap_or(i64::MAX))
+        let Deadline { expires, phase, .. } = *self.deadlines.get(&id)?;
+        Some(match phase {
+            Phase::Expired => -floor_seconds(now.saturating_sub(expires)),
+            Phase::Inherited | Phase::Active => floor_seconds(expires.saturating_sub(now)),
+        })
     }
 
     /// Returns the expiry times of all leases, ordered by lease id. etcd's leader lists leases by
@@ -215,65 +241,45 @@ impl LeaseExpiry {
         times.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Returns up to `limit` leases that need a checkpoint, with their remaining TTL in seconds,
-    /// rounded up.
-    pub fn due_checkpoints(&mut self, now: Duration, limit: usize) -> Vec<(LeaseId, i64)> {
-        let Some(interval) = self.options.checkpoint_interval else { return Vec::new() };
-        let mut due = Vec::new();
-        while due.len() < limit {
-            let Some(&(at, id)) = self.checkpoint_queue.first() else { break };
-            if at > now {
-                break;
-            }
-            self.checkpoint_queue.pop_first();
-            let Some(deadline) = self.deadlines.get_mut(&id) else { continue };
-            deadline.checkpoint_at = None;
-            if deadline.expires <= now {
-                continue;
-            }
-            let left = deadline.expires.saturating_sub(now);
-            if needs_checkpoint(left, recorded_remaining(deadline.lease), interval) {
-                due.push((id, ceil_seconds(left)));
-            } else {
-                // The lease was renewed: check again later.
-                self.schedule_checkpoint(now, id);
+    /// Returns up to `limit` checkpoints to propose: a lease with its remaining TTL in seconds,
+    /// rounded up, or with 0 to clear its checkpoint. Those of the previous call must have been
+    /// applied, or refused by raft.
+    pub fn next_checkpoints(&mut self, now: Duration, limit: usize) -> Vec<(LeaseId, i64)> {
+        let mut checkpoints = Vec::new();
+        while checkpoints.len() < limit
+            && let Some(id) = self.checkpoints_to_clear.pop_first()
+        {
+            if self.deadlines.get(&id).is_some_and(|deadline| deadline.lease.remaining_ttl > 0) {
+                checkpoints.push((id, 0));
             }
         }
-        due
-    }
-
-    /// Returns checkpoints for all leases that need one before this member stops or hands over the
-    /// leadership. `extend` is subtracted from the remaining TTLs, because the next
-    /// [`LeaseExpiry::promote`] adds it. Otherwise every restart would extend the leases.
-    pub fn final_checkpoints(&self, now: Duration, extend: Duration) -> Vec<(LeaseId, i64)> {
-        let Some(interval) = self.options.checkpoint_interval else { return Vec::new() };
-        let mut last = Vec::new();
-        for Deadline { lease, expires, is_renewed, .. } in self.deadlines.values() {
-            let left = expires.saturating_sub(now);
-            let rest = ceil_seconds(left.saturating_sub(extend)).max(1);
-            let is_unrenewed = !is_renewed && rest < lease.seconds_left();
-            if is_unrenewed || needs_checkpoint(left, recorded_remaining(*lease), interval) {
-                last.push((lease.id, rest));
+        while checkpoints.len() < limit
+            && let Some((_, id)) = pop_due(&mut self.checkpoint_queue, now)
+        {
+            let Some(deadline) = self.deadlines.get(&id) else { continue };
+            let left = ceil_seconds(deadline.expires.saturating_sub(now));
+            if (1..deadline.lease.ttl).contains(&left) {
+                checkpoints.push((id, left));
             }
+            self.schedule_checkpoint(now, id);
         }
-        last
+        self.proposed_checkpoints = checkpoints.iter().map(|(id, _)| *id).collect();
+        checkpoints
     }
 
-    fn insert(&mut self, now: Duration, lease: Lease, expires: Duration) {
+    /// Returns the remaining time of the leases that this leader has neither granted nor renewed.
+    pub fn unrenewed(&self, now: Duration) -> BTreeMap<LeaseId, Duration> {
+        let inherited = self.deadlines.iter().filter(|(_, it)| it.phase == Phase::Inherited);
+        inherited.map(|(id, deadline)| (*id, deadline.expires.saturating_sub(now))).collect()
+    }
+
+    fn insert(&mut self, now: Duration, lease: Lease, left: Duration, phase: Phase) {
         self.revoked(lease.id);
-        let deadline =
-            Deadline { lease, expires, report_at: expires, checkpoint_at: None, is_renewed: false };
+        let expires = now.saturating_add(left);
+        let deadline = Deadline { lease, expires, check_at: expires, checkpoint_at: None, phase };
         self.deadlines.insert(lease.id, deadline);
         self.expiry_queue.insert((expires, lease.id));
         self.schedule_checkpoint(now, lease.id);
-    }
-
-    fn move_deadline(&mut self, id: LeaseId, expires: Duration) {
-        let Some(deadline) = self.deadlines.get_mut(&id) else { return };
-        self.expiry_queue.remove(&(deadline.report_at, id));
-        deadline.expires = expires;
-        deadline.report_at = expires;
-        self.expiry_queue.insert((expires, id));
     }
 
     fn schedule_checkpoint(&mut self, now: Duration, id: LeaseId) {
@@ -282,25 +288,16 @@ impl LeaseExpiry {
         if let Some(at) = deadline.checkpoint_at.take() {
             self.checkpoint_queue.remove(&(at, id));
         }
-        let recorded = recorded_remaining(deadline.lease);
-        if recorded < MIN_CHECKPOINT_TTL {
-            return;
+        if seconds(deadline.lease.seconds_left()) > interval {
+            deadline.checkpoint_at = Some(now + interval);
+            self.checkpoint_queue.insert((now + interval, id));
         }
-        let at = match recorded > interval {
-            true => now + interval,
-            // If the lease is renewed in the meantime, the checkpoint is rescheduled at this time.
-            false => {
-                deadline.expires.saturating_sub(recorded.mul_f64(CHECKPOINT_FRACTION)).max(now)
-            }
-        };
-        deadline.checkpoint_at = Some(at);
-        self.checkpoint_queue.insert((at, id));
     }
 
     /// Spreads the deadlines if too many leases expire in the same second. After a change of leader
     /// all deadlines start at the same time, and revoking all these leases at once would overload
     /// the cluster. Only three quarters of the rate are used, which leaves room for other leases.
-    fn spread(&mut self, now: Duration, extend: Duration) {
+    fn spread(&mut self, now: Duration) {
         let target = (self.options.revoke_rate * 3 / 4).max(1);
         let order = self.sorted_by_expiry();
         let mut base = None;
@@ -326,43 +323,30 @@ impl LeaseExpiry {
             let late = Duration::from_secs(1).mul_f64(count as f64 / target as f64);
             let delay = late.saturating_sub(remaining.saturating_sub(base));
             window = base + delay;
-            self.move_deadline(id, expiry_time(now + extend + delay, lease));
+            self.insert(now, lease, remaining + delay, Phase::Inherited);
         }
     }
 }
 
-/// A lease needs a checkpoint when at most this fraction of its TTL remains. It is below two thirds
-/// because clients renew a lease after a third of its TTL and should not cause a checkpoint each
-/// time.
-const CHECKPOINT_FRACTION: f64 = 0.65;
-/// Leases with a shorter TTL are not checkpointed, because a restart takes about as long.
-const MIN_CHECKPOINT_TTL: Duration = Duration::from_secs(3);
+/// Removes the first element of a queue if its time is not after `until`.
+fn pop_due(
+    queue: &mut BTreeSet<(Duration, LeaseId)>,
+    until: Duration,
+) -> Option<(Duration, LeaseId)> {
+    queue.first().filter(|(at, _)| *at <= until)?;
+    queue.pop_first()
+}
 
-/// Converts a duration to seconds, rounded up.
+fn seconds(ttl: i64) -> Duration {
+    Duration::from_secs(u64::try_from(ttl).unwrap_or(0))
+}
+
+fn floor_seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
 fn ceil_seconds(time: Duration) -> i64 {
-    i64::try_from(time.as_secs() + u64::from(time.subsec_nanos() > 0)).unwrap_or(i64::MAX)
-}
-
-/// Returns the remaining TTL that the next leader would start from.
-fn recorded_remaining(lease: Lease) -> Duration {
-    Duration::from_secs(u64::try_from(lease.seconds_left()).unwrap_or(0))
-}
-
-/// Returns whether the remaining TTL is so much shorter than the recorded one that it needs a
-/// checkpoint.
-fn needs_checkpoint(left: Duration, recorded: Duration, interval: Duration) -> bool {
-    let lost = recorded.saturating_sub(left);
-    (recorded > interval && lost > interval / 2) || left <= recorded.mul_f64(CHECKPOINT_FRACTION)
-}
-
-const NANOS_PER_SECOND: i128 = 1_000_000_000;
-
-fn nanos(time: Duration) -> i128 {
-    i128::try_from(time.as_nanos()).unwrap_or(i128::MAX)
-}
-
-fn expiry_time(start: Duration, lease: Lease) -> Duration {
-    start.saturating_add(recorded_remaining(lease))
+    floor_seconds(time).saturating_add(i64::from(time.subsec_nanos() > 0))
 }
 
 #[cfg(test)]
@@ -379,7 +363,7 @@ mod tests {
 
     fn primary(options: LeaseExpiryOptions, leases: &[Lease]) -> LeaseExpiry {
         let mut expiry = LeaseExpiry::new(options);
-        expiry.promote(Duration::ZERO, Duration::ZERO, leases.iter().copied());
+        expiry.promote(Duration::ZERO, Duration::ZERO, leases.iter().copied(), &BTreeMap::new());
         expiry
     }
 
@@ -390,17 +374,16 @@ mod tests {
         assert_eq!(expiry.renew(secs(1), LeaseId(1)), Renewal::NotPrimary);
         assert_eq!(expiry.expired(secs(100), 10), []);
         assert_eq!(expiry.remaining(secs(1), LeaseId(1)), None);
-        expiry.promote(secs(100), secs(1), [lease(1, 5)]);
+        expiry.promote(secs(100), secs(1), [lease(1, 5)], &BTreeMap::new());
         assert_eq!(expiry.remaining(secs(100), LeaseId(1)), Some(6));
         expiry.demote();
         assert_eq!(expiry.expired(secs(1000), 10), []);
-        assert_eq!(expiry.next_wakeup(), None);
+        assert!(expiry.is_empty());
     }
 
     #[test]
     fn an_expired_lease_is_reported_again_until_it_is_revoked() {
         let mut expiry = primary(LeaseExpiryOptions::default(), &[lease(1, 5), lease(2, 3)]);
-        assert_eq!(expiry.next_wakeup(), Some(secs(3)));
         assert_eq!(expiry.expired(secs(2), 10), []);
         assert_eq!(expiry.expired(secs(5), 1), [LeaseId(2)]);
         assert_eq!(expiry.expired(secs(5), 10), [LeaseId(1)]);
@@ -422,91 +405,68 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_starts_from_the_checkpointed_ttl() {
-        let mut expiry = LeaseExpiry::new(LeaseExpiryOptions::default());
-        expiry.promote(secs(10), secs(1), [Lease { remaining_ttl: 30, ..lease(1, 600) }]);
-        assert_eq!(expiry.remaining(secs(10), LeaseId(1)), Some(31));
-        // This leader takes no checkpoints, but the renewed lease must still live as long as the
-        // client is told.
-        assert_eq!(expiry.renew(secs(20), LeaseId(1)), Renewal::ClearCheckpoint);
-        assert_eq!(expiry.remaining(secs(20), LeaseId(1)), Some(21));
-        expiry.checkpointed(secs(20), LeaseId(1), 0);
-        assert_eq!(expiry.renew(secs(20), LeaseId(1)), Renewal::Renewed { ttl: 600 });
-        assert_eq!(expiry.remaining(secs(20), LeaseId(1)), Some(600));
+    fn an_overdue_lease_can_be_renewed_until_its_revoke_is_proposed() {
+        let mut expiry = primary(LeaseExpiryOptions::default(), &[lease(1, 5)]);
+        assert_eq!(expiry.remaining(secs(20), LeaseId(1)), Some(0));
+        assert_eq!(expiry.renew(secs(20), LeaseId(1)), Renewal::Renewed { ttl: 5 });
+        assert_eq!(expiry.expired(secs(24), 10), []);
+        assert_eq!(expiry.expired(secs(25), 10), [LeaseId(1)]);
+        // This thread has read the clock before the other one.
+        assert_eq!(expiry.renew(secs(24), LeaseId(1)), Renewal::Expired);
+    }
+
+    fn with_checkpoints() -> LeaseExpiryOptions {
+        LeaseExpiryOptions { checkpoint_interval: Some(secs(300)), ..LeaseExpiryOptions::default() }
     }
 
     #[test]
-    fn checkpoints_are_due_at_each_interval_and_cleared_by_a_renewal() {
-        let options = LeaseExpiryOptions {
-            checkpoint_interval: Some(secs(300)),
-            ..LeaseExpiryOptions::default()
-        };
-        let mut expiry = primary(options, &[lease(1, 600), lease(2, 2)]);
-        assert_eq!(expiry.due_checkpoints(secs(299), 10), []);
+    fn a_stored_checkpoint_counts_only_if_enabled_and_is_cleared_before_a_renewal() {
+        for (options, left) in [(with_checkpoints(), 31), (LeaseExpiryOptions::default(), 601)] {
+            let mut expiry = LeaseExpiry::new(options);
+            let stored = Lease { remaining_ttl: 30, ..lease(1, 600) };
+            expiry.promote(secs(10), secs(1), [stored], &BTreeMap::new());
+            assert_eq!(expiry.remaining(secs(10), LeaseId(1)), Some(left));
+            assert_eq!(expiry.renew(secs(20), LeaseId(1)), Renewal::Checkpointed);
+            assert_eq!(expiry.next_checkpoints(secs(20), 10), [(LeaseId(1), 0)]);
+            expiry.checkpointed(secs(20), LeaseId(1), 0);
+            assert_eq!(expiry.next_checkpoints(secs(20), 10), []);
+            assert_eq!(expiry.renew(secs(20), LeaseId(1)), Renewal::Renewed { ttl: 600 });
+        }
+    }
+
+    #[test]
+    fn a_renewal_waits_for_a_proposed_checkpoint_and_clears_it() {
+        let mut expiry = primary(with_checkpoints(), &[lease(1, 600), lease(2, 300)]);
+        assert_eq!(expiry.next_checkpoints(secs(299), 10), []);
         let now = Duration::from_millis(300_500);
-        assert_eq!(expiry.due_checkpoints(now, 10), [(LeaseId(1), 300)]);
-        assert_eq!(expiry.due_checkpoints(secs(599), 10), []);
+        assert_eq!(expiry.next_checkpoints(now, 10), [(LeaseId(1), 300)]);
+        assert_eq!(expiry.renew(now, LeaseId(1)), Renewal::Checkpointed);
         expiry.checkpointed(now, LeaseId(1), 300);
-        assert_eq!(expiry.renew(secs(301), LeaseId(1)), Renewal::ClearCheckpoint);
+        assert_eq!(expiry.next_checkpoints(now, 10), [(LeaseId(1), 0)]);
+        assert_eq!(expiry.renew(now, LeaseId(1)), Renewal::Checkpointed);
         expiry.checkpointed(secs(301), LeaseId(1), 0);
+        assert_eq!(expiry.next_checkpoints(secs(301), 10), []);
         assert_eq!(expiry.renew(secs(301), LeaseId(1)), Renewal::Renewed { ttl: 600 });
-        assert_eq!(expiry.remaining(secs(301), LeaseId(1)), Some(600));
-        assert_eq!(expiry.due_checkpoints(secs(602), 10), [(LeaseId(1), 299)]);
+        assert_eq!(expiry.next_checkpoints(secs(602), 10), [(LeaseId(1), 299)]);
     }
 
     #[test]
     fn a_renewal_postpones_the_checkpoint() {
-        let options = LeaseExpiryOptions {
-            checkpoint_interval: Some(secs(300)),
-            ..LeaseExpiryOptions::default()
-        };
-        let mut expiry = primary(options, &[lease(1, 600)]);
+        let mut expiry = primary(with_checkpoints(), &[lease(1, 600)]);
         expiry.renew(secs(300), LeaseId(1));
-        assert_eq!(expiry.due_checkpoints(secs(300), 10), []);
-        assert_eq!(expiry.due_checkpoints(secs(600), 10), [(LeaseId(1), 300)]);
+        assert_eq!(expiry.next_checkpoints(secs(300), 10), []);
+        assert_eq!(expiry.next_checkpoints(secs(600), 10), [(LeaseId(1), 300)]);
     }
 
     #[test]
-    fn a_short_lease_is_checkpointed_only_if_nobody_renews_it() {
-        let options = LeaseExpiryOptions {
-            checkpoint_interval: Some(secs(300)),
-            ..LeaseExpiryOptions::default()
-        };
-        let mut expiry = primary(options, &[lease(1, 10), lease(2, 10)]);
-        let mut written = Vec::new();
-        for second in 1..10 {
-            if second % 3 == 0 {
-                assert_eq!(expiry.renew(secs(second), LeaseId(2)), Renewal::Renewed { ttl: 10 });
-            }
-            for (id, left) in expiry.due_checkpoints(secs(second), 10) {
-                expiry.checkpointed(secs(second), id, left);
-                written.push((second, id.0, left));
-            }
-        }
-        assert_eq!(written, [(4, 1, 6), (7, 1, 3), (9, 1, 1)]);
-    }
-
-    #[test]
-    fn an_unrenewed_lease_expires_even_if_the_leader_restarts_often() {
-        let options = LeaseExpiryOptions {
-            checkpoint_interval: Some(secs(300)),
-            ..LeaseExpiryOptions::default()
-        };
-        let (mut gone, mut renewed) = (lease(1, 8), lease(2, 8));
-        let mut now = Duration::ZERO;
-        let ends = (1..).find(|_| {
-            let mut expiry = LeaseExpiry::new(options);
-            expiry.promote(now, secs(1), [gone, renewed]);
-            now += secs(2);
-            assert_eq!(expiry.renew(now, LeaseId(2)), Renewal::Renewed { ttl: 8 });
-            now += Duration::from_millis(900);
-            let last = expiry.final_checkpoints(now, secs(1));
-            let left = |id: i64| last.iter().find(|(it, _)| it.0 == id).map(|(_, left)| *left);
-            gone.remaining_ttl = left(1).unwrap_or(gone.remaining_ttl);
-            renewed.remaining_ttl = left(2).unwrap_or(0);
-            expiry.expired(now, 10) == [LeaseId(1)]
-        });
-        assert_eq!(ends, Some(5));
+    fn only_inherited_leases_without_a_renewal_continue_from_their_remaining_time() {
+        let leases = [lease(1, 8), lease(2, 8), lease(3, 8)];
+        let mut expiry = primary(LeaseExpiryOptions::default(), &leases[..2]);
+        expiry.renew(secs(1), LeaseId(2));
+        expiry.granted(secs(1), leases[2]);
+        let unrenewed = expiry.unrenewed(secs(3));
+        expiry.promote(secs(50), secs(1), leases, &unrenewed);
+        assert_eq!(leases.map(|it| expiry.remaining(secs(50), it.id)), [5, 9, 9].map(Some));
     }
 
     #[test]
