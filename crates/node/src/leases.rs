@@ -12,9 +12,9 @@
 //! than that long ago (`lessor`), and if no checkpoint would shorten the lease
 //! ([`state::LeaseExpiry`]).
 //!
-//! For the second, no renewal waits for another one, a forwarded renewal is repeated as soon as the
-//! leader changes (`crate::forward`), and a leader that was out of reach gives the waiting renewals
-//! time to arrive (`crate::raft_loop::leases`).
+//! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
+//! repeated as soon as the leader changes (`crate::forward`), and a leader that was out of reach
+//! gives the waiting renewals time to arrive (`crate::raft_loop::leases`).
 //!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
 
@@ -65,7 +65,8 @@ impl Node {
     /// those that are unknown, expired or checkpointed get `None`: [`Node::renew_lease_here`] has
     /// their answers.
     pub async fn renew_leases_here(&self, ids: &[i64]) -> Result<Vec<Option<i64>>, Error> {
-        let renewal = self.context.ask_lessor(|lessor, now, at| lessor.renew_many(now, at, ids));
+        let arrived = self.now();
+        let renewal = self.context.ask_lessor(|lessor, now| lessor.renew_many(now, arrived, ids));
         let ttls = self.within_request_timeout(renewal).await?;
         metrics::LEASES_RENEWED.inc_by(ttls.iter().flatten().count() as u64);
         Ok(ttls)
@@ -93,8 +94,11 @@ impl Node {
         id: i64,
         keys: bool,
     ) -> Result<Option<LeaseTimeToLive>, Error> {
-        let id = LeaseId(id);
-        let remaining = self.context.ask_lessor(|lessor, now, at| lessor.remaining(now, at, id));
+        let (id, arrived) = (LeaseId(id), self.now());
+        let remaining = async {
+            self.context.member_status.wait_until_applied().await;
+            self.context.ask_lessor(|lessor, now| lessor.remaining(now, arrived, id)).await
+        };
         let remaining = self.within_request_timeout(remaining).await?;
         let leases = &self.shared.views().leases;
         Ok(remaining.zip(leases.lease(id)).map(|(remaining_seconds, lease)| LeaseTimeToLive {
@@ -130,29 +134,30 @@ impl Context {
 
     /// As [`Node::renew_lease_here`], without a time limit.
     pub(crate) async fn renew_lease_here(&self, id: i64) -> Result<Option<i64>, Error> {
-        let ttl = self.ask_lessor(|lessor, now, at| lessor.renew(now, at, LeaseId(id))).await?;
+        let arrived = self.environment.clock.now();
+        let renew = || self.ask_lessor(|lessor, now| lessor.renew(now, arrived, LeaseId(id)));
+        let mut ttl = renew().await?;
+        if ttl.is_none() {
+            // A follower may have acknowledged the grant before this member has applied it.
+            self.member_status.wait_until_applied().await;
+            ttl = renew().await?;
+        }
         metrics::LEASES_RENEWED.inc_by(u64::from(ttl.is_some()));
         Ok(ttl)
     }
 
-    /// Calls `ask` with the current time and the arrival time of the request, until it has an
-    /// answer or this member does not lead.
+    /// Calls `ask` with the current time until it has an answer or this member does not lead.
     async fn ask_lessor<T>(
         &self,
-        ask: impl Fn(&mut Lessor, Duration, Duration) -> Poll<T>,
+        ask: impl Fn(&mut Lessor, Duration) -> Poll<T>,
     ) -> Result<T, Error> {
         let (clock, status) = (&self.environment.clock, &self.member_status);
-        let arrived = clock.now();
-        // Other voters may have acknowledged a grant or a revoke that is not applied here yet.
-        if !status.reads_without_quorum.is_set() {
-            status.wait_applied(status.committed.read()).await;
-        }
         loop {
             let changed = self.lessor.changed.notified();
             if status.stopped.is_set() || status.leader.read() != self.member_id {
                 return Err(Error::NotPrimary);
             }
-            if let Poll::Ready(answer) = ask(&mut self.lessor.lock(), clock.now(), arrived) {
+            if let Poll::Ready(answer) = ask(&mut self.lessor.lock(), clock.now()) {
                 return Ok(answer);
             }
             self.wake();

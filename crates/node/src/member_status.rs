@@ -66,8 +66,9 @@ impl MemberStatus {
         self.applied_changed.notify_waiters();
     }
 
-    /// Waits until the entry with this index is applied.
-    pub(crate) async fn wait_applied(&self, index: u64) {
+    /// Waits until all entries that are committed now are applied.
+    pub(crate) async fn wait_until_applied(&self) {
+        let index = self.committed.read();
         loop {
             let changed = self.applied_changed.notified();
             if self.applied.read() >= index {

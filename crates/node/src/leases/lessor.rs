@@ -11,7 +11,7 @@
 //!
 //! "Not found" needs a round that began after the request: a successor may have granted the lease.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
@@ -50,6 +50,9 @@ impl SharedLessor {
 #[derive(Debug)]
 pub(crate) struct Lessor {
     pub(crate) expiry: LeaseExpiry,
+    /// Leases whose revoke is in the log but not applied. A follower with a faster disk may have
+    /// acknowledged it already, so their renewals wait.
+    pub(crate) proposed_revokes: BTreeSet<LeaseId>,
     /// Whether this member is the only voter, which needs no confirmation.
     pub(crate) is_sole_voter: bool,
     /// Whether this member is transferring its leadership.
@@ -74,6 +77,7 @@ impl Lessor {
                 checkpoint_interval: takes_checkpoints.then_some(options.lease_checkpoint_interval),
                 ..LeaseExpiryOptions::default()
             }),
+            proposed_revokes: BTreeSet::new(),
             is_sole_voter: false,
             is_transferring: false,
             election_timeout: options.tick * options.election_ticks,
@@ -99,6 +103,7 @@ impl Lessor {
     /// Removes all deadlines and confirmations.
     pub(crate) fn demote(&mut self) {
         self.expiry.demote();
+        self.proposed_revokes.clear();
         self.rounds.clear();
         (self.confirmed, self.needed_after) = (None, None);
     }
@@ -110,7 +115,7 @@ impl Lessor {
         arrived: Duration,
         id: LeaseId,
     ) -> Poll<Option<i64>> {
-        match self.expiry.renew(now.max(self.overlap_end), id) {
+        match self.move_deadline(now, id) {
             Renewal::Renewed { ttl } => self.confirmed_recently(arrived).map(|()| Some(ttl)),
             Renewal::NotFound => self.confirmed_after(arrived).map(|()| None),
             Renewal::Checkpointed | Renewal::Expired | Renewal::NotPrimary => Poll::Pending,
@@ -124,7 +129,7 @@ impl Lessor {
         arrived: Duration,
         ids: &[i64],
     ) -> Poll<Vec<Option<i64>>> {
-        let renew = |id: &i64| match self.expiry.renew(now.max(self.overlap_end), LeaseId(*id)) {
+        let renew = |id: &i64| match self.move_deadline(now, LeaseId(*id)) {
             Renewal::Renewed { ttl } => Some(ttl),
             _ => None,
         };
@@ -143,6 +148,12 @@ impl Lessor {
             Some(left) => self.confirmed_recently(arrived).map(|()| Some(left)),
             None => self.confirmed_after(arrived).map(|()| None),
         }
+    }
+
+    fn move_deadline(&mut self, now: Duration, id: LeaseId) -> Renewal {
+        // The revoke may be rejected.
+        let renewal = self.expiry.renew(now.max(self.overlap_end), id);
+        if self.proposed_revokes.contains(&id) { Renewal::Expired } else { renewal }
     }
 
     fn confirmed_recently(&mut self, arrived: Duration) -> Poll<()> {

@@ -111,6 +111,10 @@ impl RaftLoop {
             lifecycle_log::auth_changed(request);
         }
         self.handle_effect(applied.effect);
+        if let Some(revoke) = &request.lease_revoke {
+            self.context.lessor.lock().proposed_revokes.remove(&state::LeaseId(revoke.id));
+            self.context.lessor.changed.notify_waiters();
+        }
         if applied.needs_no_space_alarm {
             self.raise_no_space_alarm();
         }
@@ -184,7 +188,6 @@ impl RaftLoop {
             Effect::LeaseRevoked(id) => {
                 metrics::LEASES_REVOKED.inc();
                 self.context.lessor.lock().expiry.revoked(id);
-                self.context.lessor.changed.notify_waiters();
             }
             Effect::LeasesCheckpointed(checkpoints) => {
                 let mut lessor = self.context.lessor.lock();

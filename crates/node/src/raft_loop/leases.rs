@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
+use proto::Message as _;
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
 };
+use raft::{Entry, EntryBody};
 use state::{EntryId, LeaseId};
 
 use super::RaftLoop;
 use super::read_index::round_context;
 use crate::leases::unrenewed_file;
 use crate::metrics;
+use crate::wire::Payload;
 
 /// Interval of checks for expired leases.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -18,6 +21,8 @@ const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const LEASE_BATCH_PAUSE: Duration = Duration::from_millis(50);
 /// Limit on leases that expire or are checkpointed in one batch.
 const LEASE_BATCH: usize = 1000;
+/// The first byte of an encoded request to revoke a lease: field 9, with a length.
+const REVOKE_TAG: u8 = (9 << 3) | 2;
 
 /// The times at which work for leases is due.
 #[derive(Debug)]
@@ -69,6 +74,20 @@ impl RaftLoop {
         {
             let text = "failed to save the remaining time of leases; they will get their whole TTL";
             tracing::warn!(%error, "{text}");
+        }
+    }
+
+    /// Records the revokes among the new entries of a leader.
+    pub(super) fn record_proposed_revokes(&self, entries: &[Entry<Payload>]) {
+        for entry in entries {
+            if let EntryBody::Normal(Payload { encoded, .. }) = &entry.body
+                && encoded.starts_with(&[REVOKE_TAG])
+                && self.leads()
+                && let Ok(request) = InternalRaftRequest::decode(encoded.clone())
+                && let Some(revoke) = request.lease_revoke
+            {
+                self.context.lessor.lock().proposed_revokes.insert(LeaseId(revoke.id));
+            }
         }
     }
 

@@ -330,6 +330,7 @@ impl RaftLoop {
             .as_ref()
             .is_some_and(|apply| apply.entries.iter().any(|entry| entry.body.is_conf_change()));
         if let Some(append) = ready.append.take() {
+            self.record_proposed_revokes(&append.entries);
             self.append(append)?;
         }
         if conf_change {

@@ -7,6 +7,7 @@ use env::{Clock as _, Disk as _};
 
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest,
+    LeaseRevokeRequest,
 };
 use proto::membershippb::ClusterVersionSetRequest;
 use state::LeaseId;
@@ -124,6 +125,18 @@ fn renewals_are_answered_at_once_and_write_no_entries() {
         assert_eq!(renew(&mut cluster), (Some(400), 0));
     }
     assert_eq!(cluster.member(leader).applied(), applied);
+}
+
+#[test]
+fn a_lease_is_not_renewed_once_its_revoke_is_in_the_log_of_the_leader() {
+    let mut cluster = cluster_with_lease(3, "3.7.0", 60);
+    advance(&mut cluster, Duration::from_secs(1));
+    let leader = cluster.leader().expect("there is a leader");
+    let lease_revoke = Some(LeaseRevokeRequest { id: LEASE.0 });
+    cluster.member(leader).propose(InternalRaftRequest { lease_revoke, ..Default::default() });
+    cluster.step();
+    assert_eq!(stored_remaining_ttls(&cluster).len(), 3, "all members still have the lease");
+    assert_eq!(renew(&mut cluster).0, None);
 }
 
 #[test]

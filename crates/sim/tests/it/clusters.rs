@@ -94,6 +94,14 @@ fn a_client_keeps_its_leases_while_leaders_fail() {
     assert!(sum.renewals > 500 && sum.expired > 100, "{sum:?}");
 }
 
+/// The followers commit entries that the leader cannot apply until its sync ends.
+#[test]
+fn renewals_do_not_wait_for_the_disk_of_the_leader() {
+    let scenario = Scenario::LeaderFaults;
+    let (_, failed) = run_all([131, 171], |seed| ClusterPlan { scenario, ..plan(seed) });
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
 /// A voter may be added after the last fault and must still be started. Watchers must find the few
 /// remaining members.
 #[test]
