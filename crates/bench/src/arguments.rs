@@ -1,17 +1,26 @@
 //! Parses the command line.
 
+use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use lexopt::prelude::{Long, Short, Value, ValueExt};
 
 use crate::options::{
     BoundedOptions, CatchUpCase, CatchUpOptions, Command, CompareOptions, FailoverOptions,
-    LeaderFailure, LoadArguments, ReturnOptions, ScaleOptions, SteadyOptions, StopCondition,
-    Workload,
+    LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions, ScaleOptions,
+    SteadyOptions, StopCondition, Target, Workload,
 };
 use crate::requests::{KEYS, MANY_KEYS};
+use crate::server::ServerFeatures;
+
+/// The limit of things that each need a process, and of those that each need memory or a timer.
+const MAX_PROCESSES: u64 = 1000;
+const MAX_COUNT: u64 = 10_000_000;
+/// The names of keys have nine digits.
+const MAX_KEYS: u64 = 999_999_999;
 
 const LOAD_OPTIONS: [&str; 7] =
     ["connections", "in-flight", "seconds", "total", "warm-up", "value-size", "auth"];
@@ -29,7 +38,12 @@ struct Arguments {
     pids: Vec<i32>,
     workloads: Option<Vec<Workload>>,
     no_fill: bool,
-    tls: bool,
+    features: ServerFeatures,
+    targets: Option<Vec<Target>>,
+    summary: bool,
+    changes: Option<Vec<LeaderChange>>,
+    leases: Option<usize>,
+    ttl_seconds: Option<u64>,
     neighbours: usize,
     log: Option<PathBuf>,
     failure: Option<LeaderFailure>,
@@ -44,8 +58,7 @@ struct Arguments {
 type CommandSpec = (&'static [&'static str], fn(Arguments) -> anyhow::Result<Command>);
 
 /// Parses the command line.
-pub(crate) fn parse() -> anyhow::Result<Command> {
-    let mut parser = lexopt::Parser::from_env();
+pub(crate) fn parse(mut parser: lexopt::Parser) -> anyhow::Result<Command> {
     let command = match parser.next()? {
         Some(Value(word)) => word.string()?,
         Some(Long("help") | Short('h')) | None => return Ok(Command::Help),
@@ -73,18 +86,14 @@ pub(crate) fn parse() -> anyhow::Result<Command> {
     if takes_servers && arguments.servers.is_empty() {
         bail!("name at least one server with --pintle or --etcd");
     }
-    if arguments.rounds == Some(0) {
-        bail!("--rounds must be 1 or more");
-    }
     create(arguments)
 }
 
 fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
     Ok(match name {
         "run" => (&["endpoint", "pid", "workload", "no-fill", "keys"], run),
-        "compare" => {
-            (&["members", "tls", "neighbours", "rounds", "workloads", "dir", "log"], compare)
-        }
+        "compare" => (&COMPARE_OPTIONS, compare),
+        "leases" => (&LEASES_OPTIONS, leases),
         "neighbour" => (&[], |_| Ok(Command::Neighbour)),
         "failover" => (&["members", "rounds", "dir", "loss"], failover),
         "bounded" => (&["members", "dir", "value-size", "seconds", "every"], bounded),
@@ -97,6 +106,20 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
     })
 }
 
+const COMPARE_OPTIONS: [&str; 10] = [
+    "members",
+    "tls",
+    "delay",
+    "target",
+    "summary",
+    "neighbours",
+    "rounds",
+    "workloads",
+    "dir",
+    "log",
+];
+const LEASES_OPTIONS: [&str; 9] =
+    ["members", "tls", "delay", "target", "change", "leases", "ttl", "rounds", "dir"];
 const CATCH_UP_OPTIONS: [&str; 6] = ["clients", "writes", "groups", "value-size", "rounds", "dir"];
 
 impl Arguments {
@@ -105,36 +128,44 @@ impl Arguments {
             // These have no value.
             "auth" => self.load.auth = true,
             "no-fill" => self.no_fill = true,
-            "tls" => self.tls = true,
+            "tls" => self.features.tls = true,
+            "summary" => self.summary = true,
             _ => {
                 let value = parser.value()?;
-                self.parse_value(name, &value)?;
+                self.parse_value(name, &value).with_context(|| format!("--{name}"))?;
             }
         }
         Ok(())
     }
 
-    fn parse_value(&mut self, name: &str, value: &std::ffi::OsString) -> anyhow::Result<()> {
+    fn parse_value(&mut self, name: &str, value: &OsString) -> anyhow::Result<()> {
         match name {
             "pintle" => self.servers.push((Some("pintle".to_owned()), value.into())),
             "etcd" => self.servers.push((None, value.into())),
             "dir" => self.dir = Some(value.into()),
             "log" => self.log = Some(value.into()),
-            "members" => self.members = Some(value.parse()?),
-            "rounds" => self.rounds = Some(value.parse()?),
-            "neighbours" => self.neighbours = value.parse()?,
-            "clients" => self.clients = Some(value.parse()?),
-            "writes" => self.writes = Some(value.parse()?),
-            "groups" => self.groups = Some(value.parse()?),
-            "rate" => self.rate = Some(value.parse()?),
+            "members" => self.members = Some(number(value, 1..=MAX_PROCESSES)?),
+            "rounds" => self.rounds = Some(number(value, 1..=MAX_COUNT)?),
+            "neighbours" => self.neighbours = number(value, 0..=MAX_PROCESSES)?,
+            "clients" => self.clients = Some(number(value, 1..=MAX_COUNT)?),
+            "writes" => self.writes = Some(number(value, 1..=MAX_KEYS)?),
+            "groups" => self.groups = Some(number(value, 1..=MAX_COUNT)?),
+            "rate" => self.rate = Some(number(value, 1..=MAX_COUNT)?),
             "every" => self.every = Some(seconds(value)?),
-            "connections" => self.load.connections = Some(value.parse()?),
-            "in-flight" => self.load.in_flight = Some(value.parse()?),
+            "connections" => self.load.connections = Some(number(value, 0..=MAX_COUNT)?),
+            "in-flight" => self.load.in_flight = Some(number(value, 0..=MAX_COUNT)?),
             "seconds" => self.load.seconds = Some(seconds(value)?),
             "warm-up" => self.load.warm_up = Some(seconds(value)?),
-            "total" => self.load.total = Some(value.parse()?),
-            "keys" => self.load.keys = Some(value.parse()?),
-            "value-size" => self.load.value_size = Some(value.parse()?),
+            "total" => self.load.total = Some(number(value, 1..=u64::MAX)?),
+            "keys" => self.load.keys = Some(number(value, 0..=MAX_KEYS)?),
+            "value-size" => self.load.value_size = Some(number(value, 0..=1 << 30)?),
+            "leases" => self.leases = Some(number(value, 1..=MAX_COUNT)?),
+            "ttl" => self.ttl_seconds = Some(number(value, 2..=86_400)?),
+            "delay" => self.features.delay = delay(value)?,
+            "target" => self.targets = Some(choices(value, &Target::ALL, Target::name)?),
+            "change" => {
+                self.changes = Some(choices(value, &LeaderChange::ALL, LeaderChange::name)?)
+            }
             "endpoint" => {
                 let list = value.clone().string()?;
                 self.endpoints = Some(list.split(',').map(str::to_owned).collect());
@@ -152,7 +183,7 @@ impl Arguments {
                 self.failure = Some(match value.clone().string()?.as_str() {
                     "kill" => LeaderFailure::Kill,
                     "hang" => LeaderFailure::Hang,
-                    other => bail!("--loss must be kill or hang, not {other}"),
+                    other => bail!("must be kill or hang, not {other}"),
                 });
             }
             _ => unreachable!("no command accepts --{name}"),
@@ -197,6 +228,10 @@ fn run(arguments: Arguments) -> anyhow::Result<Command> {
         Some(_) => bail!("--workload must be one workload"),
     };
     let mut load = arguments.load.load_options(workload);
+    let (name, min_keys) = (workload.name(), workload.min_keys());
+    if load.keys < min_keys {
+        bail!("--keys must be {min_keys} or more for {name}, not {}", load.keys);
+    }
     load.endpoints = arguments.endpoints.unwrap_or(load.endpoints);
     (load.pids, load.fill) = (arguments.pids, !arguments.no_fill);
     Ok(Command::Run(load))
@@ -204,12 +239,19 @@ fn run(arguments: Arguments) -> anyhow::Result<Command> {
 
 fn compare(arguments: Arguments) -> anyhow::Result<Command> {
     let members = arguments.members.unwrap_or(1);
-    if members == 0 {
-        bail!("--members must be 1 or more");
+    let targets = arguments.targets.clone().unwrap_or_else(|| vec![Target::All]);
+    if members == 1 && (targets.contains(&Target::Follower) || !arguments.features.delay.is_zero())
+    {
+        bail!("--delay and --target follower need several members; add --members 3");
+    }
+    if arguments.summary && arguments.servers.len() < 2 {
+        bail!("--summary prints ratios; name at least two servers");
     }
     Ok(Command::Compare(CompareOptions {
         members,
-        tls: arguments.tls,
+        features: arguments.features,
+        targets,
+        summary: arguments.summary,
         neighbours: arguments.neighbours,
         rounds: arguments.rounds_or(3),
         dir: arguments.directory(),
@@ -225,6 +267,30 @@ fn failover(arguments: Arguments) -> anyhow::Result<Command> {
         members: arguments.members_with_one_lost()?,
         rounds: arguments.rounds_or(20),
         failure: arguments.failure.unwrap_or(LeaderFailure::Kill),
+        dir: arguments.directory(),
+        servers: arguments.servers,
+    }))
+}
+
+fn leases(arguments: Arguments) -> anyhow::Result<Command> {
+    let targets = match arguments.targets.as_deref() {
+        Some(targets) if !targets.contains(&Target::All) => targets,
+        _ => &[Target::Leader, Target::Follower],
+    };
+    let changes = arguments.changes.as_deref().unwrap_or(&LeaderChange::ALL);
+    let cases = changes.iter().flat_map(|change| targets.iter().map(|target| (*change, *target)));
+    let cases: Vec<_> =
+        cases.filter(|case| *case != (LeaderChange::Hang, Target::Leader)).collect();
+    if cases.is_empty() {
+        bail!("a leader that hangs cannot answer its client; use --target follower");
+    }
+    Ok(Command::Leases(LeasesOptions {
+        members: arguments.members_with_one_lost()?,
+        features: arguments.features,
+        leases: arguments.leases.unwrap_or(10_000),
+        ttl: Duration::from_secs(arguments.ttl_seconds.unwrap_or(10)),
+        cases,
+        rounds: arguments.rounds_or(1),
         dir: arguments.directory(),
         servers: arguments.servers,
     }))
@@ -248,8 +314,8 @@ fn catch_up(arguments: Arguments, case: CatchUpCase) -> anyhow::Result<Command> 
     let default_writes = if case == CatchUpCase::Resume { 500_000 } else { 300_000 };
     let writes = arguments.writes.unwrap_or(default_writes);
     let (clients, groups) = (arguments.clients.unwrap_or(1000), arguments.groups.unwrap_or(100));
-    if clients == 0 || !(1..=writes).contains(&groups) {
-        bail!("--clients must be 1 or more, and --groups between 1 and --writes");
+    if groups > writes {
+        bail!("--groups must be at most --writes ({writes}), not {groups}");
     }
     Ok(Command::CatchUp(CatchUpOptions {
         case,
@@ -264,14 +330,10 @@ fn catch_up(arguments: Arguments, case: CatchUpCase) -> anyhow::Result<Command> 
 }
 
 fn steady(arguments: Arguments) -> anyhow::Result<Command> {
-    let rate = arguments.rate.unwrap_or(1000);
-    if rate == 0 {
-        bail!("--rate must be 1 or more");
-    }
     Ok(Command::Steady(SteadyOptions {
         keys: arguments.keys_or(MANY_KEYS)?,
         value_size: arguments.load.value_size.unwrap_or(256),
-        rate,
+        rate: arguments.rate.unwrap_or(1000),
         time: arguments.time_or(5.0),
         rounds: arguments.rounds_or(3),
         dir: arguments.directory(),
@@ -303,10 +365,87 @@ fn return_to_cluster(arguments: Arguments) -> anyhow::Result<Command> {
     }))
 }
 
-fn seconds(value: &std::ffi::OsString) -> anyhow::Result<f64> {
+fn seconds(value: &OsString) -> anyhow::Result<f64> {
     let seconds: f64 = value.parse()?;
     if !(0.0..=86_400.0).contains(&seconds) {
         bail!("a time must be between 0 and 86400 seconds, not {seconds}");
     }
     Ok(seconds)
+}
+
+fn number<T: TryFrom<u64>>(value: &OsString, range: RangeInclusive<u64>) -> anyhow::Result<T> {
+    let number: u64 = value.parse()?;
+    let valid = T::try_from(number).ok().filter(|_| range.contains(&number));
+    let (min, max) = range.into_inner();
+    valid.with_context(|| format!("must be between {min} and {max}, not {number}"))
+}
+
+fn delay(value: &OsString) -> anyhow::Result<Duration> {
+    let text = value.to_string_lossy();
+    let in_unit = |(unit, per_second): (&str, f64)| {
+        Some(text.strip_suffix(unit)?.parse::<f64>().ok()? / per_second)
+    };
+    match [("us", 1e6), ("ms", 1e3), ("s", 1.0)].into_iter().find_map(in_unit) {
+        Some(seconds @ 0.0..=0.5) => Ok(Duration::from_secs_f64(seconds)),
+        None if text == "0" => Ok(Duration::ZERO),
+        _ => bail!("must be a time with a unit, between 0ms and 500ms, not {text}"),
+    }
+}
+
+/// Parses a comma-separated list of names.
+fn choices<T: Copy>(
+    value: &OsString,
+    all: &[T],
+    name: fn(T) -> &'static str,
+) -> anyhow::Result<Vec<T>> {
+    let names: Vec<_> = all.iter().copied().map(name).collect();
+    let find = |word: &str| match names.iter().position(|name| *name == word) {
+        Some(at) => Ok(all[at]),
+        None => bail!("must be one of {}, not {word}", names.join(", ")),
+    };
+    value.to_string_lossy().split(',').map(find).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use crate::options::{Command, Target};
+
+    fn parse(line: &str) -> anyhow::Result<Command> {
+        super::parse(lexopt::Parser::from_args(line.split(' ')))
+    }
+
+    #[test]
+    fn unusable_values_are_refused_with_the_name_of_their_option() {
+        for line in [
+            "run --keys 0",
+            "run --workload range-1000 --keys 200",
+            "run --workload range-limited --keys 999",
+            "run --total 0",
+            "run --seconds NaN",
+            "run --value-size 18446744073709551615",
+            "steady --etcd e --rate 0",
+            "steady --etcd e --rate 2000000000",
+            "replay --etcd e --groups 0",
+            "compare --etcd e --members 0",
+            "compare --etcd e --target follower",
+            "compare --etcd e --members 3 --delay 10",
+            "compare --etcd e --members 3 --delay -1ms",
+            "leases --etcd e --ttl 0",
+            "leases --etcd e --change hang --target leader",
+        ] {
+            let error = format!("{:#}", parse(line).expect_err(line));
+            let option = line.rsplit(' ').nth(1).expect("the line ends with an option");
+            assert!(error.contains(option), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_comparison_takes_a_delay_and_targets() {
+        let command = parse("compare --etcd e --members 3 --delay 10ms --target leader,follower");
+        let Ok(Command::Compare(options)) = command else { panic!("{command:?}") };
+        assert_eq!(options.features.delay, Duration::from_millis(10));
+        assert_eq!(options.targets, [Target::Leader, Target::Follower]);
+    }
 }

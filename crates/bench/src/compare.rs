@@ -7,10 +7,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use rustix::process::Signal;
 
 use crate::load;
 use crate::neighbours::Neighbours;
-use crate::options::{CompareOptions, Workload};
+use crate::options::{CompareOptions, Target, Workload};
 use crate::report::Report;
 use crate::server::{Server, ServerFeatures, version};
 use crate::table;
@@ -22,6 +23,36 @@ pub(crate) type Reports = BTreeMap<(usize, usize), Vec<Report>>;
 pub(crate) fn compare(options: &CompareOptions) -> anyhow::Result<String> {
     let servers = name_servers(&options.servers)?;
     let _neighbours = Neighbours::start(options.neighbours)?;
+    let mut results = Vec::new();
+    for &target in &options.targets {
+        results.push((target, run_rounds(options, &servers, target)?));
+    }
+    let names: Vec<_> = servers.iter().map(|(name, _)| name.as_str()).collect();
+    let baseline = servers.iter().position(|(name, _)| name != "pintle").unwrap_or(0);
+    let distance = match options.features.delay {
+        delay if delay.is_zero() => String::new(),
+        delay => format!("Members are {delay:?} apart (round trip). "),
+    };
+    if options.summary {
+        return Ok(
+            distance + &table::render_summary(&names, baseline, &options.workloads, &results)
+        );
+    }
+    let tables = results.iter().map(|(target, reports)| {
+        let table = table::render(&names, baseline, options.members, &options.workloads, reports);
+        match target {
+            Target::All => format!("{distance}{table}"),
+            _ => format!("{distance}The {} gets the load. {table}", target.name()),
+        }
+    });
+    Ok(tables.collect::<Vec<_>>().join("\n"))
+}
+
+fn run_rounds(
+    options: &CompareOptions,
+    servers: &[(String, PathBuf)],
+    target: Target,
+) -> anyhow::Result<Reports> {
     let mut reports = Reports::new();
     let mut number = 0;
     for round in 0..options.rounds {
@@ -29,16 +60,14 @@ pub(crate) fn compare(options: &CompareOptions) -> anyhow::Result<String> {
             for server_index in server_order(round, servers.len()) {
                 let (name, program) = &servers[server_index];
                 number += 1;
-                let report = run_workload(options, name, program, workload, number)?;
+                let report = run_workload(options, name, program, workload, target, number)?;
                 eprintln!("{}", report.json());
                 append_to_log(options, &report)?;
                 reports.entry((workload_index, server_index)).or_default().push(report);
             }
         }
     }
-    let names: Vec<_> = servers.iter().map(|(name, _)| name.as_str()).collect();
-    let baseline = servers.iter().position(|(name, _)| name != "pintle").unwrap_or(0);
-    Ok(table::render(&names, baseline, options.members, &options.workloads, &reports))
+    Ok(reports)
 }
 
 /// Returns the order in which the servers are measured. Each round starts with a different one.
@@ -95,16 +124,22 @@ fn run_workload(
     name: &str,
     program: &Path,
     workload: Workload,
+    target: Target,
     number: usize,
 ) -> anyhow::Result<Report> {
     let context = || format!("{} on {name}", workload.name());
-    let features = ServerFeatures { tls: options.tls, v2: matches!(workload, Workload::V2(_)) };
+    let features = ServerFeatures { v2: matches!(workload, Workload::V2(_)), ..options.features };
     let server = Server::start(program, &options.dir, number, options.members, features);
     let server = server.with_context(context)?;
-    let load =
-        options.load_options(workload, server.endpoints().with_context(context)?, server.pids()?);
+    let endpoints = server.endpoints().with_context(context)?;
+    let load = options.load_options(workload, target.select(&endpoints).to_vec(), server.pids()?);
     let mut report = load::run(&load).with_context(context)?;
     report.server = Some(name.to_owned());
+    report.target = (target != Target::All).then(|| target.name());
+    if options.members > 1 {
+        // After SIGTERM, a leader tries for seconds to hand over to members that are stopping too.
+        (0..options.members).try_for_each(|at| server.signal(at, Signal::KILL))?;
+    }
     Ok(report)
 }
 

@@ -1,17 +1,21 @@
-//! Writes the keys that a load needs.
+//! Writes the keys and grants the leases that a load needs.
+
+use std::time::Duration;
 
 use anyhow::Context;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
-    PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+    LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
+    TxnRequest, TxnResponse,
 };
 
 use crate::grpc::Connection;
-use crate::requests::{RANGE, TXN, key, value};
+use crate::requests::{LEASE_GRANT, RANGE, TXN, key, value};
 
 /// The maximum size of a transaction. Servers allow 128 operations and 1.5 MiB.
 const MAX_OPERATIONS: u64 = 128;
 const MAX_BYTES: u64 = 1 << 20;
+const CONCURRENT_GRANTS: usize = 200;
 
 /// Writes the keys on all connections in parallel, with many puts per transaction. Returns the
 /// revision of the last transaction.
@@ -51,4 +55,25 @@ pub(crate) async fn fill(
         revision = response.header.context("the response has no header")?.revision;
     }
     Ok(revision)
+}
+
+/// Grants leases concurrently, and calls `granted` with the id of each.
+pub(crate) async fn grant_leases(
+    connection: &Connection,
+    count: usize,
+    ttl: Duration,
+    mut granted: impl FnMut(i64),
+) -> anyhow::Result<()> {
+    let ttl = i64::try_from(ttl.as_secs())?;
+    let mut tasks = tokio::task::JoinSet::new();
+    let mut remaining = 0..count;
+    loop {
+        for _ in remaining.by_ref().take(CONCURRENT_GRANTS - tasks.len()) {
+            let mut method = connection.method(LEASE_GRANT)?;
+            let request = LeaseGrantRequest { ttl, id: 0 };
+            tasks.spawn_local(async move { method.unary::<LeaseGrantResponse>(&request).await });
+        }
+        let Some(done) = tasks.join_next().await else { return Ok(()) };
+        granted(done?.context("grant a lease")?.id);
+    }
 }

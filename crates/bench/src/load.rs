@@ -69,7 +69,12 @@ async fn start_v3(options: &LoadOptions, recorder: &Rc<Recorder>) -> anyhow::Res
     }
     match options.workload {
         Workload::Watch => streams::watch(options, &connections, recorder).await,
-        Workload::LeaseKeepalive => streams::lease_keepalive(options, &connections, recorder).await,
+        Workload::LeaseKeepalive => {
+            streams::lease_keepalive(options, options.in_flight, &connections, recorder).await
+        }
+        Workload::LeaseStream => {
+            streams::lease_keepalive(options, connections.len(), &connections, recorder).await
+        }
         _ => start_requests(options, &connections, recorder),
     }
 }

@@ -4,6 +4,7 @@
 //!  bench run --endpoint HOST:PORT --pid PID --workload put     runs one load, prints a JSON line
 //!  bench compare --pintle PATH --etcd PATH [--etcd PATH]       compares servers under load
 //!  bench failover --pintle PATH --etcd PATH                    measures the loss of the leader
+//!  bench leases --pintle PATH --etcd PATH                      counts lost leases
 //!  bench bounded --pintle PATH                                 measures while a member is down
 //!  bench resume --pintle PATH --etcd PATH                      measures watchers that are behind
 //!  bench steady --pintle PATH --etcd PATH                      measures puts beside other work
@@ -29,8 +30,9 @@
 //! This program does not depend on how a server is implemented.
 //!
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
-//! `streams`, `http1`, `v2`, `process`, `report`, `server`, `neighbours`, `compare`, `table`,
-//! `failover`, `bounded`, `event_counter`, `catch_up`, `paced`, `steady`, `scale`, `returning`.
+//! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
+//! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
+//! `steady`, `scale`, `returning`.
 
 mod arguments;
 mod auth;
@@ -42,11 +44,14 @@ mod failover;
 mod fill;
 mod grpc;
 mod http1;
+mod lease_client;
+mod leases;
 mod load;
 mod neighbours;
 mod options;
 mod paced;
 mod process;
+mod relay;
 mod report;
 mod requests;
 mod returning;
@@ -64,7 +69,7 @@ use std::process::ExitCode;
 use options::Command;
 
 fn main() -> ExitCode {
-    match arguments::parse().and_then(execute) {
+    match arguments::parse(lexopt::Parser::from_env()).and_then(execute) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("bench: {error:#}");
@@ -81,6 +86,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Compare(options) => print(&compare::compare(&options)?),
         Command::CatchUp(options) => print(&catch_up::catch_up(&options)?),
         Command::Bounded(options) => bounded::bounded(&options, &print)?,
+        Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
         Command::Scale(options) => print(&scale::scale(&options)?),
         Command::Return(options) => print(&returning::return_to_cluster(&options)?),

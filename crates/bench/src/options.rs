@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use crate::requests::{KEYS, MANY_KEYS};
+use crate::requests::{KEYS, MANY_KEYS, PAGE_SIZE};
+use crate::server::ServerFeatures;
 
 /// The output of `--help`.
 pub(crate) const HELP: &str = "\
@@ -28,6 +29,9 @@ bench compare [options]      run loads on servers alternately and print a table
   --etcd PATH                a server; the first one is the baseline
   --members N                members per cluster (1)
   --tls                      use TLS for clients and members, with self-signed certificates
+  --delay TIME               round-trip time between members, such as 10ms or 500us (0)
+  --target A,B               members that get the load: all, leader or follower (all)
+  --summary                  print only ratios, in one row per workload
   --rounds N                 number of rounds; the table has their medians (3)
   --workloads A,B            workloads (all)
   --neighbours N             run N CPU-bound processes in sessions of their own beside it (0)
@@ -38,6 +42,15 @@ bench compare [options]      run loads on servers alternately and print a table
 bench failover [options]     make the leader fail, print the times to the next write
   --pintle PATH, --etcd PATH, --members (3), --rounds (20), --dir as above
   --loss kill|hang           kill (SIGKILL) or suspend (SIGSTOP) its process (kill)
+
+bench leases [options]       renew leases on one stream as etcd's Go client does, for one TTL before
+                             and two after a leader change; print how many are lost
+  --pintle PATH, --etcd PATH, --members (3), --rounds (1), --delay, --tls, --dir as above
+  --leases N                 number of leases (10000)
+  --ttl S                    their TTL (10)
+  --change A,B               transfer, kill (SIGKILL) or hang (SIGSTOP) (all three)
+  --target A,B               the member of the client: leader or follower (both). A client of a
+                             leader that hangs is left out: no server can answer it
 
 bench bounded [options]      kill a follower, write, restart it; print memory and disk usage of the
                              other members, and check that all data is equal in the end
@@ -84,6 +97,7 @@ workloads
   txn                        compare a version and put
   watch                      put a key that --in-flight streams watch (1000); counts events
   lease-keepalive            send keepalives on --in-flight streams (100)
+  lease-stream               send keepalives for --in-flight leases (1000) on one stream
 
 workloads of the v2 API, with one connection per request in flight; compare runs them if named
   v2-set                     set one of 10000 keys
@@ -101,6 +115,7 @@ pub(crate) enum Command {
     Run(LoadOptions),
     Compare(CompareOptions),
     Failover(FailoverOptions),
+    Leases(LeasesOptions),
     Bounded(BoundedOptions),
     CatchUp(CatchUpOptions),
     Steady(SteadyOptions),
@@ -120,6 +135,7 @@ pub(crate) enum Workload {
     Txn,
     Watch,
     LeaseKeepalive,
+    LeaseStream,
     V2(V2Workload),
 }
 
@@ -134,7 +150,7 @@ pub(crate) enum V2Workload {
 
 impl Workload {
     /// The workloads of the v3 API, which all servers support.
-    pub(crate) const ALL_V3: [Workload; 9] = [
+    pub(crate) const ALL_V3: [Workload; 10] = [
         Workload::Put,
         Workload::PutOne,
         Workload::Get,
@@ -144,6 +160,7 @@ impl Workload {
         Workload::Txn,
         Workload::Watch,
         Workload::LeaseKeepalive,
+        Workload::LeaseStream,
     ];
     pub(crate) const ALL_V2: [Workload; 4] = [
         Workload::V2(V2Workload::Set),
@@ -163,6 +180,7 @@ impl Workload {
             Workload::Txn => "txn",
             Workload::Watch => "watch",
             Workload::LeaseKeepalive => "lease-keepalive",
+            Workload::LeaseStream => "lease-stream",
             Workload::V2(V2Workload::Set) => "v2-set",
             Workload::V2(V2Workload::Get) => "v2-get",
             Workload::V2(V2Workload::CompareAndSwap) => "v2-cas",
@@ -180,8 +198,16 @@ impl Workload {
     fn default_keys(self) -> u64 {
         match self {
             Workload::RangeLimited => MANY_KEYS,
-            Workload::Watch | Workload::LeaseKeepalive => 0,
+            Workload::Watch | Workload::LeaseKeepalive | Workload::LeaseStream => 0,
             _ => KEYS,
+        }
+    }
+
+    /// Returns the smallest number of keys with which the workload can run.
+    pub(crate) fn min_keys(self) -> u64 {
+        match self {
+            Workload::Range | Workload::RangeLimited => PAGE_SIZE,
+            _ => self.default_keys().min(1),
         }
     }
 
@@ -189,6 +215,7 @@ impl Workload {
     fn default_concurrency(self) -> (usize, usize) {
         match self {
             Workload::PutOne => (1, 1),
+            Workload::LeaseStream => (1, 1000),
             // A range of 1000 keys costs about a hundred times as much as a get.
             Workload::Range | Workload::RangeLimited => (10, 20),
             Workload::Watch => (10, 1000),
@@ -232,8 +259,10 @@ pub(crate) struct CompareOptions {
     /// server.
     pub(crate) servers: Vec<(Option<String>, PathBuf)>,
     pub(crate) members: usize,
-    /// Use TLS for clients and between members.
-    pub(crate) tls: bool,
+    pub(crate) features: ServerFeatures,
+    pub(crate) targets: Vec<Target>,
+    /// Print one table of ratios instead of all figures for each target.
+    pub(crate) summary: bool,
     /// The number of CPU-bound processes beside the servers.
     pub(crate) neighbours: usize,
     pub(crate) rounds: usize,
@@ -253,6 +282,70 @@ impl CompareOptions {
     ) -> LoadOptions {
         LoadOptions { endpoints, pids, ..self.arguments.load_options(workload) }
     }
+}
+
+/// The members to which clients connect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    All,
+    Leader,
+    /// One of the followers.
+    Follower,
+}
+
+impl Target {
+    pub(crate) const ALL: [Target; 3] = [Target::All, Target::Leader, Target::Follower];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Target::All => "all",
+            Target::Leader => "leader",
+            Target::Follower => "follower",
+        }
+    }
+
+    /// Selects from the endpoints of all members, of which the leader's is the first.
+    pub(crate) fn select(self, endpoints: &[String]) -> &[String] {
+        match self {
+            Target::All => endpoints,
+            Target::Leader => &endpoints[..1],
+            Target::Follower => &endpoints[1..2],
+        }
+    }
+}
+
+/// The cause of a leader change: a transfer, or a [`LeaderFailure`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaderChange {
+    Transfer,
+    Kill,
+    Hang,
+}
+
+impl LeaderChange {
+    pub(crate) const ALL: [Self; 3] = [Self::Transfer, Self::Kill, Self::Hang];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            LeaderChange::Transfer => "transfer",
+            LeaderChange::Kill => "kill",
+            LeaderChange::Hang => "hang",
+        }
+    }
+}
+
+/// Options of a comparison of leases during leader changes.
+#[derive(Debug)]
+pub(crate) struct LeasesOptions {
+    /// Names and paths, as in [`CompareOptions`].
+    pub(crate) servers: Vec<(Option<String>, PathBuf)>,
+    pub(crate) members: usize,
+    pub(crate) features: ServerFeatures,
+    pub(crate) leases: usize,
+    pub(crate) ttl: Duration,
+    pub(crate) cases: Vec<(LeaderChange, Target)>,
+    pub(crate) rounds: usize,
+    pub(crate) dir: PathBuf,
 }
 
 /// The way in which the leader fails.

@@ -14,6 +14,9 @@ pub(crate) struct Report {
     /// The name of the server in a comparison.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server: Option<String>,
+    /// The member that got the load, unless all did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) target: Option<&'static str>,
     pub(crate) workload: &'static str,
     pub(crate) connections: usize,
     pub(crate) in_flight: usize,
@@ -63,6 +66,7 @@ impl Report {
         let quantile = |q| round_to_three_decimals(latencies.value_at_quantile(q) as f64 / 1e3);
         Report {
             server: None,
+            target: None,
             workload: options.workload.name(),
             connections: options.connections,
             in_flight: options.in_flight,

@@ -22,8 +22,10 @@ pub(crate) const COMPACT: &str = "/etcdserverpb.KV/Compact";
 pub(crate) const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 pub(crate) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 pub(crate) const DEFRAGMENT: &str = "/etcdserverpb.Maintenance/Defragment";
+pub(crate) const MOVE_LEADER: &str = "/etcdserverpb.Maintenance/MoveLeader";
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub(crate) const LEASE_GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+pub(crate) const LEASE_LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 pub(crate) const LEASE_KEEPALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The reason why [`RequestGenerator`] has no requests of the v2 API.
@@ -74,7 +76,7 @@ pub(crate) struct RequestGenerator {
 }
 
 impl RequestGenerator {
-    /// Creates the generator of a slot. `keys` must be more than [`PAGE_SIZE`].
+    /// Creates the generator of a slot. `keys` must be at least [`Workload::min_keys`].
     pub(crate) fn new(
         workload: Workload,
         keys: u64,
@@ -82,7 +84,7 @@ impl RequestGenerator {
         value_size: usize,
     ) -> RequestGenerator {
         let mut random = SplitMix64::new(slot as u64);
-        let page = random.below(keys / PAGE_SIZE);
+        let page = random.below((keys / PAGE_SIZE).max(1));
         RequestGenerator { workload, keys, random, value: value(slot as u64, value_size), page }
     }
 
@@ -91,7 +93,7 @@ impl RequestGenerator {
         match self.workload {
             Workload::Put | Workload::PutOne | Workload::Watch => PUT,
             Workload::Txn => TXN,
-            Workload::LeaseKeepalive => LEASE_KEEPALIVE,
+            Workload::LeaseKeepalive | Workload::LeaseStream => LEASE_KEEPALIVE,
             Workload::Get
             | Workload::GetSerializable
             | Workload::Range
@@ -110,12 +112,16 @@ impl RequestGenerator {
             Workload::Get => frame(&self.get(false)),
             Workload::GetSerializable => frame(&self.get(true)),
             Workload::Range => {
-                let first = self.random.below(self.keys - PAGE_SIZE);
+                let first = self.random.below(self.keys - PAGE_SIZE + 1);
                 let (first, end) = (key(first), key(first + PAGE_SIZE));
                 frame(&RangeRequest { key: first, range_end: end, ..RangeRequest::default() })
             }
             Workload::RangeLimited => frame(&self.page()),
-            Workload::Put | Workload::PutOne | Workload::Watch | Workload::LeaseKeepalive => {
+            Workload::Put
+            | Workload::PutOne
+            | Workload::Watch
+            | Workload::LeaseKeepalive
+            | Workload::LeaseStream => {
                 let key = key(self.random.below(self.keys));
                 frame(&self.put(key))
             }
@@ -189,6 +195,14 @@ mod tests {
         }
         assert_ne!(value(1, 16), value(2, 16));
         assert_eq!(value(1, 16).len(), 16);
+    }
+
+    #[test]
+    fn each_workload_runs_with_its_minimum_of_keys() {
+        for workload in Workload::ALL_V3 {
+            let mut generator = RequestGenerator::new(workload, workload.min_keys().max(1), 0, 0);
+            assert!(!generator.next().is_empty());
+        }
     }
 
     #[test]

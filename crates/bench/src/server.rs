@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::LocalSet;
 
 use crate::grpc::Connection;
+use crate::relay::{Relay, Route};
 use crate::requests::{RANGE, STATUS};
 
 /// A start with many keys can take minutes.
@@ -28,6 +29,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) tls: bool,
     /// The v2 API, which etcd has from 3.4 to 3.5.
     pub(crate) v2: bool,
+    /// The round-trip time between members.
+    pub(crate) delay: Duration,
 }
 
 /// A cluster with one or more members on free loopback ports, with its own directory. Dropping it
@@ -36,6 +39,7 @@ pub(crate) struct ServerFeatures {
 pub(crate) struct Server {
     members: Vec<Member>,
     directory: PathBuf,
+    _relay: Option<Relay>,
 }
 
 /// A process of the cluster, with all that is needed to restart it.
@@ -58,10 +62,13 @@ impl Server {
         members: usize,
         features: ServerFeatures,
     ) -> anyhow::Result<Server> {
+        let (configs, routes) = member_configs(members, features)?;
+        let relay =
+            (!routes.is_empty()).then(|| Relay::start(routes, features.delay)).transpose()?;
         let directory = base.join(format!("bench-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
-        let mut server = Server { members: Vec::new(), directory };
-        for config in member_configs(members, features)? {
+        let mut server = Server { members: Vec::new(), directory, _relay: relay };
+        for config in configs {
             let log = server.directory.join(format!("{}.log", config.name));
             let endpoint = config.client.clone();
             let data_dir = server.directory.join(&config.name);
@@ -114,12 +121,15 @@ impl Server {
         leader.with_context(|| format!("no leader within {START_TIMEOUT:?}: {}", self.log_tail()))
     }
 
-    async fn find_leader(&self) -> anyhow::Result<Option<usize>> {
+    pub(crate) async fn status(&self, at: usize) -> anyhow::Result<StatusResponse> {
+        Connection::open(self.endpoint(at)).await?.method(STATUS)?.unary(&StatusRequest {}).await
+    }
+
+    /// Returns the index of the leader, if all members agree on one.
+    pub(crate) async fn find_leader(&self) -> anyhow::Result<Option<usize>> {
         let (mut leaders, mut own) = (Vec::new(), Vec::new());
-        for member in &self.members {
-            let connection = Connection::open(&member.endpoint).await?;
-            let mut status = connection.method(STATUS)?;
-            let status: StatusResponse = status.unary(&StatusRequest {}).await?;
+        for at in 0..self.members.len() {
+            let status = self.status(at).await?;
             leaders.push(status.leader);
             own.push(status.header.map_or(0, |header| header.member_id));
         }
@@ -142,7 +152,7 @@ impl Server {
         self.wait_until_ready(at)
     }
 
-    /// Suspends (SIGSTOP) or resumes (SIGCONT) a member.
+    /// Sends a signal to a member.
     pub(crate) fn signal(&self, at: usize, signal: Signal) -> anyhow::Result<()> {
         let pid = Pid::from_raw(self.members[at].pid()?).context("the process has no id")?;
         Ok(kill_process(pid, signal)?)
@@ -264,36 +274,51 @@ async fn linearizable_read(endpoint: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a free port. Another process could take it before the server does, but that is unlikely.
-fn free_port() -> anyhow::Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
-}
-
 /// Name and URLs of a member.
 #[derive(Debug)]
 struct MemberConfig {
     name: String,
     client: String,
+    /// The advertised peer URL, which is that of the relay if there is a delay.
     peer: String,
+    listen_peer: String,
     cluster: String,
     features: ServerFeatures,
 }
 
-fn member_configs(members: usize, features: ServerFeatures) -> anyhow::Result<Vec<MemberConfig>> {
-    let mut member_configs = Vec::new();
+/// Returns the members with free ports, and the routes of their relay. Another process could take
+/// a port before the server does, but that is unlikely.
+fn member_configs(
+    members: usize,
+    features: ServerFeatures,
+) -> anyhow::Result<(Vec<MemberConfig>, Vec<Route>)> {
+    let scheme = if features.tls { "https" } else { "http" };
+    let bind = || {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        anyhow::Ok((format!("{scheme}://{}", listener.local_addr()?), listener))
+    };
+    // Ports stay reserved until all are chosen, so that none is chosen twice.
+    let (mut member_configs, mut routes, mut reserved) = (Vec::new(), Vec::new(), Vec::new());
     for number in 0..members {
         let name = if members == 1 { "bench".to_owned() } else { format!("bench{number}") };
-        let scheme = if features.tls { "https" } else { "http" };
-        let peer = format!("{scheme}://127.0.0.1:{}", free_port()?);
-        let client = format!("{scheme}://127.0.0.1:{}", free_port()?);
-        member_configs.push(MemberConfig { name, client, peer, cluster: String::new(), features });
+        let ((client, client_listener), (listen_peer, peer_listener)) = (bind()?, bind()?);
+        let peer = if features.delay.is_zero() {
+            listen_peer.clone()
+        } else {
+            let (url, listener) = bind()?;
+            routes.push((listener, peer_listener.local_addr()?));
+            url
+        };
+        reserved.extend([client_listener, peer_listener]);
+        let cluster = String::new();
+        member_configs.push(MemberConfig { name, client, peer, listen_peer, cluster, features });
     }
     let initial_cluster: Vec<_> =
         member_configs.iter().map(|one| format!("{}={}", one.name, one.peer)).collect();
     for config in &mut member_configs {
         config.cluster = initial_cluster.join(",");
     }
-    Ok(member_configs)
+    Ok((member_configs, routes))
 }
 
 impl MemberConfig {
@@ -305,7 +330,7 @@ impl MemberConfig {
             ("data-dir", data_dir.display().to_string()),
             ("listen-client-urls", self.client.clone()),
             ("advertise-client-urls", self.client.clone()),
-            ("listen-peer-urls", self.peer.clone()),
+            ("listen-peer-urls", self.listen_peer.clone()),
             ("initial-advertise-peer-urls", self.peer.clone()),
             ("initial-cluster", self.cluster.clone()),
             // The defaults of etcd 3.4 and 3.7 differ.

@@ -1,6 +1,7 @@
 //! Loads on long-lived streams: watches and lease keepalives.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,20 +9,21 @@ use anyhow::{Context, bail};
 use bytes::{Bytes, BytesMut};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    PutRequest, PutResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse, WatchCreateRequest,
+    WatchRequest, WatchResponse,
 };
 use tokio::sync::Notify;
 
+use crate::fill::grant_leases;
 use crate::grpc::{Body, Connection, frame};
 use crate::load::Recorder;
 use crate::options::LoadOptions;
-use crate::requests::{LEASE_GRANT, LEASE_KEEPALIVE, PUT, WATCH, value};
+use crate::requests::{LEASE_KEEPALIVE, PUT, WATCH, value};
 
 /// The watched key.
 const WATCHED_KEY: &[u8] = b"/bench/watched";
 /// Long enough that no lease expires during a load.
-const LEASE_TTL_SECONDS: i64 = 3600;
+const LEASE_TTL: Duration = Duration::from_secs(3600);
 
 /// The progress of one put to all watch streams.
 #[derive(Debug, Default)]
@@ -93,27 +95,34 @@ fn sent_time(value: &[u8]) -> anyhow::Result<Duration> {
     Ok(Duration::from_nanos(u64::from_be_bytes(*time)))
 }
 
-/// Sends keepalives for one lease on each stream.
+/// Distributes leases over streams, and keeps one keepalive in flight for each lease.
 pub(crate) async fn lease_keepalive(
     options: &LoadOptions,
+    streams: usize,
     connections: &[Connection],
     recorder: &Rc<Recorder>,
 ) -> anyhow::Result<()> {
-    for (_, connection) in (0..options.in_flight).zip(connections.iter().cycle()) {
-        let grant = LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 };
-        let lease: LeaseGrantResponse = connection.method(LEASE_GRANT)?.unary(&grant).await?;
-        let request = frame(&LeaseKeepAliveRequest { id: lease.id });
+    let mut leases = Vec::new();
+    grant_leases(&connections[0], options.in_flight, LEASE_TTL, |id| leases.push(id)).await?;
+    for (stream, connection) in (0..streams).zip(connections.iter().cycle()) {
+        let ids: Vec<_> = leases.iter().copied().skip(stream).step_by(streams).collect();
         let (mut sender, response) = connection.method(LEASE_KEEPALIVE)?.open().await?;
         recorder.spawn(async move |recorder| {
-            let mut sent = recorder.now();
-            sender.send_data(request.clone(), false)?;
+            let mut in_flight = HashMap::new();
+            for id in ids {
+                let request = frame(&LeaseKeepAliveRequest { id });
+                in_flight.insert(id, (request.clone(), recorder.now()));
+                sender.send_data(request, false)?;
+            }
             let mut body = Body::from_response(response).await?;
             while let Some(response) = body.message::<LeaseKeepAliveResponse>().await? {
                 if response.ttl == 0 {
                     bail!("lease {:x} has expired", response.id);
                 }
-                recorder.count(sent);
-                sent = recorder.now();
+                let (request, sent) =
+                    in_flight.get_mut(&response.id).context("a response has an unknown lease")?;
+                recorder.count(*sent);
+                *sent = recorder.now();
                 sender.send_data(request.clone(), false)?;
             }
             Ok(())

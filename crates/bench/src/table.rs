@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use crate::compare::Reports;
-use crate::options::Workload;
+use crate::options::{Target, Workload};
 use crate::report::Report;
 
 const HEADER: &str = "\
@@ -39,8 +39,46 @@ pub(crate) fn render(
     out
 }
 
+/// Returns a table with one row per workload, and the ratios to the baseline for each target.
+pub(crate) fn render_summary(
+    names: &[&str],
+    baseline: usize,
+    workloads: &[Workload],
+    results: &[(Target, Reports)],
+) -> String {
+    let headers = results.iter().map(|(target, _)| match target {
+        Target::All => "rate | p99 | CPU | RSS".to_owned(),
+        _ => format!("{}: rate | p99 | CPU | RSS", target.name()),
+    });
+    let mut out = format!(
+        "Ratios of medians to {}. Higher is better for the rate; lower for p99 latency, CPU time \
+         per request and peak RSS.\n\n| workload | {} |\n|---|{}\n",
+        names[baseline],
+        headers.collect::<Vec<_>>().join(" | "),
+        "--:|".repeat(4 * results.len())
+    );
+    for (at, workload) in workloads.iter().enumerate() {
+        for server in (0..names.len()).filter(|server| *server != baseline) {
+            let mut columns = vec![match names.len() {
+                2 => workload.name().to_owned(),
+                _ => format!("{}, {}", workload.name(), names[server]),
+            }];
+            for (_, reports) in results {
+                columns.extend([RATE, P99, CPU, PEAK].map(|figure| {
+                    let of = |server| median(reports[&(at, server)].iter().map(figure));
+                    format!("{:.2}", of(server) / of(baseline))
+                }));
+            }
+            writeln!(out, "| {} |", columns.join(" | "))
+                .expect("writing to a String does not fail");
+        }
+    }
+    out
+}
+
 type Figure = fn(&Report) -> f64;
 
+const RATE: Figure = |report| report.throughput;
 const CPU: Figure = |report| report.server_cpu_us.unwrap_or(f64::NAN);
 const P50: Figure = |report| report.p50_us;
 const P99: Figure = |report| report.p99_us;
@@ -63,7 +101,7 @@ fn write_row(
     let columns = [
         workload.to_owned(),
         name.to_owned(),
-        value(|report| report.throughput),
+        value(RATE),
         value(P50),
         value(|report| report.p90_us),
         value(P99),
@@ -99,14 +137,15 @@ pub(crate) fn format_number(value: f64) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::{format_number, median, render};
+    use super::{format_number, median, render, render_summary};
     use crate::compare::Reports;
-    use crate::options::Workload;
+    use crate::options::{Target, Workload};
     use crate::report::Report;
 
     pub(crate) fn report(p50_us: f64) -> Report {
         Report {
             server: None,
+            target: None,
             workload: "put",
             connections: 1,
             in_flight: 1,
@@ -147,6 +186,16 @@ pub(crate) mod tests {
         let columns = |line: &str| line.matches('|').count();
         let lines: Vec<_> = text.lines().skip(2).collect();
         assert!(lines.iter().all(|line| columns(line) == columns(lines[0])), "{text}");
+    }
+
+    #[test]
+    fn a_summary_has_the_ratios_of_all_targets_in_one_row() {
+        let reports =
+            |us| Reports::from([((0, 0), vec![report(us)]), ((0, 1), vec![report(40.0)])]);
+        let results = [(Target::Leader, reports(10.0)), (Target::Follower, reports(80.0))];
+        let text = render_summary(&["pintle", "etcd"], 1, &[Workload::Put], &results);
+        let row = "--:|\n| put | 1.00 | 1.00 | 0.25 | 1.00 | 1.00 | 1.00 | 2.00 | 1.00 |\n";
+        assert!(text.ends_with(row), "{text}");
     }
 
     #[test]

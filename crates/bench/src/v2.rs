@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use crate::http1::HttpConnection;
 use crate::load::Recorder;
 use crate::options::{LoadOptions, V2Workload};
-use crate::requests::{KEYS, SplitMix64, value};
+use crate::requests::{SplitMix64, value};
 
 /// The path of the keys of loads.
 const KEYS_PATH: &str = "/v2/keys/bench/keys";
@@ -79,12 +79,14 @@ pub(crate) async fn start(
         return start_waits(options, connections, writer, recorder).await;
     }
     if options.fill {
-        connections = fill(connections, &writer, options.value_size).await.context("write keys")?;
+        connections = fill(connections, &writer, options.keys, options.value_size)
+            .await
+            .context("write keys")?;
     }
     for (slot, connection) in connections.into_iter().enumerate() {
-        let (writer, value_size) = (writer.clone(), options.value_size);
+        let (writer, keys, value_size) = (writer.clone(), options.keys, options.value_size);
         recorder.spawn(async move |recorder| {
-            run_slot(workload, slot as u64, connection, writer, value_size, &recorder).await
+            run_slot(workload, slot as u64, connection, writer, keys, value_size, &recorder).await
         });
     }
     Ok(())
@@ -95,6 +97,7 @@ async fn run_slot(
     slot: u64,
     mut connection: HttpConnection,
     mut writer: RequestWriter,
+    keys: u64,
     value_size: usize,
     recorder: &Recorder,
 ) -> anyhow::Result<()> {
@@ -105,7 +108,7 @@ async fn run_slot(
     loop {
         let key = match workload {
             V2Workload::CompareAndSwap => slot,
-            _ => random.below(KEYS),
+            _ => random.below(keys),
         };
         let path = format_args!("{KEYS_PATH}/{key:09}");
         let request = match workload {
@@ -135,6 +138,7 @@ fn form_value(seed: u64, length: usize) -> String {
 async fn fill(
     connections: Vec<HttpConnection>,
     writer: &RequestWriter,
+    keys: u64,
     value_size: usize,
 ) -> anyhow::Result<Vec<HttpConnection>> {
     let step = connections.len();
@@ -142,7 +146,7 @@ async fn fill(
     for (first, mut connection) in connections.into_iter().enumerate() {
         let mut writer = writer.clone();
         tasks.spawn_local(async move {
-            for key in (first as u64..KEYS).step_by(step) {
+            for key in (first as u64..keys).step_by(step) {
                 let path = format_args!("{KEYS_PATH}/{key:09}");
                 connection.call(writer.put(path, &form_value(key, value_size))).await?;
             }
