@@ -185,7 +185,7 @@ pub(crate) fn check_message(
     // A member that forwards a proposal keeps the original sender in the message. It must not stop
     // because that sender was removed. The node drops such messages.
     if node.is_removed(sender.unwrap_or(message.from())) {
-        let text = "cannot process message from removed member";
+        let text = crate::rejection::REMOVED_SENDER;
         return Err(json_error_response(StatusCode::FORBIDDEN, text).into());
     }
     if message.to() != shared.identity.member_id {

@@ -20,7 +20,7 @@
 //! - The methods of [`node::PeerTransport`] never block. Every queue has a bound; messages that do
 //!   not fit are dropped and reported.
 //! - Only removed members receive the statuses 403 and 410: etcd's members stop for good when they
-//!   receive one. A single such response does not stop this member.
+//!   receive one. So does this member, if the response names its removal as the reason.
 //! - If the connection of an active stream breaks, this is reported at once, so that members that
 //!   lose their leader need not wait for an election timeout.
 //!

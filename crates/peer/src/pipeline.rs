@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, StatusCode, header};
+use http::{HeaderValue, Method, Request, header};
 use proto::Message as _;
 use proto::raftpb::Message;
 use tokio::sync::{Mutex, mpsc};
@@ -86,8 +86,9 @@ async fn post_message(
                 counter.failed();
             }
             shared.report_unreachable(peer.id);
-            if error.is_status(StatusCode::FORBIDDEN) {
-                shared.check_own_removal();
+            // For a forwarded proposal, etcd responds about the member that has made it.
+            if message.from() == shared.identity.member_id {
+                shared.stop_if_removed(&error);
             }
         }
     }

@@ -127,6 +127,20 @@ impl Rejection {
     }
 }
 
+/// The reason in the response to a message that a removed member has posted.
+pub(crate) const REMOVED_SENDER: &str = "cannot process message from removed member";
+
+/// Returns whether a request has failed because its sender was removed. The status is not enough:
+/// proxies send it too, and so does etcd for a message that is meant for another member.
+pub(crate) fn is_removal(error: &RequestError) -> bool {
+    match error {
+        RequestError::Status { text, .. } if error.is_status(StatusCode::FORBIDDEN) => {
+            text.contains(REMOVED_SENDER)
+        }
+        _ => Rejection::from_error(error) == Some(Rejection::Removed),
+    }
+}
+
 /// A rejection that has occurred at least once.
 #[derive(Debug)]
 struct Occurrence {
@@ -193,6 +207,20 @@ mod tests {
             None
         );
         assert_eq!(Rejection::from_error(&RequestError::Timeout), None);
+    }
+
+    #[test]
+    fn a_removal_is_recognized_by_status_and_text() {
+        for (status, text, expected) in [
+            (410, "removed member", true),
+            (403, r#"{"message":"cannot process message from removed member"}"#, true),
+            (403, r#"{"message":"cannot process message to mismatch member"}"#, false),
+            (403, "Forbidden", false),
+            (410, "Gone", false),
+        ] {
+            let error = RequestError::Status { status, text: text.to_owned(), cluster: None };
+            assert_eq!(is_removal(&error), expected, "{text}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
+use http::{HeaderValue, Method, Request, Uri, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Frame;
 use node::{DbSnapshot, SnapshotMessage};
@@ -99,9 +99,7 @@ async fn send_and_log(
             metrics::SNAPSHOT_SEND_FAILURES.with_label_values(&labels).inc();
             metrics::SENT_FAILURES.with_label_values(&labels).inc();
             shared.report_unreachable(peer.id);
-            if error.is_status(StatusCode::FORBIDDEN) {
-                shared.check_own_removal();
-            }
+            shared.stop_if_removed(&error);
             tracing::warn!(
                 "snapshot-index" = index,
                 "remote-peer-id" = peer.id_text,

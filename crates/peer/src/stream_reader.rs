@@ -62,9 +62,7 @@ pub(crate) async fn read_streams(
             }
             Err(error) => {
                 peer.url_failed(&url);
-                if error.is_status(StatusCode::GONE) {
-                    shared.check_own_removal();
-                }
+                shared.stop_if_removed(&error);
                 // There are ten attempts per second, so an error is logged only if it differs from
                 // the previous one. The prober warns of unreachable members.
                 if !peer.warn_if_rejected(&error, shared.identity.cluster_id)

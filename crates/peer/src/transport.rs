@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -28,14 +27,12 @@ use crate::cluster_info::{ASK_FOR_V2, MemberJson, VersionJson, get};
 use crate::codec::StreamType;
 use crate::http_client::{self, Dialer, RequestError};
 use crate::pipeline::{self, Pipeline, peer_request};
-use crate::rejection::Rejections;
+use crate::rejection::{self, Rejections};
 use crate::remote_peer::RemotePeer;
-use crate::{cluster_info, headers, probe, snapshot_sender, stream_reader};
+use crate::{headers, probe, snapshot_sender, stream_reader};
 
 /// Upper limit of remotes. Further unknown senders receive no messages.
 const MAX_REMOTES: usize = 16;
-/// Pause after each check whether this member was removed.
-const REMOVAL_CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Delay before the connections to a removed member are closed: it must learn that its removal is
 /// committed, which its own clients may be waiting for.
@@ -79,7 +76,6 @@ pub(crate) struct Shared {
     remotes: Mutex<HashMap<u64, Arc<RemotePeer>>>,
     /// Requests that this member has rejected.
     pub(crate) rejections: Rejections,
-    is_checking_removal: AtomicBool,
     /// Counts appends if the member serves the v2 API, which shows their number.
     append_counter: Option<Arc<TotalCounter>>,
     pub(crate) stop: watch::Sender<bool>,
@@ -99,7 +95,6 @@ impl Transport {
             peers: RwLock::default(),
             remotes: Mutex::default(),
             rejections: Rejections::default(),
-            is_checking_removal: AtomicBool::new(false),
             stop,
         });
         let thread = std::thread::Builder::new().name("peer".to_owned()).spawn(move || {
@@ -187,41 +182,14 @@ impl Shared {
         }
     }
 
-    /// Checks whether this member was removed, after another member has responded so. That response
-    /// may be a mistake, and to stop by mistake is worse than to continue for a while. So all
-    /// members are asked for the member list.
-    pub(crate) fn check_own_removal(self: &Arc<Self>) {
-        if self.is_checking_removal.swap(true, Ordering::AcqRel) {
-            return;
+    /// Stops this member if a response says that it was removed. One member's word is enough: after
+    /// `--force-new-cluster` only one knows, and the others could form a quorum of their own.
+    pub(crate) fn stop_if_removed(&self, error: &RequestError) {
+        if rejection::is_removal(error)
+            && let Some(node) = self.node()
+        {
+            node.report_removed();
         }
-        let shared = Arc::clone(self);
-        self.runtime.spawn(async move {
-            let _running = RemovalCheck(&shared.is_checking_removal);
-            let (mut lists_without_us, mut lists_with_us) = (0, 0);
-            for peer in shared.all_peers() {
-                let timeout = shared.identity.request_timeout;
-                let Ok((cluster, members)) =
-                    cluster_info::fetch_members(&shared.identity.dialer, &peer.urls(), timeout)
-                        .await
-                else {
-                    continue;
-                };
-                let includes_us = members.iter().any(|it| it.id == shared.identity.member_id);
-                if cluster != shared.identity.cluster_id || includes_us {
-                    lists_with_us += 1;
-                } else {
-                    lists_without_us += 1;
-                }
-            }
-            if lists_without_us > 0
-                && lists_with_us == 0
-                && let Some(node) = shared.node()
-            {
-                node.report_removed();
-            }
-            // If this member was removed, the next response says so again.
-            tokio::time::sleep(REMOVAL_CHECK_PAUSE).await;
-        });
     }
 
     /// Sends a request to a member, and tries its URLs in turn.
@@ -258,15 +226,6 @@ impl Shared {
         Box::pin(async move {
             task.await.unwrap_or_else(|_| Err(PeerError::Unreachable("server stopped".to_owned())))
         })
-    }
-}
-
-/// Clears the flag of a running removal check when dropped.
-struct RemovalCheck<'a>(&'a AtomicBool);
-
-impl Drop for RemovalCheck<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::Release);
     }
 }
 

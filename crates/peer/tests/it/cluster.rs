@@ -121,11 +121,11 @@ fn members_respond_to_requests_of_other_members() {
     });
     runtime().block_on(async {
         let timeout = Duration::from_secs(5);
-        let urls = [format!("http://127.0.0.1:{}", 1), leader.url.clone()];
         let dialer = peer::Dialer::default();
-        let (cluster, members_there) = peer::cluster_info::fetch_members(&dialer, &urls, timeout)
-            .await
-            .expect("one of the members responds");
+        let (cluster, members_there) =
+            peer::cluster_info::fetch_members_at(&dialer, &leader.url, timeout)
+                .await
+                .expect("the member responds");
         assert_eq!(cluster, leader.node().cluster_id());
         assert_eq!(members_there, leader.node().members());
         let enabled =

@@ -382,42 +382,16 @@ fn connections_use_the_configured_timeouts() {
 }
 
 #[test]
-fn a_member_stops_only_if_no_member_list_includes_it() {
+fn a_member_stops_if_one_other_has_removed_it_even_if_its_leader_has_not() {
     let cluster = FakeCluster::new();
-    let node = cluster.member.node();
     let failure = cluster.member.running().failure();
-    let json = |cluster: u64, body: &str| {
-        let len = body.len();
-        format!(
-            "HTTP/1.1 200 OK\r\nX-Etcd-Cluster-Id: {cluster:x}\r\nContent-Length: {len}\r\n\r\n{body}"
-        )
-    };
-    let member_list_with_us =
-        json(node.cluster_id(), &format!("[{{\"id\":{}}}]", node.member_id()));
-    let member_list_without_us =
-        json(node.cluster_id(), &format!("[{{\"id\":{}}}]", cluster.ids[1]));
+    cluster.make_leader(2);
+    let forced = &cluster.fakes[1];
+    wait_until("a stream", || forced.has_stream("message"));
     let gone_response = "HTTP/1.1 410 Gone\r\nX-Server-Version: 3.7.1\r\n\
                 Content-Length: 15\r\n\r\nremoved member\n";
-    for stream_type in ["message", "msgapp"] {
-        wait_until("a stream", || cluster.fakes[0].has_stream(stream_type));
-    }
-    cluster.fakes[1].set_response("GET /members", &member_list_with_us);
-    cluster.fakes[0].set_response("GET /members", &member_list_without_us);
-    cluster.fakes[0].set_response("GET /raft/stream/", gone_response);
-    cluster.fakes[0]
-        .set_response("POST /raft", "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
-    cluster.fakes[0].close_stream("message");
-    cluster.fakes[0].close_stream("msgapp");
-    wait_until("a second request for members", || {
-        cluster.fakes[1].requests("GET /members").len() >= 2
-    });
-    assert!(failure.borrow().is_none());
-    // The member list of another cluster does not count.
-    cluster.fakes[1].set_response("GET /members", &json(1, "[]"));
-    wait_until("more requests for members", || {
-        cluster.fakes[1].requests("GET /members").len() >= 4
-    });
-    assert!(failure.borrow().is_none());
-    cluster.fakes[1].set_response("GET /members", &member_list_without_us);
+    forced.set_response("GET /raft/stream/", gone_response);
+    forced.close_stream("message");
     wait_until("the member to stop", || failure.borrow().is_some());
+    assert!(matches!(failure.borrow().as_deref(), Some(node::Fatal::Removed)));
 }
