@@ -12,6 +12,12 @@ pub struct EntryRef<'a> {
     pub data: &'a [u8],
 }
 
+impl<'a> From<&'a proto::raftpb::Entry> for EntryRef<'a> {
+    fn from(entry: &'a proto::raftpb::Entry) -> Self {
+        Self { kind: entry.r#type(), term: entry.term(), index: entry.index(), data: entry.data() }
+    }
+}
+
 /// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordType {

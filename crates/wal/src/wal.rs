@@ -313,10 +313,21 @@ impl Wal {
         }
         self.write()?;
         if self.tail.offset >= self.options.segment_bytes {
-            self.cut()?;
+            self.cut(&[])?;
             return Ok(MustSync::No);
         }
         Ok(if must_sync { MustSync::Yes } else { MustSync::No })
+    }
+
+    /// Appends entries and the hard state durably, so that a crash leaves all of them or none, and
+    /// in that case also the entries that they replace. They begin a new segment.
+    pub fn append_atomically(
+        &mut self,
+        entries: &[EntryRef<'_>],
+        hard_state: HardState,
+    ) -> Result<(), Error> {
+        self.hard_state = hard_state;
+        self.cut(entries)
     }
 
     /// Syncs if `len` more bytes would exceed the limit of unsynced data. A failed sync then
@@ -420,16 +431,17 @@ impl Wal {
         Ok(())
     }
 
-    /// Closes the current segment and starts the next one. Both are durable afterwards.
-    fn cut(&mut self) -> Result<(), Error> {
-        let cut = self.start_next_segment();
+    /// Closes the current segment and starts the next one with these entries. Both are durable
+    /// afterwards.
+    fn cut(&mut self, entries: &[EntryRef<'_>]) -> Result<(), Error> {
+        let cut = self.start_next_segment(entries);
         if cut.is_err() {
             self.broken.store(true, Ordering::Release);
         }
         cut
     }
 
-    fn start_next_segment(&mut self) -> Result<(), Error> {
+    fn start_next_segment(&mut self, entries: &[EntryRef<'_>]) -> Result<(), Error> {
         let segment = self.next.take()?;
         let full = &self.tail;
         full.file.set_len(full.offset).map_err(Error::io("truncate", &full.path))?;
@@ -447,6 +459,10 @@ impl Wal {
         self.tail = Tail { file, path: segment.path, offset: 0, zeroed_to: segment.zeroed_to };
         self.encoder.encode_crc();
         self.encoder.encode_metadata(&self.metadata);
+        for entry in entries {
+            self.encoder.encode_entry(entry);
+            self.last_index = entry.index;
+        }
         if !is_empty(&self.hard_state) {
             self.encoder.encode_state(&self.hard_state);
         }
