@@ -16,7 +16,9 @@ use crate::Error;
 /// use v2 requests. It is also the first one that hashes passwords before they are proposed; before
 /// it, each member hashes them when it applies the request.
 const V3_MEMBERSHIP_REQUESTS: Version = Version::new(3, 5);
-/// First version with learners, lease checkpoints, `AuthStatus` and users without a password.
+/// First version whose releases all have `AuthStatus`; 3.4.23 stops at it.
+const AUTH_STATUS: Version = Version::new(3, 5);
+/// First version with learners, lease checkpoints and users without a password.
 const LEARNER_SUPPORT: Version = Version::new(3, 4);
 /// First version with nested transactions, and with comparisons of ranges and leases.
 const NESTED_TXNS: Version = Version::new(3, 3);
@@ -100,7 +102,7 @@ fn check_supported(request: &InternalRaftRequest, cluster_version: Version) -> R
     let new = [
         (request.downgrade_info_set.is_some(), "a downgrade", V3_MEMBERSHIP_REQUESTS),
         (request.lease_checkpoint.is_some(), "a checkpoint of leases", LEARNER_SUPPORT),
-        (request.auth_status.is_some(), "the status of auth", LEARNER_SUPPORT),
+        (request.auth_status.is_some(), "the status of auth", AUTH_STATUS),
         (no_password, "a user without a password", LEARNER_SUPPORT),
         (
             request.txn.as_ref().is_some_and(needs_nested_txns),
@@ -231,7 +233,7 @@ mod tests {
         let nested = TxnRequest { failure: vec![inner], ..TxnRequest::default() };
         let txn = |txn| InternalRaftRequest { txn: Some(txn), ..Default::default() };
         for (request, since) in
-            [(downgrade, 5), (checkpoint, 4), (status, 4), (txn(ranges), 3), (txn(nested), 3)]
+            [(downgrade, 5), (checkpoint, 4), (status, 5), (txn(ranges), 3), (txn(nested), 3)]
         {
             assert!(encode(&request, || at(since)).is_ok(), "{request:?}");
             let refused = encode(&request, || at(since - 1));

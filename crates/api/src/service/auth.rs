@@ -33,7 +33,6 @@ macro_rules! propose {
 
 propose!(enable, auth_enable, pb::AuthEnableRequest);
 propose!(disable, auth_disable, pb::AuthDisableRequest);
-propose!(status, auth_status, pb::AuthStatusRequest);
 propose!(user_get, auth_user_get, pb::AuthUserGetRequest);
 propose!(user_list, auth_user_list, pb::AuthUserListRequest);
 propose!(user_delete, auth_user_delete, pb::AuthUserDeleteRequest);
@@ -45,6 +44,26 @@ propose!(role_list, auth_role_list, pb::AuthRoleListRequest);
 propose!(role_delete, auth_role_delete, pb::AuthRoleDeleteRequest);
 propose!(role_grant_permission, auth_role_grant_permission, pb::AuthRoleGrantPermissionRequest);
 propose!(role_revoke_permission, auth_role_revoke_permission, pb::AuthRoleRevokePermissionRequest);
+
+/// Proposes the request like etcd. If older members would stop at it, makes a linearizable read.
+pub(super) async fn status(
+    services: Arc<Services>,
+    caller: Caller,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let auth_status = Some(Box::new(decode::<pb::AuthStatusRequest>(request)?));
+    let proposal = InternalRaftRequest { auth_status, ..Default::default() };
+    let node = &services.node;
+    let (reply, revision) = match services.propose(&caller, proposal).await {
+        Err(node::Error::OlderMembers { .. }) => {
+            node.read_barrier().await?;
+            let (enabled, revision) = (node.is_auth_enabled(), node.auth().revision());
+            (Reply::Auth(AuthReply::Status { enabled, revision }), node.header().revision)
+        }
+        other => other?,
+    };
+    Ok(crate::reply::encode(pb::ResponseHeader { revision, ..node.header() }, &reply))
+}
 
 pub(super) async fn user_add(
     services: Arc<Services>,

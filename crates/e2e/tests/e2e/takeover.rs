@@ -236,13 +236,13 @@ fn requests_unknown_to_older_members_are_refused() {
         for (what, since, refused) in [
             ("learner", 4, cluster.call(0, &learner()).err()),
             ("transaction", 3, cluster.call(0, &nested_txn()).err()),
-            ("the status of auth", 4, cluster.call(0, &AuthStatusRequest {}).err()),
             ("user without a password", 4, cluster.call(0, &user("nobody", None)).err()),
         ] {
             let message = refused.map(|status| status.message);
             let is_refused = message.as_ref().is_some_and(|message| message.contains(what));
             assert_eq!(is_refused, minor < since, "{what} in a cluster of 3.{minor}: {message:?}");
         }
+        assert!(!cluster.call(0, &AuthStatusRequest {}).unwrap().enabled);
         assert_ne!(cluster.wait_for_leader().unwrap(), 0);
         cluster.call(0, &user("root", Some("secret"))).unwrap();
         cluster.call(0, &role("root")).unwrap();
