@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
+use raft::{
+    AppendTicket, Body, Entry, LogIndex, Message, ProgressState, Storage as _, StorageAppend,
+};
 use wal::{EntryRef, MustSync};
 
 use super::{RaftLoop, storage_failure};
@@ -206,9 +208,31 @@ impl RaftLoop {
         if keep_from <= first + KEPT_ENTRIES_WITHOUT_PEERS.min(kept) || keep_from > applied.index {
             return Ok(());
         }
+        self.compact_log_to(LogIndex(keep_from))
+    }
+
+    fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
         self.create_raft_snapshot()?;
-        let storage = self.parts.raft.storage_mut();
-        storage.compact(LogIndex(keep_from)).map_err(storage_failure)
+        self.parts.raft.storage_mut().compact(index).map_err(storage_failure)
+    }
+
+    /// Drops the entries that a member has lost, if it rejects one that it has acknowledged, so
+    /// that it gets a snapshot. Its remaining data cannot be trusted: a member that was restored
+    /// from a backup has a log that seems to match, and would apply old entries a second time.
+    pub(super) fn compact_if_log_lost(&mut self, message: &Message<Payload>) -> Result<(), Fatal> {
+        let Body::AppendResp { index, reject: Some(_) } = message.body else { return Ok(()) };
+        let status = self.parts.raft.status();
+        let is_lost = message.term == status.hard_state.term
+            && status.progress.iter().any(|(id, member)| {
+                *id == message.from
+                    && member.state() == ProgressState::Probe
+                    && member.matched() == index
+            });
+        let index = index.min(LogIndex(self.parts.state.applied().index));
+        if is_lost && index >= self.parts.raft.storage().first_index() {
+            self.compact_log_to(index)?;
+        }
+        Ok(())
     }
 
     /// Tells raft that a snapshot at the applied index can be sent to members that are too far
@@ -225,16 +249,23 @@ impl RaftLoop {
     }
 
     /// Seals the buffer of the backend if a commit of the db file is due.
-    pub(super) fn seal_if_due(&mut self) {
+    ///
+    /// The commit index is written to the log at the same time, also on an idle member: etcd's
+    /// `--force-new-cluster` and `etcdctl backup` drop all entries after the one that they find.
+    pub(super) fn seal_if_due(&mut self) -> Result<(), Fatal> {
         let now = self.now;
         let pending = self.parts.state.views().backend.pending().ops;
         let due = now >= self.next_seal
             || pending >= self.options.batch_limit
             || self.outgoing_snapshots.needs_commit();
+        if due && self.unwritten_hard_state.is_some() {
+            self.write_log(&[], false)?;
+        }
         if due && self.seal() {
             self.follow_up.commit = true;
             self.next_seal = now + self.options.batch_interval;
         }
+        Ok(())
     }
 
     /// Seals the buffer of the backend, so that it can be committed. Returns whether there was

@@ -9,7 +9,7 @@ use super::failover::VoteRequest;
 use crate::queue::PeerEvent;
 use crate::snapshot::{SnapshotInfo, SnapshotMessage};
 use crate::wire::{self, Payload};
-use crate::{DbSnapshot, Peer, metrics};
+use crate::{DbSnapshot, Fatal, Peer, metrics};
 
 /// Longest time for which the log is kept for a member that has received a snapshot and is still
 /// behind.
@@ -44,14 +44,18 @@ impl OutgoingSnapshots {
 }
 
 impl RaftLoop {
-    pub(super) fn handle_peer_event(&mut self, event: PeerEvent) {
+    pub(super) fn handle_peer_event(&mut self, event: PeerEvent) -> Result<(), Fatal> {
         match event {
-            PeerEvent::Message(message) => self.handle_message(message),
+            PeerEvent::Message(message) => {
+                self.compact_if_log_lost(&message)?;
+                self.handle_message(message);
+            }
             PeerEvent::Unreachable(id) => self.parts.raft.report_unreachable(id),
             PeerEvent::SnapshotSent(id, arrived) => self.on_snapshot_sent(id, arrived),
             PeerEvent::Disconnected(id) => self.on_disconnected(id),
             PeerEvent::Connected(id) => self.on_connected(id),
         }
+        Ok(())
     }
 
     fn handle_message(&mut self, message: Message<Payload>) {

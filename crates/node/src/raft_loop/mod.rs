@@ -259,7 +259,7 @@ impl RaftLoop {
         self.pending_reads.applied(self.parts.state.applied().index);
         // Messages come first: a member that was suspended must not act on an outdated state.
         for event in input.peer_events.drain(..) {
-            self.handle_peer_event(event);
+            self.handle_peer_event(event)?;
         }
         for command in input.commands.drain(..) {
             self.run_command(command)?;
@@ -289,7 +289,7 @@ impl RaftLoop {
         }
         self.report_lost_log();
         self.snapshot_if_due()?;
-        self.seal_if_due();
+        self.seal_if_due()?;
         self.follow_up.next_segment = self.parts.wal.next_segment_job();
         Ok(std::mem::take(&mut self.follow_up))
     }
