@@ -546,7 +546,8 @@ impl Bootstrapper<'_> {
         let parts = Parts { raft, wal, state, compactor, snapshots, bootstrap_peers, random };
         let mut raft_loop =
             RaftLoop::new(Arc::clone(&context), parts, raft_loop_options(self.options), now);
-        if self.options.initial_election_tick_advance {
+        // Without pre-vote, a member whose connections take a while would depose a live leader.
+        if self.options.initial_election_tick_advance && self.options.pre_vote {
             raft_loop.advance_election(self.options.election_ticks);
         }
         Bootstrapped { context, raft_loop, corrected_members }
