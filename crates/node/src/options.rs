@@ -18,7 +18,7 @@ pub struct Options {
     pub client_urls: Vec<String>,
     /// The cluster to create or to join if the member has no log; `None` if it must have one.
     pub bootstrap: Option<Bootstrap>,
-    /// `--force-new-cluster`: keeps the committed entries and removes all other members.
+    /// `--force-new-cluster`: keeps the whole log and removes all other members.
     pub force_new_cluster: bool,
     /// `--heartbeat-interval`.
     pub tick: Duration,

@@ -1,5 +1,4 @@
-//! Tests of the start of members: in a new cluster, in an existing one, and with
-//! `--force-new-cluster`.
+//! Tests of the start of members: in a new cluster, and in an existing one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,20 +9,20 @@ use state::MemberChange;
 
 use crate::cluster::{TestCluster, TestMember, url};
 
-const NEW_MEMBER_ID: u64 = 0xabc;
+pub(crate) const NEW_MEMBER_ID: u64 = 0xabc;
 
 fn options(name: &str, bootstrap: Option<Bootstrap>) -> Options {
     Options { name: name.to_owned(), bootstrap, ..super::options(Path::new("/srv/data")) }
 }
 
-fn start_member(disk: &SimDisk, options: &Options) -> Result<Stepped, Fatal> {
+pub(crate) fn start_member(disk: &SimDisk, options: &Options) -> Result<Stepped, Fatal> {
     let clock = ManualClock::default();
     let environment = Environment { disk: Arc::new(disk.clone()), clock: Arc::new(clock) };
     Stepped::bootstrap(&environment, options, 16 << 10)
 }
 
 /// Adds a member to the cluster, and starts it with the member list of the others.
-fn add_member(cluster: &mut TestCluster, learner: bool) -> usize {
+pub(crate) fn add_member(cluster: &mut TestCluster, learner: bool) -> usize {
     let leader = cluster.leader().expect("there is a leader");
     let number = cluster.members.len();
     let new_member = Member {
@@ -59,13 +58,13 @@ fn add_member(cluster: &mut TestCluster, learner: bool) -> usize {
     number
 }
 
-fn three_members() -> TestCluster {
+pub(crate) fn three_members() -> TestCluster {
     let mut cluster = TestCluster::new(3);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     cluster
 }
 
-fn put_repeatedly(cluster: &mut TestCluster, number: usize, times: usize) {
+pub(crate) fn put_repeatedly(cluster: &mut TestCluster, number: usize, times: usize) {
     for _ in 0..times {
         let put = cluster.put(number, "k");
         cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&put));
@@ -251,65 +250,39 @@ fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
 }
 
 #[test]
-fn force_new_cluster_keeps_committed_entries_and_removes_the_other_members() {
-    for crash in [false, true] {
-        let mut cluster = three_members();
-        let leader = cluster.leader().unwrap();
-        put_repeatedly(&mut cluster, leader, 30);
-        let revision = cluster.member(leader).views().reader.current_revision();
-        // An entry that no other member has is not committed.
-        for number in (0..3).filter(|number| *number != leader) {
-            cluster.kill(number);
-        }
-        cluster.put(leader, "lost");
-        cluster.step();
-        let (cluster_id, member_id) =
-            (cluster.member(leader).cluster_id(), cluster.member(leader).member_id());
-        cluster.kill(leader);
-        let member = &mut cluster.members[leader];
-        if crash {
-            member.disk = member.disk.crash();
-        }
-        member.options.bootstrap = None;
-        member.options.force_new_cluster = true;
-        cluster.start(leader);
-        cluster.run_until("a leader", |cluster| cluster.leader() == Some(leader));
-        let alone = cluster.member(leader);
-        assert_eq!((alone.cluster_id(), alone.member_id()), (cluster_id, member_id));
-        assert_eq!(alone.views().reader.current_revision(), revision);
-        let members = alone.views().members.list();
-        assert_eq!(members.iter().map(|member| member.id.0).collect::<Vec<_>>(), [member_id]);
-        put_repeatedly(&mut cluster, leader, 1);
-        // The option is needed for one start only, also after a power failure.
-        cluster.kill(leader);
-        cluster.members[leader].disk = cluster.members[leader].disk.crash();
-        cluster.members[leader].options.force_new_cluster = false;
-        cluster.start(leader);
-        put_repeatedly(&mut cluster, leader, 1);
-        assert_eq!(cluster.member(leader).views().reader.current_revision(), revision + 2);
-    }
+fn without_pre_vote_a_restarted_member_waits_a_whole_election_timeout() {
+    let mut cluster = three_members();
+    put_repeatedly(&mut cluster, 0, 1);
+    cluster.kill(0);
+    let member = &mut cluster.members[0];
+    (member.options.pre_vote, member.options.initial_election_tick_advance) = (false, true);
+    member.is_isolated = true;
+    let election_timeout = member.options.tick * member.options.election_ticks;
+    cluster.start(0);
+    let term = |it: &TestCluster| it.members[0].stepped.as_ref().unwrap().raft().hard_state.term;
+    let before = term(&cluster);
+    assert!(cluster.run_until("a campaign", |cluster| term(cluster) > before) >= election_timeout);
 }
 
 #[test]
-fn force_new_cluster_works_on_a_member_that_never_received_an_entry() {
-    let mut cluster = three_members();
-    put_repeatedly(&mut cluster, 0, 2);
-    let new_member = add_member(&mut cluster, false);
-    for number in 0..4 {
-        cluster.kill(number);
-    }
-    let member = &mut cluster.members[new_member];
-    member.options.bootstrap = None;
-    member.options.force_new_cluster = true;
-    cluster.start(new_member);
-    cluster.run_until("a leader", |cluster| cluster.leader() == Some(new_member));
-    let members = cluster.member(new_member).views().members.list();
-    assert_eq!(members.len(), 1);
-    assert_eq!(
-        (members[0].id.0, &*members[0].peer_urls[0]),
-        (NEW_MEMBER_ID, "http://localhost:2380")
-    );
-    put_repeatedly(&mut cluster, new_member, 1);
+fn a_member_with_the_data_of_another_history_gets_that_of_the_leader() {
+    // Both clusters have the same ids, and their logs the same indexes and terms.
+    let [mut other, mut cluster] = ["other", "k"].map(|key| {
+        let mut cluster = three_members();
+        cluster.put(0, key);
+        cluster.run_until("the put", |cluster| cluster.revisions() == [2; 3]);
+        cluster
+    });
+    let leader = cluster.leader().unwrap();
+    let follower = (leader + 1) % 3;
+    put_repeatedly(&mut cluster, leader, 2);
+    other.kill(follower);
+    cluster.kill(follower);
+    cluster.members[follower].disk = other.members[follower].disk.clone();
+    cluster.start(follower);
+    put_repeatedly(&mut cluster, leader, 1);
+    cluster.run_until("equal revisions", TestCluster::has_same_revision);
+    assert_eq!(cluster.member(follower).views().reader.live_keys(), 1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod cluster;
 mod etcd_data_dirs;
+mod force_new_cluster;
 mod leases;
 mod v2;
 

@@ -7,7 +7,7 @@ use super::{Effect, RequestResult};
 use crate::members::cluster_files;
 use crate::members::{Attributes, ConfChangeError, ConfChangeKind, Downgrade, MemberChange};
 use crate::reply::Reply;
-use crate::{EntryId, Error, MemberId, Rejected, State, Version, schema};
+use crate::{EntryId, Error, MemberId, Membership, Rejected, State, Version, schema};
 
 /// The result of a conf change entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,26 +32,38 @@ impl State {
         if !self.is_next(entry) {
             return Ok(ConfChangeResult::AlreadyApplied);
         }
-        let malformed = |reason: String| Error::Entry { index: entry.index, reason };
+        let checked = self.check_conf_change(&self.views.members.read(), entry.index, change)?;
+        let changed = match checked {
+            Ok(accepted) => {
+                self.change_members(MemberId(change.node_id()), &accepted);
+                ConfChangeResult::Accepted(accepted)
+            }
+            Err(rejected) => ConfChangeResult::Rejected(rejected),
+        };
+        self.applied = entry;
+        Ok(changed)
+    }
+
+    /// Returns the effect that the conf change at `index` has on `members`, or the reason why it
+    /// has none. Fails if it is malformed.
+    pub fn check_conf_change(
+        &self,
+        members: &Membership,
+        index: u64,
+        change: &ConfChange,
+    ) -> Result<Result<MemberChange, Rejected>, Error> {
+        let malformed = |reason: String| Error::Entry { index, reason };
         let kind = ConfChangeKind::of(change).ok_or_else(|| {
             malformed(format!("conf change of unknown type {}", change.r#type.unwrap_or_default()))
         })?;
         let id = MemberId(change.node_id());
-        let members = self.views.members.read();
-        let checked = members.check_change(kind, id, change.context(), self.options.max_learners);
-        drop(members);
-        let changed = match checked {
-            Ok(change) => {
-                self.change_members(id, &change);
-                ConfChangeResult::Accepted(change)
-            }
-            Err(ConfChangeError::Rejected(rejected)) => ConfChangeResult::Rejected(rejected),
+        match members.check_change(kind, id, change.context(), self.options.max_learners) {
+            Ok(change) => Ok(Ok(change)),
+            Err(ConfChangeError::Rejected(rejected)) => Ok(Err(rejected)),
             Err(ConfChangeError::Malformed(reason)) => {
-                return Err(malformed(format!("conf change of {id}: {reason}")));
+                Err(malformed(format!("conf change of {id}: {reason}")))
             }
-        };
-        self.applied = entry;
-        Ok(changed)
+        }
     }
 
     fn change_members(&self, id: MemberId, change: &MemberChange) {

@@ -131,7 +131,7 @@ impl Membership {
     }
 
     /// Applies a checked change. Returns the changed member, or `None` if it was removed.
-    pub(crate) fn apply_change(&mut self, change: &MemberChange) -> Option<Member> {
+    pub fn apply_change(&mut self, change: &MemberChange) -> Option<Member> {
         match change {
             MemberChange::Add(member) => {
                 self.insert(member.clone());
