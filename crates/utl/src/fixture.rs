@@ -7,7 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::{Access, Disk, SimDisk};
 use net::InitialCluster;
+use proto::Message as _;
+use proto::etcdserverpb::Request;
+use proto::raftpb::Entry;
 use sha2::{Digest as _, Sha256};
+use wal::{SnapshotId, Wal};
 
 use crate::restore::restore_with_segments;
 use crate::{DbOpener, RestoreOptions};
@@ -123,6 +127,25 @@ pub(crate) fn restore(disk: &Arc<dyn Disk>, snapshot: &Path, data_dir: &Path) {
         bump_revision: 0,
     };
     restore_with_segments(disk, &options, 64 << 10, &|_, _| {}).expect("the snapshot is valid");
+}
+
+/// Appends a write of the v2 API to the log of a restored member, without a new commit index.
+pub(crate) fn append_v2_put(disk: &Arc<dyn Disk>, data_dir: &Path) -> Entry {
+    let (method, path) = (Some("PUT".to_owned()), Some("/1/key".into()));
+    let request = Request { method, path, ..state::empty_v2_request() };
+    let entry = Entry {
+        r#type: None,
+        term: Some(2),
+        index: Some(2),
+        data: Some(request.encode_to_vec().into()),
+    };
+    let dir = crate::data_dir::wal_dir(data_dir);
+    let options = wal::Options { segment_bytes: 64 << 10, sync: true };
+    let opened = Wal::open_with(Arc::clone(disk), &dir, SnapshotId::default(), options);
+    let (mut wal, _) = opened.expect("the log is valid");
+    let _ = wal.append(&[(&entry).into()], None).expect("the disk works");
+    wal.close().expect("the disk works");
+    entry
 }
 
 /// Writes the db file of the member from which the snapshot is.

@@ -16,8 +16,8 @@
 //! it open.
 //!
 //! Files in reading order: `data_dir`, `db_opener`, `snapshot_status`, `hash_kv`, `defragment`,
-//! `migrate`, `restore/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`,
-//! `key_usage`, `error`; `program`, `commands/`.
+//! `migrate`, `prepared_member`, `restore/`, `v2_backup`, `dump_logs/`, `dump_db/`, `check/`,
+//! `takeover`, `key_usage`, `error`; `program`, `commands/`.
 
 mod check;
 mod commands;
@@ -32,6 +32,7 @@ mod fixture;
 mod hash_kv;
 mod key_usage;
 mod migrate;
+mod prepared_member;
 mod program;
 mod restore;
 mod snapshot_status;

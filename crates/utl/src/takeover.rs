@@ -74,8 +74,8 @@ fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver
     let (applied, stored) = (state.applied().index, state.views().members.membership());
     // The db file may have these changes or not.
     let mut recently_changed = Vec::new();
-    let committed = log.hard_state.commit();
-    for entry in log.entries.iter().take_while(|entry| entry.index() <= committed) {
+    // Acknowledged entries may follow the stored commit index.
+    for entry in &log.entries {
         replayed.replay(entry, &stored, UnixTime(0))?;
         if entry.index() > applied && entry.r#type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.clone().unwrap_or_default());
@@ -118,7 +118,21 @@ mod tests {
 
     use testkit::unpack_fixture;
 
-    use super::check_takeover;
+    use super::*;
+    use crate::fixture::{Fixture, append_v2_put, restore};
+
+    #[test]
+    fn finds_a_v2_key_after_the_stored_commit_index() {
+        let dir = testkit::TempDir::new("takeover");
+        let (snapshot, data_dir) = (dir.join("s.db"), dir.join("data"));
+        std::fs::write(&snapshot, Fixture::new().snapshot_bytes()).expect("the disk works");
+        let disk: Arc<dyn env::Disk> = Arc::new(RealDisk);
+        restore(&disk, &snapshot, &data_dir);
+        append_v2_put(&disk, &data_dir);
+        let findings = check_takeover(&data_dir, None);
+        let [finding] = findings.as_slice() else { panic!("{findings:?}") };
+        assert!(finding.text.contains("keys of the v2 API"), "{finding}");
+    }
 
     #[test]
     fn finds_the_wrong_member_list_of_etcd_3_5_16() {

@@ -3,8 +3,13 @@
 //! ```text
 //!   member/snap/TERM-INDEX.snap   the same file, with the keys of the v2 API
 //!   member/snap/db                empty, or with the keys of the v3 API
-//!   member/wal                    the committed entries, of which some are emptied
+//!   member/wal                    all entries, of which some are emptied
 //! ```
+//!
+//! The guarantee: the copy has every v2 request that was in the member's log when the backup began.
+//! The stored commit index is no limit, because writes are acknowledged before it is stored. As
+//! with etcdctl, entries about members no longer raise the v2 index, so that a later request with
+//! `prevIndex` may fail in the copy.
 //!
 //! The copy has new ids and no members, so its first start needs `--force-new-cluster`. Entries
 //! keep their indexes, which the db file refers to; etcdctl renumbers them.
@@ -21,7 +26,8 @@ use state::{EntryId, EntryRequest};
 use wal::{EntryRef, MustSync, RecoveredLog, SnapshotId, Wal};
 
 use crate::data_dir::{DB, MEMBER, SNAP, WAL, db_path, remove_dir, wal_dir};
-use crate::restore::snapshot_copy;
+use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
+use crate::restore::{missing_dirs, parent, remove_empty_dirs, snapshot_copy, sync_dir};
 use crate::{DbOpener, Error, RestoreError};
 
 /// The directories to copy from and to.
@@ -53,26 +59,44 @@ pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<(), Error> {
         return Err(RestoreError::WalDirExists(dir.clone()).into());
     }
     let source_wal = options.wal_dir.clone().unwrap_or_else(|| wal_dir(&options.data_dir));
-    let (snapshot, log) = read(disk, &options.data_dir.join(MEMBER).join(SNAP), &source_wal)?;
-    let is_new_dir = !exists(&options.backup_dir)?;
-    let prepared = options.backup_dir.join("member.tmp");
+    // Locked before the log is read, so that the db file cannot get ahead of it.
+    let source_db = db_path(&options.data_dir);
+    let _image = options.with_v3.then(|| opener.open_image(&source_db)).transpose()?;
+    let (snapshot, mut log) = read(disk, &options.data_dir.join(MEMBER).join(SNAP), &source_wal)?;
+    if let Some(last) = log.entries.last() {
+        log.hard_state.commit = last.index;
+        log.hard_state.term = log.hard_state.term.max(last.term);
+    }
+    let new_dirs = missing_dirs(disk, &options.backup_dir)?;
+    let lock = PreparedMemberLock::acquire(disk, &options.backup_dir)?;
+    let prepared = options.backup_dir.join(PREPARED_MEMBER);
     let target_wal = options.backup_wal_dir.clone().unwrap_or_else(|| prepared.join(WAL));
-    remove_dir(disk, &prepared)?;
     let written = write_db(opener, options, &prepared.join(SNAP), &log.hard_state)
         .and_then(|()| write_log(&opener.disk, options, &prepared, &target_wal, snapshot, log))
-        .and_then(|()| disk.rename(&prepared, &member).map_err(Error::file("rename", &prepared)))
-        .and_then(|()| {
-            let dir = &options.backup_dir;
-            disk.sync_dir(dir).map_err(Error::file("sync", dir))
-        });
+        .and_then(|()| publish(disk, &prepared, &member, &new_dirs));
     if written.is_err() {
-        let _ = remove_dir(disk, &prepared);
         let _ = remove_dir(disk, &target_wal);
-        if is_new_dir {
-            let _ = remove_dir(disk, &options.backup_dir);
-        }
+        let _ = remove_dir(disk, &prepared);
+        remove_empty_dirs(disk, &new_dirs);
     }
+    lock.release(disk);
     written
+}
+
+/// Renames the prepared directory to that of the member, and makes all new names durable.
+fn publish(
+    disk: &dyn Disk,
+    prepared: &Path,
+    member: &Path,
+    new_dirs: &[PathBuf],
+) -> Result<(), Error> {
+    sync_dir(disk, &prepared.join(SNAP))?;
+    sync_dir(disk, prepared)?;
+    new_dirs.iter().try_for_each(|dir| sync_dir(disk, parent(dir)))?;
+    disk.rename(prepared, member).map_err(Error::file("rename", prepared))?;
+    sync_dir(disk, parent(member)).inspect_err(|_| {
+        let _ = remove_dir(disk, member);
+    })
 }
 
 /// Returns the newest snapshot that the log has a record of, and the log after it. Changes nothing,
@@ -104,8 +128,7 @@ fn write_db(
     let disk = &opener.disk;
     disk.create_dir_all(snap_dir).map_err(Error::file("mkdir", snap_dir))?;
     let (source, target) = (db_path(&options.data_dir), snap_dir.join(DB));
-    let image = if options.with_v3 { Some(opener.open_image(&source)?) } else { None };
-    if image.is_some() {
+    if options.with_v3 {
         snapshot_copy::copy(&**disk, &source, &target, true, &|_, _| {})?;
     }
     let bolt_options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
@@ -133,23 +156,15 @@ fn write_log(
     let metadata =
         Metadata { node_id: Some(random.next_u64()), cluster_id: Some(random.next_u64()) };
     let mut wal = Wal::create(Arc::clone(disk), wal_dir, &metadata.encode_to_vec())?;
-    let commit = log.hard_state.commit();
-    let committed = log.entries.into_iter().filter(|entry| entry.index() <= commit);
-    let entries: Vec<_> = committed
+    let entries: Vec<_> = log
+        .entries
+        .into_iter()
         .map(|entry| match is_kept(&entry, options.with_v3) {
             true => entry,
             false => Entry { data: None, r#type: Some(EntryType::EntryNormal.into()), ..entry },
         })
         .collect();
-    let entries: Vec<_> = entries
-        .iter()
-        .map(|entry| EntryRef {
-            kind: entry.r#type(),
-            term: entry.term(),
-            index: entry.index(),
-            data: entry.data(),
-        })
-        .collect();
+    let entries: Vec<_> = entries.iter().map(EntryRef::from).collect();
     let hard_state = HardState { vote: Some(0), ..log.hard_state };
     match wal.append(&entries, Some(hard_state))? {
         MustSync::Yes => wal.sync()?,
@@ -176,5 +191,28 @@ fn is_kept(entry: &Entry, with_v3: bool) -> bool {
         }
         Ok(EntryRequest::Request(_)) => with_v3,
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Fixture, append_v2_put};
+
+    #[test]
+    fn a_backup_has_the_entries_after_the_stored_commit_index_and_is_durable() {
+        let fixture = Fixture::new();
+        let (opener, data_dir) = (fixture.opener(), PathBuf::from("/data"));
+        fixture.restore(&data_dir);
+        let put = append_v2_put(&opener.disk, &data_dir);
+        let backup_dir = PathBuf::from("/backups/today");
+        let options =
+            V2Backup { data_dir, wal_dir: None, backup_dir, backup_wal_dir: None, with_v3: true };
+        back_up_v2(&opener, &options).expect("the disk works");
+        let member = options.backup_dir.join(MEMBER);
+        let copy = read(&fixture.disk.crash(), &member.join(SNAP), &member.join(WAL));
+        let (_, log) = copy.expect("the copy is complete");
+        assert_eq!((log.hard_state.commit, log.hard_state.term), (put.index, put.term));
+        assert_eq!(log.entries, [put]);
     }
 }

@@ -29,12 +29,11 @@ use mvcc::Backend;
 use net::{InitialCluster, Url};
 
 use crate::data_dir::{self, DB, MEMBER, SNAP, remove_dir};
+use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
 use crate::{Error, RestoreError};
 use new_cluster::NewCluster;
 pub use snapshot_copy::OnCopied;
 
-/// The directory in which a member is prepared, in the data directory.
-const PREPARED_MEMBER: &str = "member.tmp";
 /// The suffix of a separate directory for the log while it is prepared.
 const PREPARED_WAL: &str = ".restore";
 
@@ -89,11 +88,13 @@ pub(crate) fn restore_with_segments(
     let cluster = NewCluster::new(options, &new_cluster::resolve)?;
     let target = Target::check(&**disk, options)?;
     log_progress(options, "restoring snapshot");
+    let lock = PreparedMemberLock::acquire(&**disk, &options.data_dir)?;
     let restored = target.prepare(disk, options, &cluster, segment_bytes, on_copied);
     let restored = restored.and_then(|()| target.publish(&**disk));
     if restored.is_err() {
         target.remove(&**disk);
     }
+    lock.release(&**disk);
     restored?;
     log_progress(options, "restored snapshot");
     Ok(())
@@ -164,7 +165,6 @@ impl Target {
         segment_bytes: u64,
         on_copied: OnCopied<'_>,
     ) -> Result<(), Error> {
-        remove_dir(&**disk, &self.prepared)?;
         remove_dir(&**disk, &self.prepared_wal)?;
         let snap_dir = self.prepared.join(SNAP);
         disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
@@ -202,10 +202,15 @@ impl Target {
     fn remove(&self, disk: &dyn Disk) {
         let _ = remove_dir(disk, &self.prepared);
         let _ = remove_dir(disk, &self.prepared_wal);
-        for dir in &self.new_dirs {
-            if disk.list(dir).is_ok_and(|names| names.is_empty()) {
-                let _ = remove_dir(disk, dir);
-            }
+        remove_empty_dirs(disk, &self.new_dirs);
+    }
+}
+
+/// Removes those of the directories that are empty, in this order.
+pub(crate) fn remove_empty_dirs(disk: &dyn Disk, dirs: &[PathBuf]) {
+    for dir in dirs {
+        if disk.list(dir).is_ok_and(|names| names.is_empty()) {
+            let _ = remove_dir(disk, dir);
         }
     }
 }
@@ -278,7 +283,7 @@ fn adapt_db(
 }
 
 /// Returns the directory and those above it, as far as they do not exist.
-fn missing_dirs(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(crate) fn missing_dirs(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut missing = Vec::new();
     for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
         if disk.exists(dir).map_err(Error::file("stat", dir))? {
@@ -293,11 +298,11 @@ fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), Error> {
     disk.rename(from, to).map_err(Error::file("rename", from))
 }
 
-fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+pub(crate) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     disk.sync_dir(dir).map_err(Error::file("sync", dir))
 }
 
-fn parent(dir: &Path) -> &Path {
+pub(crate) fn parent(dir: &Path) -> &Path {
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))
 }

@@ -221,6 +221,19 @@ fn an_error_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_second_restore_leaves_the_files_of_a_running_one_alone() {
+    let fixture = Fixture::new();
+    let options = options(&fixture.snapshot);
+    let disk: Arc<dyn Disk> = Arc::new(fixture.disk.clone());
+    let second = |_, _| {
+        let error = restore(&fixture.disk, &options).expect_err("the directory is locked");
+        assert!(matches!(error, Error::Restore(RestoreError::DataDirNotEmpty(_))), "{error}");
+    };
+    restore_with_segments(&disk, &options, SEGMENT_BYTES, &second).expect("the disk works");
+    assert_eq!(open_state(&fixture.disk, &options.data_dir).views().reader.live_keys(), 5);
+}
+
+#[test]
 fn checks_the_checksum() {
     let fixture = Fixture::new();
     let restore_file = |path: PathBuf, skip_hash_check| {
