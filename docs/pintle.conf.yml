@@ -1,90 +1,53 @@
-# A config file with the keys of etcd's own sample: `pintle --config-file pintle.conf.yml`.
+# Sample config file. The service of the packages reads it from /etc/etcd/etcd.conf.yml; otherwise,
+# run `pintle --config-file FILE`. As it is, it gives one member on localhost, with the service's
+# default data directory.
 #
-# It stands in for all flags and variables. A key without a value keeps its default, and keys that
-# no option has are passed over with a warning. `pintle --help` lists all options; most keys are
-# called like their flags. `pintle --check-config --config-file FILE` shows what counts.
+# A config file replaces ALL flags and variables. If the member already has settings in
+# /etc/default/etcd or /etc/etcd/etcd.conf, copy them here first, above all ETCD_DATA_DIR.
+# `pintle --check-config --config-file FILE` checks the file; `pintle --help` lists all options.
+#
+# To use an example below, remove the "#" before it.
 
-# The member.
-name: 'default'
-# Without one it is named after the member.
-data-dir:
-# Without one it is in the data directory.
-wal-dir:
-# Entries between two snapshots of raft's.
-snapshot-count: 10000
-# Milliseconds, both.
-heartbeat-interval: 100
-election-timeout: 1000
-# 0 stands for 2 GiB.
-quota-backend-bytes: 0
+# With a directory that has no data, the member starts empty.
+data-dir: /var/lib/etcd/default
 
-# Where it listens, for members and for clients.
-listen-peer-urls: http://localhost:2380
-listen-client-urls: http://localhost:2379
+# Unique in the cluster. Default: "default"; without this file, the service uses the host name.
+#name: m1
 
-# Files of each kind that are kept.
-max-snapshots: 5
-max-wals: 5
+# Addresses for clients. Default: http://localhost:2379.
+#listen-client-urls: https://10.0.0.1:2379,https://127.0.0.1:2379
+#advertise-client-urls: https://10.0.0.1:2379
 
-# Origins that pages in browsers may come from.
-cors:
+# Addresses for other members. Default: http://localhost:2380.
+#listen-peer-urls: https://10.0.0.1:2380
+#initial-advertise-peer-urls: https://10.0.0.1:2380
 
-# What others are told of where it is.
-initial-advertise-peer-urls: http://localhost:2380
-advertise-client-urls: http://localhost:2379
+# Used only by a member without data. The state is "existing" after `etcdctl member add`.
+#initial-cluster: m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380
+#initial-cluster-token: production
+#initial-cluster-state: new
 
-# How the cluster begins.
-discovery:
-discovery-fallback: 'proxy'
-discovery-proxy:
-discovery-srv:
-initial-cluster:
-initial-cluster-token: 'etcd-cluster'
-initial-cluster-state: 'new'
-strict-reconfig-check: false
+# TLS for https URLs. With trusted-ca-file, clients need a certificate of that CA.
+#client-transport-security:
+#  cert-file: /etc/etcd/pki/m1.crt
+#  key-file: /etc/etcd/pki/m1.key
+#  trusted-ca-file: /etc/etcd/pki/ca.crt
+#  client-cert-auth: true
+#peer-transport-security:
+#  cert-file: /etc/etcd/pki/m1.crt
+#  key-file: /etc/etcd/pki/m1.key
+#  trusted-ca-file: /etc/etcd/pki/ca.crt
+#  client-cert-auth: true
 
-enable-pprof: true
+# Size of the data at which writes are refused. Default: 2 GiB.
+#quota-backend-bytes: 8589934592
 
-# Of the proxy that etcd 2 had. Passed over, as by etcd 3.7.
-proxy: 'off'
-proxy-failure-wait: 5000
-proxy-refresh-interval: 30000
-proxy-dial-timeout: 1000
-proxy-write-timeout: 5000
-proxy-read-timeout: 0
+# Deletes old revisions. Default: they stay until a client compacts, as Kubernetes does.
+#auto-compaction-mode: periodic
+#auto-compaction-retention: 24h
 
-client-transport-security:
-  cert-file:
-  key-file:
-  client-cert-auth: false
-  trusted-ca-file:
-  auto-tls: false
+# A separate address for /metrics, /health, /livez and /readyz.
+#listen-metrics-urls: http://127.0.0.1:2381
 
-peer-transport-security:
-  cert-file:
-  key-file:
-  client-cert-auth: false
-  trusted-ca-file:
-  auto-tls: false
-  allowed-cn:
-  allowed-hostname:
-
-# Years.
-self-signed-cert-validity: 1
-
-log-level: debug
-logger: zap
-log-outputs: [stderr]
-
-force-new-cluster: false
-
-auto-compaction-mode: periodic
-# Hours, if nothing else is said.
-auto-compaction-retention: "1"
-
-cipher-suites: [
-  TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-  TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
-]
-tls-min-version: 'TLS1.2'
-tls-max-version: 'TLS1.3'
+# debug, info, warn or error. Default: info.
+#log-level: warn

@@ -467,7 +467,7 @@ fn a_config_file_sets_options_of_every_kind() {
 }
 
 /// A config file with all keys of the sample file of etcd.
-const SAMPLE: &str = include_str!("../../../../docs/pintle.conf.yml");
+const SAMPLE: &str = include_str!("sample_keys.yml");
 
 /// The keys of the sample file: key, option, and a value other than the default as written in a
 /// file and as a flag.
@@ -574,6 +574,23 @@ fn the_sample_file_is_valid_and_has_all_keys() {
     ];
     assert_eq!(changed, expected.into());
     assert_eq!(crate::config::check::check(&sample).problems, []);
+}
+
+#[test]
+fn the_shipped_sample_keeps_the_data_directory_and_the_defaults_of_the_service() {
+    let text = include_str!("../../../../docs/pintle.conf.yml");
+    let service = include_str!("../../../../packaging/linux/pintle.service");
+    let sample = from_file(text);
+    assert_eq!(sample.changed().map(|row| row.name).collect::<Vec<_>>(), ["data-dir"]);
+    assert!(service.contains(&format!("ETCD_DATA_DIR={}\n", sample.path("data-dir").display())));
+    let is_example = |rest: &&str| !rest.starts_with(' ') || rest.starts_with("  ");
+    let lines = text.lines().map(|line| line.strip_prefix('#').filter(is_example).unwrap_or(line));
+    let with_examples = from_file(&lines.collect::<Vec<_>>().join("\n"));
+    assert!(with_examples.flag("peer-client-cert-auth"));
+    for settings in [sample, with_examples] {
+        assert_eq!(settings.ignored, []);
+        assert_eq!(crate::config::check::check(&settings).problems, []);
+    }
 }
 
 #[test]
