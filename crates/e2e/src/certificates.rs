@@ -111,7 +111,9 @@ impl CertificateAuthority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        fs::write(self.file("crl.der"), list.signed_by(&self.issuer)?.der())?;
+        // A server refuses all clients while the file is incomplete.
+        fs::write(self.file("crl.new"), list.signed_by(&self.issuer)?.der())?;
+        fs::rename(self.file("crl.new"), self.file("crl.der"))?;
         Ok(())
     }
 }

@@ -172,21 +172,25 @@ impl RevocationList {
         let mut serials = HashSet::new();
         for (path, file) in paths.iter().zip(files) {
             let bad = |error: String| format!("{}: no revocation list: {error}", path.display());
-            let der = match file.starts_with(b"-----BEGIN") {
-                false => file.clone(),
-                true => CertificateRevocationListDer::from_pem_slice(file)
-                    .map_err(|error| bad(error.to_string()))?
-                    .as_ref()
-                    .to_vec(),
+            // A PEM file can have a list for each CA.
+            let lists = match file.starts_with(b"-----BEGIN") {
+                false => vec![CertificateRevocationListDer::from(file.clone())],
+                true => CertificateRevocationListDer::pem_slice_iter(file)
+                    .collect::<Result<_, _>>()
+                    .map_err(|error| bad(error.to_string()))?,
             };
-            let (rest, list) = CertificateRevocationList::from_der(&der)
-                .map_err(|error| bad(error.to_string()))?;
-            if !rest.is_empty() {
-                return Err(bad("more behind it".to_owned()));
+            if lists.is_empty() {
+                return Err(bad("no items found".to_owned()));
             }
-            serials.extend(
-                list.iter_revoked_certificates().map(|it| without_leading_zeros(it.raw_serial())),
-            );
+            for der in &lists {
+                let (rest, list) = CertificateRevocationList::from_der(der)
+                    .map_err(|error| bad(error.to_string()))?;
+                if !rest.is_empty() {
+                    return Err(bad("more behind it".to_owned()));
+                }
+                let revoked = list.iter_revoked_certificates();
+                serials.extend(revoked.map(|it| without_leading_zeros(it.raw_serial())));
+            }
         }
         Ok(RevocationList { serials })
     }

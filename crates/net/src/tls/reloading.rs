@@ -1,9 +1,12 @@
 //! Values parsed from files, which are reloaded when the files change.
+//!
+//! Guarantee: valid files are used from the next handshake on, and no client certificate is
+//! accepted by an outdated revocation list.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 /// A file changed within this time may change again without a new time stamp.
@@ -21,7 +24,7 @@ struct FileStamp {
 /// Parses the contents of the files.
 pub(super) type ReadFiles<T> = fn(&[PathBuf], &[Vec<u8>]) -> Result<T, String>;
 
-/// A value parsed from files. If they become invalid, the last valid value stays.
+/// A value parsed from files.
 pub(super) struct Reloading<T> {
     paths: Vec<PathBuf>,
     read: ReadFiles<T>,
@@ -33,7 +36,7 @@ struct State<T> {
     stamps: Option<Vec<Option<FileStamp>>>,
     bytes: Vec<Vec<u8>>,
     value: Arc<T>,
-    /// The error that was last logged.
+    /// The reason why the files cannot be used now.
     logged_error: Option<String>,
 }
 
@@ -47,13 +50,25 @@ impl<T> Reloading<T> {
         Ok(Self { paths, read, state })
     }
 
-    /// Returns the current value, after reloading changed files.
+    /// Returns the last valid value, after reloading changed files.
     pub(super) fn current(&self) -> Arc<T> {
+        Arc::clone(&self.reload("what they said before holds").value)
+    }
+
+    /// Returns the value that the files have now. Fails while they are unreadable or invalid.
+    pub(super) fn try_current(&self) -> Result<Arc<T>, String> {
+        let state = self.reload("connections are refused until they are repaired");
+        state.logged_error.clone().map_or_else(|| Ok(Arc::clone(&state.value)), Err)
+    }
+
+    /// Reads changed files. `consequence` is logged if they cannot be used.
+    fn reload(&self, consequence: &str) -> MutexGuard<'_, State<T>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let stamps = stamps(&self.paths);
         if state.stamps.as_ref() == Some(&stamps) {
-            return Arc::clone(&state.value);
+            return state;
         }
+        state.stamps = unless_recent(stamps);
         match read_files(&self.paths) {
             Ok(bytes) if bytes == state.bytes => state.logged_error = None,
             Ok(bytes) => match (self.read)(&self.paths, &bytes) {
@@ -64,22 +79,25 @@ impl<T> Reloading<T> {
                     state.bytes = bytes;
                     state.logged_error = None;
                 }
-                Err(error) => self.log_error_once(&mut state, error),
+                Err(error) => self.log_error_once(&mut state, error, consequence),
             },
-            Err(error) => self.log_error_once(&mut state, error),
+            Err(error) => {
+                // An error such as "too many open files" ends without a change of the file.
+                state.stamps = None;
+                self.log_error_once(&mut state, error, consequence);
+            }
         }
-        state.stamps = unless_recent(stamps);
-        Arc::clone(&state.value)
+        state
     }
 
-    fn log_error_once(&self, state: &mut State<T>, error: String) {
+    fn log_error_once(&self, state: &mut State<T>, error: String, consequence: &str) {
         if state.logged_error.as_ref() == Some(&error) {
             return;
         }
         tracing::warn!(
             files = ?self.paths,
             error = %error,
-            "TLS files have changed and cannot be used; what they said before holds"
+            "TLS files have changed and cannot be used; {consequence}"
         );
         state.logged_error = Some(error);
     }
@@ -123,4 +141,18 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
 /// Returns an operating system error as Go formats it.
 fn os_error_text(error: &io::Error) -> String {
     crate::listener::os_error_text(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Reloading;
+
+    #[test]
+    fn a_failed_read_is_repeated_without_a_change_of_the_file() {
+        let path = std::env::temp_dir().join(format!("pintle-reloading-{}", std::process::id()));
+        std::fs::write(&path, "").expect("the write succeeds");
+        let file = Reloading::new(vec![path.clone()], |_, _| Ok(())).expect("the file is valid");
+        std::fs::remove_file(path).expect("the file exists");
+        assert_eq!(file.reload("").stamps, None);
+    }
 }

@@ -232,7 +232,7 @@ impl ServerTls {
             let cert_info =
                 cert_info.ok_or("tls: failed to parse certificate from client".to_owned())?;
             let cert_info = handshake_info.cert_info.insert(cert_info);
-            let revoked = self.revoked.as_ref().map(Reloading::current);
+            let revoked = self.revoked.as_ref().map(Reloading::try_current).transpose()?;
             check_client_certificate(&self.info, certs, cert_info, revoked.as_deref())?;
             if self.endpoint.checks_address()
                 && !self.info.skip_client_san_verify

@@ -90,6 +90,10 @@ impl Authority {
     }
 
     fn revoke(&self, path: &OsStr, serials: &[u64]) {
+        fs::write(path, self.revocation_list(serials).der()).expect("the write succeeds");
+    }
+
+    fn revocation_list(&self, serials: &[u64]) -> rcgen::CertificateRevocationList {
         let now = super::now();
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -105,8 +109,7 @@ impl Authority {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let list = list.signed_by(&self.0).expect("the certificate can be signed");
-        fs::write(path, list.der()).expect("the write succeeds");
+        list.signed_by(&self.0).expect("the certificate can be signed")
     }
 }
 
@@ -488,11 +491,27 @@ async fn refuses_revoked_certificates_on_resumed_sessions() {
     let trusted = client(&files.info("client"));
     assert!(!is_refused(&server, &trusted).await);
     fs::write(&crl, b"half").expect("the write succeeds");
-    assert!(!is_refused(&server, &trusted).await, "the previous list stays in use");
+    assert!(is_refused(&server, &trusted).await, "the new list may revoke the certificate");
+    fs::remove_file(&crl).expect("the file exists");
+    assert!(is_refused(&server, &trusted).await);
+    files.authority.revoke(&crl, &[99]);
+    assert!(!is_refused(&server, &trusted).await);
     files.authority.revoke(&crl, &[99, 11]);
     assert!(is_refused(&server, &trusted).await);
     files.authority.revoke(&crl, &[]);
     assert!(!is_refused(&server, &trusted).await);
+}
+
+#[tokio::test]
+async fn all_revocation_lists_of_a_pem_file_count() {
+    let files = TestFiles::new();
+    let crl = files.directory.path("crl.pem");
+    let pem = |serial| files.authority.revocation_list(&[serial]).pem().expect("a valid list");
+    for (serial, is_revoked) in [(11, true), (98, false)] {
+        fs::write(&crl, pem(99) + &pem(serial)).expect("the write succeeds");
+        let server = server(&TlsInfo { crl_file: crl.clone(), ..files.info("server") });
+        assert_eq!(is_refused(&server, &client(&files.info("client"))).await, is_revoked);
+    }
 }
 
 #[tokio::test]
