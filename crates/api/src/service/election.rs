@@ -60,10 +60,13 @@ pub(super) async fn campaign(
         return Err(status);
     }
     let waited = queued_key::wait_for_older_keys(&client, &prefix, create_revision).await;
-    // As in etcd, the key is deleted if the caller disconnects, but not if waiting fails.
+    let checked = match waited {
+        Ok(()) => queued_key::check_own_key(&client, &leader.key, create_revision).await,
+        Err(status) => Err(OwnKeyError::Read(status)),
+    };
+    // As in etcd, the key is deleted if the caller disconnects, but not if waiting fails. Nothing
+    // may be awaited after this, or a caller that has given up would lead without knowing it.
     queued.keep();
-    waited?;
-    let checked = queued_key::check_own_key(&client, &leader.key, create_revision).await;
     checked.map_err(|reason| match reason {
         OwnKeyError::Deleted => unknown_error("election: session is expired"),
         OwnKeyError::Read(status) => status,
