@@ -11,7 +11,7 @@ use state::AuthInfo;
 
 use crate::Node;
 
-/// Largest number of tokens. Beyond it, the token that expires first is removed.
+/// Largest number of tokens. Beyond it, the sixteenth of them that expires first is removed.
 const MAX_TOKENS: usize = 1 << 20;
 /// Time between two searches for expired tokens.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,10 +43,12 @@ impl SimpleTokens {
         let Some(ttl) = self.ttl else { return };
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         if entries.len() >= self.limit {
-            let first =
-                entries.iter().min_by_key(|(_, entry)| entry.expires_at.load(Ordering::Relaxed));
-            let first = first.map(|(token, _)| token.clone());
-            first.and_then(|token| entries.remove(&token));
+            // The search blocks the raft loop, so it makes room for many tokens at once.
+            let expiry = |entry: &TokenEntry| entry.expires_at.load(Ordering::Relaxed);
+            let mut times: Vec<_> = entries.values().map(expiry).collect();
+            let count = self.limit.div_ceil(16);
+            let (_, &mut last, _) = times.select_nth_unstable(count - 1);
+            entries.extract_if(|_, entry| expiry(entry) <= last).take(count).for_each(drop);
         }
         let expires_at = AtomicU64::new(nanos(now + ttl));
         entries.insert(token, TokenEntry { username: username.into(), expires_at });
@@ -181,6 +183,14 @@ mod tests {
         assert_eq!(found(&tokens, SECOND * 4, "b.2"), None);
         assert!(tokens.renew(SECOND * 4, "a.1").is_some());
         assert!(tokens.renew(SECOND * 4, "c.3").is_some());
+    }
+
+    #[test]
+    fn one_search_at_the_limit_makes_room_for_many_tokens() {
+        let mut tokens = SimpleTokens::new(Some(SECOND));
+        tokens.limit = 160;
+        (0..=160).for_each(|index| tokens.assign(SECOND, "u", format!("a.{index}")));
+        assert_eq!(tokens.entries.read().expect("not poisoned").len(), 151);
     }
 
     #[test]
