@@ -72,9 +72,11 @@ impl RotatingFile {
             file = self.rotate()?;
             size = 0;
         }
-        let result = file.write_all(line);
+        // After an error, the size is read again. If lines that a full disk has refused counted,
+        // rotations would replace all old files by empty ones.
+        file.write_all(line)?;
         self.open = Some((file, size + length));
-        result
+        Ok(())
     }
 
     fn limit(&self) -> u64 {
@@ -240,4 +242,24 @@ fn owner_only() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(0o600);
     options
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_write_does_not_count_towards_the_rotation() -> io::Result<()> {
+        let directory = std::env::temp_dir().join(format!("pintle-full-{}", std::process::id()));
+        let path = directory.join("log");
+        let rotation = Rotation { max_size_megabytes: 1, ..Rotation::default() };
+        let mut file = RotatingFile::new(&path, rotation, Arc::new(env::RealClock::new()));
+        file.write(b"")?;
+        // Writes fail, because the file is open for reading.
+        file.open = Some((File::open(&path)?, 0));
+        assert!(file.write(&vec![0; 1 << 20]).is_err());
+        file.write(b"line")?;
+        assert_eq!(fs::read_dir(&directory)?.count(), 1);
+        fs::remove_dir_all(directory)
+    }
 }
