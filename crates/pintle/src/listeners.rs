@@ -108,7 +108,7 @@ impl MemberListeners {
     }
 }
 
-fn bind_peers(
+pub(crate) fn bind_peers(
     listen: &Listen,
     logger: &Logger,
     info: &TlsInfo,

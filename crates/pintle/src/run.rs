@@ -10,6 +10,7 @@ use env::RealClock;
 use net::{ClientTls, InitialCluster, TlsInfo};
 
 use crate::bootstrap::{BootstrapError, ClusterSpec, DiscoveryFailure};
+use crate::certificates::{TlsSide, listener_tls_info};
 use crate::config::check::{ADVERTISE_MISSING, CheckResult, check};
 use crate::config::{Config, SrvConfig, startup_log};
 use crate::listeners::MemberListeners;
@@ -68,6 +69,11 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
         Some("gateway") => return gateway::run(&logger, &invocation.arguments, &arguments[1..]),
         Some("grpc-proxy") => return grpc_proxy::run(&logger, &arguments[1..]),
         Some("v2-migration") => return ctl::start_v2_migration(&arguments[1..]),
+        Some("internal-check-empty") => {
+            let checked = check_empty(&logger, &arguments[1..], &invocation.variables);
+            let checked = checked.inspect_err(|error| eprintln!("{error:#}"));
+            return checked.map_or(FAILURE.into(), |()| ExitCode::SUCCESS);
+        }
         _ => {}
     }
     match parse(arguments) {
@@ -284,6 +290,28 @@ fn bootstrap_and_run(logger: &Logger, config: &Config) -> anyhow::Result<ExitRea
         Some(cluster) => Some(bootstrap::without_wal(config, logger, &dialer, cluster)?),
     };
     run_member::run(config, logger, listeners, dialer, bootstrap)
+}
+
+/// Checks that all other initial members of a member with these options are empty.
+fn check_empty(
+    logger: &Logger,
+    arguments: &[OsString],
+    variables: &[(OsString, OsString)],
+) -> anyhow::Result<()> {
+    let (Parsed::Settings(settings, _) | Parsed::Invalid(settings)) = parse(arguments) else {
+        anyhow::bail!("this command takes the options of a member");
+    };
+    let settings = Sources::read(*settings, variables).settings;
+    if let Some(problem) = check(&settings).problems.first() {
+        anyhow::bail!("{problem}");
+    }
+    let config = Config::new(&settings, net::default_host().ok()).map_err(anyhow::Error::msg)?;
+    anyhow::ensure!(!has_wal(&config.wal_path()), "this member has data");
+    let tls = listener_tls_info(&config, logger, TlsSide::Peer)?;
+    let sockets = listeners::bind_peers(&config.listen, logger, &tls)?;
+    let cluster = bootstrap::resolve_cluster(&config, logger)?;
+    let dialer = peer_dialer(&config, Some(&cluster), &tls)?;
+    bootstrap::check_empty_members(&config.name, &cluster.members, sockets, &dialer)
 }
 
 /// Returns the settings for connections to other members.

@@ -8,9 +8,10 @@
 //! ```
 //!
 //! Error texts are etcd's. Files in reading order: `mod`, `srv`, `verify`, `url_resolver`,
-//! `remote_cluster`, `join`, `discovery`, `v2_discovery`, `registry`.
+//! `remote_cluster`, `join`, `discovery`, `v2_discovery`, `registry`, `empty_members`.
 
 mod discovery;
+mod empty_members;
 mod join;
 mod registry;
 mod remote_cluster;
@@ -29,6 +30,7 @@ use crate::config::{self, ClusterState, Config};
 use crate::logging::Logger;
 
 use discovery::DiscoveryClient;
+pub(crate) use empty_members::check_empty_members;
 pub(crate) use url_resolver::{DnsLookup, SystemDns};
 use v2_discovery::V2DiscoveryClient;
 
