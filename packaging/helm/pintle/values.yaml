@@ -62,6 +62,7 @@ auth:
     enableAuthentication: false
     certFilename: cert.pem
     certKeyFilename: key.pem
+    # If set, clients need a certificate of this CA, also without enableAuthentication.
     # Default: ca.crt if enableAuthentication is true.
     caFilename: ""
   peer:
@@ -88,7 +89,7 @@ tls:
 autoCompactionMode: ""
 autoCompactionRetention: ""
 initialClusterToken: etcd-cluster-k8s
-# new: pods without data may form a cluster. existing: they wait for a member that has data.
+# new: pods form a cluster if all of them are empty. existing: they wait for a member with data.
 # Default: new for an installation, existing for an upgrade.
 initialClusterState: ""
 logLevel: info

@@ -21,6 +21,11 @@ setup() {
 # A member has no other settings than its variables.
 read_settings() { :; }
 
+# As with etcd, a majority suffices to form a cluster: the others may start later, or be etcd.
+may_form() {
+  [ "$attempt" -ge "$attempts" ]
+}
+
 # Prints the peer URL by which the cluster knows this member.
 own_peer_url() (
   urls=${ETCD_INITIAL_ADVERTISE_PEER_URLS:-http://localhost:2380}

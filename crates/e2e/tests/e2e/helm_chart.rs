@@ -173,6 +173,42 @@ fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
 }
 
 #[test]
+fn pods_that_lost_their_volumes_form_no_second_cluster() {
+    let Some(mut pods) = Pods::install("helm-lost", &["--set=auth.rbac.create=false"]) else {
+        return;
+    };
+    let _lock = cluster_lock();
+    (0..3).for_each(|at| pods.start(at));
+    pods.wait_for_members(3);
+    assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);
+    (0..3).for_each(|at| pods.delete_pod(at));
+    for at in 1..3 {
+        pods.delete_volume(at);
+        pods.start(at);
+    }
+    (1..3).for_each(|at| pods.wait_for_log(at, "etcd-0 may have data, but does not answer"));
+    pods.start(0);
+    for at in 1..3 {
+        pods.wait_for_log(at, "etcd-0 has the data of a cluster");
+        assert!(!pods.volume(&format!("data-etcd-{at}")).join("data/member").exists());
+    }
+}
+
+#[test]
+fn clients_need_a_certificate_if_a_ca_is_named() {
+    let Some(chart) = Chart::find("helm-client-ca") else { return };
+    let tls = "--set=auth.client.secureTransport=true,auth.client.existingSecret=tls";
+    for ca in ["", "ca.crt"] {
+        let text = chart.template(&[tls, &format!("--set=auth.client.caFilename={ca}")]).stdout;
+        for variable in ["ETCD_TRUSTED_CA_FILE", "ETCDCTL_CERT", "ETCDCTL_KEY"] {
+            assert_eq!(text.contains(variable), !ca.is_empty(), "{variable} with {ca:?}");
+        }
+        // This would make the common name of a certificate a user.
+        assert!(!text.contains("ETCD_CLIENT_CERT_AUTH"));
+    }
+}
+
+#[test]
 fn snapshots_are_saved_deleted_and_restored() {
     const VALUES: &str = "--set=replicaCount=1,auth.rbac.create=false,\
                           disasterRecovery.enabled=true,\

@@ -6,6 +6,7 @@
 #
 #   ctl URLS ARGUMENT...  call etcdctl as root
 #   read_settings         read settings again that can change while a member waits
+#   may_form FLAG...      whether to form a cluster after `attempt` searches have found none
 #   exec_etcd FLAG...     replace this process by the server, listening on `local_url` if set
 #
 # and set, besides the variables of etcd,
@@ -15,7 +16,6 @@
 #   root_password   password of the user root; empty without authentication
 #   snapshot        file to restore if there is neither data nor a cluster, or nothing
 #   old_data        directory for the data of a member that was removed from the cluster
-#   attempts        how often to ask for a cluster before a new one is formed
 #   is_restart      not empty if the member has started before in this container
 
 log() {
@@ -75,7 +75,7 @@ prepare_member() {
   else
     # The db file is of no use without the log.
     [ ! -e "$ETCD_DATA_DIR/member/snap/db" ] || set_data_aside
-    if ! wait_for_cluster || is_expected; then
+    if ! wait_for_cluster "$@" || is_expected; then
       [ -z "$snapshot" ] || restore_snapshot
       return 0
     fi
@@ -107,7 +107,7 @@ wait_for_cluster() {
     read_settings
     attempt=$((attempt + 1))
     if [ "${ETCD_INITIAL_CLUSTER_STATE:-new}" = new ]; then
-      if [ "$attempt" -ge "$attempts" ] || ! has_others; then return 1; fi
+      if ! has_others || may_form "$@"; then return 1; fi
     elif [ $((attempt % 15)) = 2 ]; then
       log INFO "waiting for the other members: $(last_line "$answer")"
       log INFO 'if a majority has lost its data, restore a snapshot; to start an empty cluster, set'

@@ -43,6 +43,18 @@ exec_etcd() {
   exec etcd "$@"
 }
 
+# A pod that does not answer may have the only copy of the data.
+may_form() {
+  reason=$(exec_etcd internal-check-empty "$@" 2>&1) && return
+  reason=$(last_line "$reason")
+  if [ "$reason" != "${last_reason:-}" ]; then
+    log INFO "waiting: a new cluster is formed only when all pods are empty; $reason"
+    log INFO 'start all pods; if a majority has lost its data, restore a snapshot'
+  fi
+  last_reason=$reason
+  return 1
+}
+
 start() {
   # The first process of a container has no default action for signals.
   trap 'exit 143' TERM INT
@@ -50,7 +62,6 @@ start() {
   [ -z "${ETCD_ROOT_PASSWORD_FILE:-}" ] || root_password=$(cat "$ETCD_ROOT_PASSWORD_FILE")
   snapshot=${SNAPSHOT_FILE:-}
   old_data=$ETCD_DATA_DIR.old
-  attempts=2
   own_url=$ETCD_INITIAL_ADVERTISE_PEER_URLS
   is_restart=
   [ ! -e "${TMPDIR:-/tmp}/started" ] || is_restart=yes

@@ -97,7 +97,7 @@ ETCDCTL_CACERT: {{ $files.ca }}
 {{- else }}
 ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true"
 {{- end }}
-{{- if .Values.auth.client.enableAuthentication }}
+{{- if and $files.cert (or .Values.auth.client.enableAuthentication .Values.auth.client.caFilename) }}
 ETCDCTL_CERT: {{ $files.cert }}
 ETCDCTL_KEY: {{ $files.key }}
 {{- end }}
@@ -154,7 +154,7 @@ ETCDCTL_KEY: {{ $files.key }}
   value: "true"
 {{- end }}
 {{- /* The server requires certificates from its clients if this is set, but members need it too. */}}
-{{- if and $files.ca (or $checked (eq .kind "peer")) }}
+{{- if and $files.ca (or $checked $values.caFilename (eq .kind "peer")) }}
 - name: {{ $prefix }}TRUSTED_CA_FILE
   value: {{ $files.ca }}
 {{- end }}
