@@ -13,6 +13,9 @@ use crate::connection::Connection;
 use crate::endpoint::Endpoint;
 use crate::{Error, Watch};
 
+/// The number of times that a call is repeated with a new token.
+const MAX_LOGIN_RETRIES: usize = 5;
+
 /// Options of a [`Client`].
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -129,8 +132,24 @@ impl Client {
         Ok(Watch::new(call, keepalive, connection))
     }
 
-    /// Makes a unary call.
+    /// Makes a unary call. It is repeated with a new token if the server asks for one.
     pub async fn unary<Reply: Message + Default>(
+        &mut self,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<Reply, Error> {
+        for _ in 0..MAX_LOGIN_RETRIES {
+            match self.unary_once(path, request).await {
+                Err(error) if self.options.user.is_some() && error.needs_new_token() => {
+                    self.connection = None;
+                }
+                result => return result,
+            }
+        }
+        self.unary_once(path, request).await
+    }
+
+    async fn unary_once<Reply: Message + Default>(
         &mut self,
         path: &str,
         request: &impl Message,

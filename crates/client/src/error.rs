@@ -87,6 +87,16 @@ impl Error {
         matches!(self, Error::Status { code, .. } if !RETRYABLE.contains(code))
     }
 
+    /// Returns true if the call was not executed, and may succeed after a new authentication.
+    pub fn needs_new_token(&self) -> bool {
+        const MESSAGES: [&str; 3] = [
+            "etcdserver: revision of auth store is old",
+            "etcdserver: invalid auth token",
+            "etcdserver: user name is empty",
+        ];
+        matches!(self, Error::Status { message, .. } if MESSAGES.contains(&message.as_str()))
+    }
+
     /// Creates the error for a message above the size limit, with the text of Go's gRPC library.
     pub(crate) fn too_large(direction: &str, bytes: usize, limit: usize) -> Self {
         let direction = if direction == "received" { "received" } else { "trying to send" };

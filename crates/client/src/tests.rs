@@ -215,6 +215,25 @@ async fn sends_the_token_after_authentication() {
 }
 
 #[tokio::test]
+async fn repeats_a_call_with_a_new_token() {
+    let (listener, address) = bind().await;
+    let logins = AtomicUsize::new(0);
+    let server = serve(listener, move |path, token, _| match (path, token) {
+        ("/etcdserverpb.Auth/Authenticate", _) => ok_response(&AuthenticateResponse {
+            token: logins.fetch_add(1, Ordering::Relaxed).to_string(),
+            ..AuthenticateResponse::default()
+        }),
+        (_, "0") => error_response("16", "etcdserver: invalid auth token"),
+        (_, "1") => error_response("3", "etcdserver: revision of auth store is old"),
+        _ => ok_response(&range_response("for you")),
+    });
+    let user = Some(User { name: "root".to_owned(), password: "secret".to_owned() });
+    let mut client = Client::new(Options { user, ..options(&[address]) }).expect("it is valid");
+    assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "for you");
+    server.abort();
+}
+
+#[tokio::test]
 async fn reports_failed_authentication_and_continues_if_auth_is_disabled() {
     for (code, message) in [
         ("3", "etcdserver: authentication failed, invalid user ID or password"),

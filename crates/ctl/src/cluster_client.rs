@@ -12,10 +12,7 @@ use crate::Error;
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 /// Users or roles were changed after the request was checked, or after the token was issued.
 const OLD_AUTH_REVISION: &str = "etcdserver: revision of auth store is old";
-/// The errors that a new token resolves.
-const TOKEN_ERRORS: [&str; 3] =
-    [OLD_AUTH_REVISION, "etcdserver: invalid auth token", "etcdserver: user name is empty"];
-/// The number of repeated calls after such an error, and the delay before each.
+/// The number of repeated calls after an error that a new token resolves, and the delay before each.
 const MAX_LOGIN_RETRIES: usize = 100;
 const LOGIN_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -44,7 +41,7 @@ impl Login {
     fn can_resolve(&self, error: &CallError) -> bool {
         let CallError::Status { message, .. } = error else { return false };
         match &self.user {
-            Some(_) => TOKEN_ERRORS.contains(&message.as_str()),
+            Some(_) => error.needs_new_token(),
             None => !self.has_fixed_token && message == OLD_AUTH_REVISION,
         }
     }
@@ -235,7 +232,10 @@ mod tests {
     use client::{Error as CallError, User};
     use tokio::sync::Mutex;
 
-    use super::{Login, OLD_AUTH_REVISION, TOKEN_ERRORS};
+    use super::{Login, OLD_AUTH_REVISION};
+
+    const TOKEN_ERRORS: [&str; 3] =
+        [OLD_AUTH_REVISION, "etcdserver: invalid auth token", "etcdserver: user name is empty"];
 
     #[test]
     fn calls_are_repeated_if_a_new_token_may_help() {
