@@ -12,7 +12,7 @@ use crate::Error;
 const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 /// Users or roles were changed after the request was checked, or after the token was issued.
 const OLD_AUTH_REVISION: &str = "etcdserver: revision of auth store is old";
-/// The number of repeated calls after an error that a new token resolves, and the delay before each.
+/// The number of repeated calls with a new token, and the delay before each.
 const MAX_LOGIN_RETRIES: usize = 100;
 const LOGIN_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 

@@ -1,6 +1,7 @@
 //! A key that stores how far a source was copied, and which guards the copies against a second
 //! process.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ pub(crate) enum Commit {
     Refused,
     /// Another process has written the position, so nothing was written.
     TakenOver,
+    /// The position is gone or older, as in a wiped or restored cluster, so nothing was written.
+    Lost,
 }
 
 impl PositionKey {
@@ -47,6 +50,11 @@ impl PositionKey {
         let stored = client.get(self.key.clone()).await?.kvs.into_iter().next();
         self.revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
         Ok(stored.map(|kv| kv.value))
+    }
+
+    /// Reads the revision that the position has now; 0 if there is none.
+    pub(crate) async fn read_revision(&self, client: &mut Client) -> Result<i64, Error> {
+        Ok(client.get(self.key.clone()).await?.kvs.first().map_or(0, |kv| kv.mod_revision))
     }
 
     /// Executes operations, together with a write of the new position if there is one.
@@ -77,7 +85,11 @@ impl PositionKey {
             }
             _ => 0,
         };
-        Ok(if current == self.revision { Commit::Refused } else { Commit::TakenOver })
+        Ok(match current.cmp(&self.revision) {
+            Ordering::Less => Commit::Lost,
+            Ordering::Equal => Commit::Refused,
+            Ordering::Greater => Commit::TakenOver,
+        })
     }
 }
 

@@ -3,6 +3,8 @@
 //! The source decides which keys exist until the migration is finished. So the copies have no
 //! leases before that: a TTL that ends, or is refreshed, is a matter of the source.
 
+mod finish;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
@@ -11,11 +13,14 @@ use std::time::Duration;
 
 use client::V2Error;
 use print::progress::Progress;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::Failure;
+use super::history::Evidence;
 use super::names::{count, examples, list};
-use super::source::{ChangeKind, Changes, Source, SourceChange, SourceTree, is_hidden};
+use super::source::{
+    ChangeKind, Changes, EVENTS_CLEARED, Source, SourceChange, SourceTree, is_hidden,
+};
 use super::target::{Action, Copies, KeyCopy, Position, Target, Write};
 
 /// Upper limit of keys in a transaction. Each needs two operations, and etcd allows 128.
@@ -26,8 +31,9 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 const COMPARED_KEYS: (i64, i64) = (16, 1000);
 /// Size of a response above which the next one has fewer keys.
 const COMPARED_BYTES: usize = 4 << 20;
-/// The error for events that the source has forgotten.
-const EVENTS_CLEARED: u32 = 401;
+/// The interval at which the position is read while there are no changes.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const DROPPED_EVENTS: &str = "the source has dropped old events; comparing all keys";
 
 /// A copy of a v2 tree in progress.
 #[derive(Debug)]
@@ -38,6 +44,8 @@ pub(super) struct Copier {
     progress: Progress,
     /// The number of writes and deletions.
     written: u64,
+    /// The next copy of all files rewrites them, whatever the history of the source is.
+    resync: bool,
 }
 
 /// The required state of a key.
@@ -76,6 +84,8 @@ pub(crate) struct Comparison {
     pub(super) different: Vec<String>,
     /// Keys of other clients that the source does not have.
     pub(super) others: Vec<String>,
+    /// Hidden files that are known to exist, and have no equal v3 key.
+    pub(super) hidden: Vec<String>,
 }
 
 /// The keys that a migration would change.
@@ -90,7 +100,7 @@ pub(super) struct Preview {
 impl Comparison {
     /// Returns true if the target has all files of the source.
     pub(crate) fn is_equal(&self) -> bool {
-        self.missing.is_empty() && self.different.is_empty()
+        self.missing.is_empty() && self.different.is_empty() && self.hidden.is_empty()
     }
 }
 
@@ -100,8 +110,13 @@ impl fmt::Display for Comparison {
         f.write_str(&list("missing", &self.missing))?;
         f.write_str(&list("different, written by others", &self.different))?;
         f.write_str(&list("only in v3, written by others", &self.others))?;
+        f.write_str(&list("hidden, not copied", &self.hidden))?;
         f.write_str(match self.is_equal() {
             true => "The migration is complete.\n",
+            false if !self.hidden.is_empty() => {
+                "The migration is not complete. Copy the hidden keys by their names, or run it \
+                 again with --skip-hidden.\n"
+            }
             false => {
                 "The migration is not complete. Delete these v2 or v3 keys, and run it again.\n"
             }
@@ -169,6 +184,7 @@ impl Copier {
         source: Arc<Source>,
         mut target: Target,
         progress: Progress,
+        resync: bool,
     ) -> Result<Copier, Failure> {
         let current = source.read_index().await?;
         let stored = target.read_position().await?;
@@ -180,103 +196,93 @@ impl Copier {
                 target.delete_records().await?;
                 return Err(Failure::Finished(target.records().to_owned()));
             }
-            position.check_source(&stored, target.records())?;
-            // The index is lower if the source was restored from a backup.
-            position.index = stored.index.filter(|index| *index <= current.index);
+            if !resync || position.directory != stored.directory {
+                position.check_source(&stored, target.records())?;
+                position.index = stored.index;
+            }
+            position.diverged = stored.diverged || resync;
         }
-        let mut copier = Copier { source, target, position, progress, written: 0 };
+        let mut copier = Copier { source, target, position, progress, written: 0, resync };
         copier.commit_position().await?;
         Ok(copier)
     }
 
     /// Copies all files that differ, and then each change. Ends only with an error.
     pub(super) async fn follow(&mut self) -> Result<Infallible, Failure> {
+        let mut has_gap = false;
         loop {
-            let changes = match self.position.index {
-                Some(index) => Changes::read(&self.source, index),
-                None => {
-                    let tree = self.source.read().await?;
-                    // The source may forget these changes while the files are copied.
-                    let changes = Changes::read(&self.source, tree.index);
-                    self.copy_tree(&tree).await?;
-                    self.report(&format!("copied {}", count(tree.files.len())));
-                    changes
-                }
-            };
+            let tree = self.source.read().await?;
+            // The source may forget these changes while the files are compared and copied.
+            let changes = Changes::read(&self.source, tree.index);
+            let is_first = self.position.index.is_none();
+            self.check_history(&tree, has_gap).await?;
+            self.copy_tree(&tree).await?;
+            if is_first || has_gap {
+                self.report(&format!("copied {}", count(tree.files.len())));
+            }
+            drop(tree);
             self.report("following changes");
             match self.apply_changes(changes).await {
                 Err(Failure::Source(V2Error::Api { code: EVENTS_CLEARED, .. })) => {
-                    self.report("the source has dropped old events; comparing all keys");
-                    self.position.index = None;
+                    self.report(DROPPED_EVENTS);
+                    has_gap = true;
                 }
                 result => return result,
             }
         }
     }
 
-    /// Copies the last changes and compares all keys. If they are equal and no client writes for
-    /// `quiet_time`, keys with a TTL get leases, and the migration is complete.
-    pub(super) async fn finish(&mut self, quiet_time: Duration) -> Result<Comparison, Failure> {
-        let tree = self.source.read().await?;
-        // The source may forget these changes during the comparison.
-        let changes = Changes::read(&self.source, tree.index);
-        self.copy_tree(&tree).await?;
-        let comparison = self.compare(&tree).await?;
-        if comparison.is_equal() {
-            self.check_quiet(changes, quiet_time).await?;
-            // Some keys may have expired.
-            let tree = self.source.read().await?;
-            self.copy_tree(&tree).await?;
-            self.attach_leases(&tree).await?;
-            self.position.finished = true;
-            self.commit_position().await?;
-            self.target.delete_records().await?;
+    /// Returns an error if the tree does not come from the history that was copied. `was_connected`
+    /// is true if only dropped events have interrupted this process since the last check.
+    async fn check_history(
+        &mut self,
+        tree: &SourceTree,
+        was_connected: bool,
+    ) -> Result<(), Failure> {
+        let copies = self.target.read_copies("").await?;
+        if self.resync || copies.values().all(|copy| copy.record_revision == 0) {
+            return Ok(());
         }
-        Ok(comparison)
+        let different = self.compare(tree).await?.different;
+        let evidence = Evidence { tree, copies: &copies, different, position: &self.position };
+        let mut reason = evidence.contradiction();
+        let vanished = evidence.vanished();
+        if reason.is_none() && !vanished.is_empty() {
+            let mut never_removed = None;
+            if let Some(index) = self.position.index.filter(|_| !was_connected) {
+                never_removed = self.source.find_never_removed(vanished, index, tree.index).await?;
+                if never_removed.is_none() {
+                    self.report(DROPPED_EVENTS);
+                }
+            }
+            reason = match never_removed {
+                Some(paths) if paths.is_empty() => None,
+                Some(paths) => Some(format!("no event has deleted {}", examples(&paths))),
+                None => evidence.doubt(was_connected),
+            };
+        }
+        let Some(reason) = reason else { return Ok(()) };
+        // Later runs may no longer have the evidence.
+        self.position.diverged = true;
+        self.commit_position().await?;
+        Err(Failure::Diverged(reason))
     }
 
-    /// Returns an error if clients have made changes, or make one within `quiet_time`.
-    async fn check_quiet(&self, mut changes: Changes, quiet_time: Duration) -> Result<(), Failure> {
-        let deadline = Instant::now() + quiet_time;
-        while let Ok(next) = timeout_at(deadline, changes.next(1)).await {
-            let written = match next {
-                Ok(next) => next.into_iter().find(SourceChange::is_write).map(|it| it.path),
-                Err(V2Error::Api { code: EVENTS_CLEARED, .. }) => Some("/".to_owned()),
-                Err(error) => return Err(error.into()),
-            };
-            if let Some(path) = written {
-                return Err(Failure::StillWritten(self.source.key(&path)));
+    /// Makes the target equal to a tree whose history was checked. Until the end, the position
+    /// keeps its index, so that the check can be repeated.
+    async fn copy_tree(&mut self, tree: &SourceTree) -> Result<(), Failure> {
+        let mut copies = self.target.read_copies("").await?;
+        if std::mem::take(&mut self.resync) {
+            // The same index means another change in another history.
+            for copy in copies.values_mut() {
+                copy.index = 0;
             }
         }
-        Ok(())
-    }
-
-    /// Makes the target equal to the tree.
-    async fn copy_tree(&mut self, tree: &SourceTree) -> Result<(), Failure> {
-        self.position.index = None;
-        let copies = self.target.read_copies("").await?;
-        self.apply(&tree_changes(tree, &copies), &copies, Some(tree.index)).await
-    }
-
-    /// Gives all keys with a TTL a lease. Keys that expire in the same second share one.
-    async fn attach_leases(&mut self, tree: &SourceTree) -> Result<(), Failure> {
-        let mut leases = BTreeMap::new();
-        let mut changes = Vec::new();
-        for (path, file) in &tree.files {
-            let Some(ttl) = file.ttl else { continue };
-            let lease = match leases.get(&ttl) {
-                Some(lease) => *lease,
-                None => self.target.grant_lease(ttl.max(1)).await?,
-            };
-            leases.insert(ttl, lease);
-            // With this index, another run copies the key again, without the lease.
-            let change = Change::Write { value: &file.value, index: 0, lease };
-            changes.push((path.as_str(), change));
+        self.apply(&tree_changes(tree, &copies), &copies, Some(tree.index)).await?;
+        if std::mem::take(&mut self.position.diverged) {
+            self.commit_position().await?;
         }
-        // If this is interrupted, keys may expire before the next run, which has to compare then.
-        self.position.index = None;
-        let copies = self.target.read_copies("").await?;
-        self.apply(&changes, &copies, None).await
+        Ok(())
     }
 
     async fn commit_position(&mut self) -> Result<(), Failure> {
@@ -288,7 +294,10 @@ impl Copier {
 
     async fn apply_changes(&mut self, mut changes: Changes) -> Result<Infallible, Failure> {
         loop {
-            self.apply_batch(changes.next(MAX_WRITES).await?).await?;
+            match timeout(IDLE_INTERVAL, changes.next(MAX_WRITES)).await {
+                Ok(batch) => self.apply_batch(batch?).await?,
+                Err(_) => self.target.check_position().await?,
+            }
         }
     }
 

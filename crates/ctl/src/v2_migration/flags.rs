@@ -80,6 +80,13 @@ pub(crate) const COMMAND: Command = Command {
             "time without writes to the v2 keys that --finish requires",
         ),
         flag(
+            "resync",
+            FlagKind::Bool,
+            "",
+            "overwrite and delete copies even if the source was wiped or restored",
+        ),
+        flag("skip-hidden", FlagKind::Bool, "", "let --finish succeed without hidden keys"),
+        flag(
             "user",
             FlagKind::Text,
             "",

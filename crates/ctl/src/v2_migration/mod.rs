@@ -5,6 +5,10 @@
 //!   Source: tree, changes --> Copier --> Target: keys, records, position
 //! ```
 //!
+//! Guarantee: "complete" means that each key that the v2 API lists has an equal copy, and that no
+//! client has written or refreshed one during the quiet time; a source that contradicts the copies
+//! changes none of them without `--resync`.
+//!
 //! Invariants:
 //!
 //! - The position in the target covers exactly the changes that were written with it or before it.
@@ -14,10 +18,12 @@
 //!
 //! The command line is in `start` and `flags` only.
 //!
-//! Files in reading order: `start`, `flags`, `mod`, `source`, `target`, `copier`, `names`.
+//! Files in reading order: `start`, `flags`, `mod`, `source`, `target`, `copier`, `history`,
+//! `copier/finish`, `names`.
 
 mod copier;
 mod flags;
+mod history;
 mod names;
 mod source;
 mod start;
@@ -47,6 +53,13 @@ pub(crate) enum Failure {
     Target(#[from] client::Error),
     #[error("another process has taken over the migration")]
     TakenOver,
+    #[error("the v3 cluster has lost the position of the migration")]
+    PositionLost,
+    #[error(
+        "the v2 cluster seems to be wiped or restored: {0}. The v3 keys stay, and may be the only \
+         ones left. Save them, or run the command once with --resync to overwrite and delete them"
+    )]
+    Diverged(String),
     #[error(
         "the migration to this --dest-prefix is already complete, and its keys belong to the v3 \
          clients; to repeat it, delete them and all keys below {0}"
@@ -65,7 +78,7 @@ impl Failure {
     /// Returns true if the next attempt may succeed.
     fn is_transient(&self) -> bool {
         match self {
-            Failure::Source(V2Error::Unreachable(_)) => true,
+            Failure::Source(V2Error::Unreachable(_)) | Failure::PositionLost => true,
             // Internal errors, such as a timeout or an election.
             Failure::Source(V2Error::Api { code, .. }) => (300..400).contains(code),
             Failure::Target(client::Error::Status { .. }) => {
@@ -86,6 +99,8 @@ pub(crate) struct Migration {
     source: Arc<Source>,
     target: Options,
     target_prefix: String,
+    /// Copy all keys of the source at the start, whatever its history is.
+    resync: bool,
 }
 
 impl Migration {
@@ -94,23 +109,24 @@ impl Migration {
         directory: &str,
         target: Options,
         target_prefix: &str,
+        resync: bool,
     ) -> Migration {
         let source = Arc::new(Source::new(source, directory));
-        Migration { source, target, target_prefix: target_prefix.to_owned() }
+        Migration { source, target, target_prefix: target_prefix.to_owned(), resync }
     }
 
     fn target(&self) -> Result<Target, Failure> {
         Ok(Target::new(Client::new(self.target.clone())?, &self.target_prefix))
     }
 
-    async fn open(&self) -> Result<Copier, Failure> {
+    async fn open(&self, resync: bool) -> Result<Copier, Failure> {
         let progress = Progress::new("Copying", Unit::Items, None);
-        Copier::open(Arc::clone(&self.source), self.target()?, progress).await
+        Copier::open(Arc::clone(&self.source), self.target()?, progress, resync).await
     }
 
     /// Copies all keys and then each change. Ends only with an error.
     pub(crate) async fn follow(&self) -> Result<Infallible, Failure> {
-        let mut copier = self.open().await?;
+        let mut copier = self.open(self.resync).await?;
         loop {
             let Err(error): Result<Infallible, _> = copier.follow().await;
             if !error.is_transient() {
@@ -125,7 +141,7 @@ impl Migration {
     async fn reopen(&self) -> Result<Copier, Failure> {
         loop {
             tokio::time::sleep(RETRY_INTERVAL).await;
-            match self.open().await {
+            match self.open(false).await {
                 Err(error) if error.is_transient() => {}
                 result => return result,
             }
@@ -134,7 +150,11 @@ impl Migration {
 
     /// Copies the last changes and ends the migration, if all keys are equal and no client writes
     /// for `quiet_time`.
-    pub(crate) async fn finish(&self, quiet_time: Duration) -> Result<Comparison, Failure> {
-        self.open().await?.finish(quiet_time).await
+    pub(crate) async fn finish(
+        &self,
+        quiet_time: Duration,
+        skips_hidden: bool,
+    ) -> Result<Comparison, Failure> {
+        self.open(self.resync).await?.finish(quiet_time, skips_hidden).await
     }
 }

@@ -1,6 +1,7 @@
 //! The v2 tree that is copied: its files at one moment, and the changes after it.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,10 @@ use client::{V2Client, V2Error, V2Event, V2Node, V2Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use http::Method;
+use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use super::Failure;
 
@@ -20,6 +23,14 @@ const MAX_POLLS: usize = 16;
 /// Pause after a request for events that the server has ended without one.
 const EMPTY_POLL_PAUSE: Duration = Duration::from_millis(100);
 const KEY_NOT_FOUND: u32 = 100;
+const NOT_A_DIRECTORY: u32 = 104;
+const UNAUTHORIZED: u32 = 110;
+/// The error for events that the source has forgotten.
+pub(super) const EVENTS_CLEARED: u32 = 401;
+/// The number of events that every server keeps.
+const HISTORY_LEN: u64 = 1000;
+/// The time for which a past event may arrive after the reply to a later request.
+const PAST_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A directory of a v2 tree.
 #[derive(Debug)]
@@ -37,6 +48,10 @@ pub(super) struct SourceTree {
     pub(super) index: u64,
     pub(super) files: BTreeMap<String, SourceFile>,
     pub(super) empty_directories: Vec<String>,
+    /// The times at which directories expire, also those above the source, by their v2 keys.
+    pub(super) directories: BTreeMap<String, Option<Timestamp>>,
+    /// The directories above the source that the user may not read.
+    pub(super) unreadable_parents: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +128,8 @@ impl Source {
     /// files may be newer than the index.
     pub(super) async fn read(&self) -> Result<SourceTree, Failure> {
         let mut tree = SourceTree::default();
-        let mut unread = vec![UnreadDirectory { path: String::new(), ttl: None }];
+        let ttl = self.read_parents(&mut tree).await?;
+        let mut unread = vec![UnreadDirectory { path: String::new(), ttl }];
         while let Some(directory) = unread.pop() {
             let is_first = directory.path.is_empty();
             let response = self.get(&directory.path, true).await?;
@@ -141,9 +157,116 @@ impl Source {
         Ok(tree)
     }
 
+    /// Adds the directories above the source, and returns the seconds until one of them expires.
+    async fn read_parents(&self, tree: &mut SourceTree) -> Result<Option<i64>, Failure> {
+        let mut ttl = None;
+        for (end, _) in self.directory.match_indices('/').skip(1) {
+            let (parent, _) = self.directory.split_at(end);
+            match self.get_key(parent, false).await?.event() {
+                Err(V2Error::Api { code: UNAUTHORIZED, .. }) => {
+                    tree.unreadable_parents.push(parent.to_owned());
+                }
+                event => ttl = earlier(ttl, tree.add_directory(&event?.node)),
+            }
+        }
+        Ok(ttl)
+    }
+
+    /// Returns the value of a file, which may be hidden; `None` if there is no such file.
+    pub(super) async fn read_file(&self, path: &str) -> Result<Option<String>, Failure> {
+        match self.get(path, false).await?.event() {
+            Err(V2Error::Api { code: KEY_NOT_FOUND | NOT_A_DIRECTORY, .. }) => Ok(None),
+            event => {
+                let node = event?.node;
+                Ok((!node.dir).then(|| node.value.unwrap_or_default()))
+            }
+        }
+    }
+
+    /// Returns the first event from `first` up to `last`, which is in the past.
+    async fn read_past_event(&self, first: u64, last: u64) -> Result<Option<V2Event>, V2Error> {
+        if first > last {
+            return Ok(None);
+        }
+        let mut poll = pin!(self.poll(first));
+        // The server never says that there is none. Its reply to a later request shows that it is
+        // not merely slow.
+        let reply = match timeout(PAST_EVENT_TIMEOUT, &mut poll).await {
+            Ok(reply) => reply,
+            Err(_) => {
+                let silence = async {
+                    self.get("", false).await?.event()?;
+                    tokio::time::sleep(PAST_EVENT_TIMEOUT).await;
+                    Ok(None)
+                };
+                tokio::select! {
+                    biased;
+                    reply = poll => reply,
+                    result = silence => return result,
+                }
+            }
+        };
+        let ended = || V2Error::Unreachable("the server has ended a watch".to_owned());
+        let (event, _) = reply?.ok_or_else(ended)?;
+        Ok((event.node.modified_index <= last).then_some(event))
+    }
+
+    /// Returns those of the paths that no event after `after` and up to `last` has removed; `None`
+    /// if the server has dropped the events.
+    pub(super) async fn find_never_removed<'a>(
+        &self,
+        mut paths: Vec<&'a str>,
+        mut after: u64,
+        last: u64,
+    ) -> Result<Option<Vec<&'a str>>, V2Error> {
+        while !paths.is_empty() {
+            let event = match self.read_past_event(after + 1, last).await {
+                Err(V2Error::Api { code: EVENTS_CLEARED, .. }) => return Ok(None),
+                event => event?,
+            };
+            let Some(event) = event else { break };
+            after = event.node.modified_index.max(after + 1);
+            if let Some(change) = SourceChange::new(event, &self.directory)
+                && !matches!(change.kind, ChangeKind::Written(_))
+            {
+                paths.retain(|path| relative_path(path, &change.path).is_none());
+            }
+        }
+        Ok(Some(paths))
+    }
+
+    /// Returns the hidden nodes that clients have changed in the events up to `last`, each with the
+    /// index of its last change. Past events are the only place where the v2 API names them.
+    pub(super) async fn find_hidden(&self, last: u64) -> Result<BTreeMap<String, u64>, V2Error> {
+        let mut found = BTreeMap::new();
+        let mut next = last.saturating_sub(HISTORY_LEN) + 1;
+        let mut step = 1;
+        loop {
+            match self.read_past_event(next, last).await {
+                // Writes to other directories push events out of the history.
+                Err(V2Error::Api { code: EVENTS_CLEARED, .. }) => {
+                    next += step;
+                    step *= 2;
+                }
+                event => {
+                    let Some(V2Event { action, node, .. }) = event? else { return Ok(found) };
+                    next = node.modified_index.max(next) + 1;
+                    let path = relative_path(&node.key, &self.directory).unwrap_or_default();
+                    if is_hidden(path) && action != "expire" {
+                        found.insert(path.to_owned(), node.modified_index);
+                    }
+                }
+            }
+        }
+    }
+
     async fn get(&self, path: &str, recursive: bool) -> Result<V2Response, V2Error> {
+        self.get_key(&self.key(path), recursive).await
+    }
+
+    async fn get_key(&self, key: &str, recursive: bool) -> Result<V2Response, V2Error> {
         // With the slash, the permission `/a/*` is enough to read `/a`.
-        let path = format!("/v2/keys{}{path}/", self.directory);
+        let path = format!("/v2/keys{key}/");
         let recursive = if recursive { "true" } else { "false" };
         let parameters = [("quorum", "true"), ("recursive", recursive)];
         self.client.send(Method::GET, &path, &parameters).await
@@ -160,7 +283,12 @@ impl Source {
             tokio::time::sleep(EMPTY_POLL_PAUSE).await;
             return Ok(None);
         }
-        Ok(Some((response.event()?, response.etcd_index)))
+        let (event, store_index) = (response.event()?, response.etcd_index);
+        // The member is behind, or has another history. The next attempt finds out.
+        if store_index.saturating_add(1) < index {
+            return Err(V2Error::Unreachable(format!("the index has gone back to {store_index}")));
+        }
+        Ok(Some((event, store_index)))
     }
 
     /// Sends all changes after an index. Returns the error that ends this.
@@ -200,6 +328,29 @@ impl Source {
 }
 
 impl SourceTree {
+    /// Returns a v2 key that a client has changed between this tree and a later one. Unlike events,
+    /// this includes the refresh of a TTL.
+    pub(super) fn find_write(&self, later: &SourceTree, source: &Source) -> Option<String> {
+        let written = later.files.iter().find(|(path, file)| {
+            self.files
+                .get(*path)
+                .is_none_or(|old| old.index != file.index || old.value != file.value)
+        });
+        let mut files = self.files.iter();
+        let deleted = files.find(|(path, it)| it.ttl.is_none() && !later.files.contains_key(*path));
+        let mut directories = later.directories.iter();
+        let refreshed = directories.find(|(key, end)| self.directories.get(*key) != Some(end));
+        let file = written.or(deleted).map(|(path, _)| source.key(path));
+        file.or_else(|| refreshed.map(|(key, _)| key.clone()))
+    }
+
+    /// Adds a directory without its nodes, and returns the seconds until it expires.
+    fn add_directory(&mut self, node: &V2Node) -> Option<i64> {
+        let end = node.expiration.as_ref().and_then(|text| text.parse().ok());
+        self.directories.insert(node.key.clone(), end);
+        remaining_ttl(node)
+    }
+
     /// Adds the nodes of a directory. If it is not complete, its directories are unread.
     fn add(
         &mut self,
@@ -212,6 +363,7 @@ impl SourceTree {
         let relative = |key: &str| key.strip_prefix(directory).unwrap_or(key).to_owned();
         let mut directories = vec![(node, read.ttl)];
         while let Some((node, ttl)) = directories.pop() {
+            let ttl = earlier(ttl, self.add_directory(&node));
             if node.nodes.is_empty() && node.key != directory {
                 self.empty_directories.push(relative(&node.key));
             }

@@ -32,13 +32,20 @@ pub fn start(arguments: &[OsString]) -> ExitCode {
 async fn run(flags: &Flags) -> Result<ExitCode, Failure> {
     let source = flags::source_client(flags)?;
     let target = flags::target_options(flags)?;
-    let migration = Migration::new(source, flags.text("prefix"), target, flags.text("dest-prefix"));
+    let migration = Migration::new(
+        source,
+        flags.text("prefix"),
+        target,
+        flags.text("dest-prefix"),
+        flags.bool("resync"),
+    );
     if flags.bool("dry-run") {
         print(&dry_run(&migration).await?);
         return Ok(ExitCode::SUCCESS);
     }
     if flags.bool("finish") {
-        let comparison = migration.finish(flags.duration("quiet-time").to_std()).await?;
+        let quiet_time = flags.duration("quiet-time").to_std();
+        let comparison = migration.finish(quiet_time, flags.bool("skip-hidden")).await?;
         print(&comparison.to_string());
         return Ok(if comparison.is_equal() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }

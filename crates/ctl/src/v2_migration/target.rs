@@ -26,6 +26,8 @@ use super::Failure;
 use crate::key_range::key_after;
 use crate::position_key::{Commit, PositionKey, delete, has_revision, put};
 
+/// The version of the position. Version 0 lacks `version` and `diverged`.
+const VERSION: u32 = 1;
 /// Keys per request if only names are read.
 const KEYS_PER_PAGE: i64 = 10_000;
 /// Records that are deleted by one request.
@@ -44,6 +46,8 @@ pub(super) struct Target {
 /// The last copied change of the source. It is stored with the writes that it covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
+    #[serde(default)]
+    version: u32,
     /// The id of the source's cluster.
     pub(super) cluster_id: String,
     /// The copied directory.
@@ -52,12 +56,22 @@ pub(super) struct Position {
     pub(super) index: Option<u64>,
     /// The migration is complete: other clients write the keys now.
     pub(super) finished: bool,
+    /// The last run has stopped because the source had another history.
+    #[serde(default)]
+    pub(super) diverged: bool,
 }
 
 impl Position {
     /// Returns the position before the first copy.
     pub(super) fn new(cluster_id: String, directory: String) -> Position {
-        Position { cluster_id, directory, index: None, finished: false }
+        Position {
+            version: VERSION,
+            cluster_id,
+            directory,
+            index: None,
+            finished: false,
+            diverged: false,
+        }
     }
 
     /// Returns an error if the copies below the prefix come from another source.
@@ -158,10 +172,27 @@ impl Target {
     /// Reads the stored position.
     pub(super) async fn read_position(&mut self) -> Result<Option<Position>, Failure> {
         let Some(value) = self.position.read(&mut self.client).await? else { return Ok(None) };
-        let invalid = |error| {
+        let invalid = |error: String| {
             Failure::Refused(format!("the key {}position is not valid: {error}", self.records))
         };
-        serde_json::from_slice(&value).map(Some).map_err(invalid)
+        match serde_json::from_slice(&value).map_err(|error| invalid(error.to_string()))? {
+            Position { version, .. } if version > VERSION => {
+                Err(invalid(format!("its version {version} needs a newer pintle")))
+            }
+            position => Ok(Some(position)),
+        }
+    }
+
+    /// Returns an error if the last write of this process is lost.
+    pub(super) async fn check_position(&mut self) -> Result<(), Failure> {
+        let revision = self.position.read_revision(&mut self.client).await?;
+        if revision < self.position.revision() { Err(Failure::PositionLost) } else { Ok(()) }
+    }
+
+    /// Reads the value of a copy.
+    pub(super) async fn read_value(&mut self, path: &str) -> Result<Option<Bytes>, Failure> {
+        let key = self.key(path);
+        Ok(self.client.get(key).await?.kvs.pop().map(|kv| kv.value))
     }
 
     /// Reads the names of all keys below a path, with their records.
@@ -275,6 +306,7 @@ impl Target {
         match self.position.commit(&mut self.client, compare, success, Some(value.into())).await? {
             Commit::Done(_) => Ok(true),
             Commit::Refused => Ok(false),
+            Commit::Lost => Err(Failure::PositionLost),
             Commit::TakenOver => Err(Failure::TakenOver),
         }
     }

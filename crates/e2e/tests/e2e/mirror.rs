@@ -5,7 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Client, Member, RunningCommand, Server, TempDir, all_keys, wait_until};
+use e2e::{
+    Client, CommandOutput, Member, RunningCommand, Server, TempDir, all_keys, member_flags,
+    wait_until,
+};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -43,7 +46,8 @@ impl Clusters {
         let temp_dir = TempDir::new("mirror");
         let flags = [&FLAGS, source_flags].concat();
         let source = Member::start(server, &temp_dir.join("source"), &flags).unwrap();
-        let target = Member::start(server, &temp_dir.join("target"), &FLAGS).unwrap();
+        let flags = [&FLAGS[..], &["--bcrypt-cost=4"]].concat();
+        let target = Member::start(server, &temp_dir.join("target"), &flags).unwrap();
         let (from, to) = (Client::connect(&source).unwrap(), Client::connect(&target).unwrap());
         Clusters { temp_dir, pintle: pintle.clone(), source, target, from, to }
     }
@@ -53,6 +57,59 @@ impl Clusters {
         command.args(["ctl", "--endpoints", &self.source.endpoint(), "make-mirror"]);
         command.args(arguments).arg(self.target.endpoint());
         RunningCommand::start(&mut command, "", self.temp_dir.path()).unwrap()
+    }
+
+    fn of_pintle() -> Option<Clusters> {
+        Server::pintle().map(|pintle| Clusters::start(&pintle, &pintle, &[]))
+    }
+
+    /// Runs `--drain`, which must end with this code and message.
+    #[track_caller]
+    fn drain(&self, arguments: &[&str], code: i32, message: &str) {
+        expect(self.mirror(&[&["--drain"], arguments].concat()), code, message);
+    }
+
+    /// Runs pintle in the directory of the test.
+    fn run(&self, line: &str) -> CommandOutput {
+        let mut command = Command::new(&self.pintle.path);
+        command.args(line.split_whitespace()).current_dir(self.temp_dir.path());
+        let output = e2e::run(&mut command, "", self.temp_dir.path()).unwrap();
+        assert_eq!(output.code, 0, "{line}: {}", output.stderr);
+        output
+    }
+
+    fn ctl(&self, member: &Member, line: &str) -> String {
+        self.run(&format!("ctl --endpoints={} {line}", member.endpoint())).stdout
+    }
+
+    /// Restores the file `backup` into the data directory of a member.
+    fn restore(&self, member: &Member, flags: &str) {
+        let (dir, identity) = (member.data_dir(), member_flags().join(" "));
+        let dir = dir.strip_prefix(self.temp_dir.path()).unwrap().display();
+        self.run(&format!("utl snapshot restore backup --data-dir={dir} {identity} {flags}"));
+    }
+
+    /// Wipes the source, restores it if there are flags for that, and writes keys to it. A running
+    /// mirror sees only the result.
+    fn replace_source(&mut self, restore_flags: Option<&str>, keys: &[&str]) {
+        self.source.kill().unwrap();
+        self.source.wipe().unwrap();
+        if let Some(flags) = restore_flags {
+            self.restore(&self.source, flags);
+        }
+        let server = self.source.server().clone();
+        let mut hidden = Member::start(&server, &self.temp_dir.join("source"), &FLAGS).unwrap();
+        put_each(&Client::connect(&hidden).unwrap(), keys);
+        hidden.kill().unwrap();
+        self.source.restart(&server).unwrap();
+        self.from = Client::connect(&self.source).unwrap();
+    }
+
+    #[track_caller]
+    fn wait_for_names(&self, expected: &[&str]) {
+        let names = || content(&self.to).into_keys().collect::<Vec<_>>();
+        wait_until(TIMEOUT, || (names() == expected).then_some(()));
+        assert_eq!(names(), expected);
     }
 
     /// Waits until the destination has the keys of the source and `others`.
@@ -82,6 +139,19 @@ fn put(key: &str, value: &str, lease: i64) -> PutRequest {
         lease,
         ..Default::default()
     }
+}
+
+fn put_each(client: &Client, keys: &[&str]) {
+    for key in keys {
+        client.call(&put(key, "1", 0)).expect("it succeeds");
+    }
+}
+
+/// Waits until a command has ended with this code and message.
+#[track_caller]
+pub(crate) fn expect(command: RunningCommand, code: i32, message: &str) {
+    let output = command.wait(TIMEOUT * 4).unwrap();
+    assert!(output.code == code && output.stderr.contains(message), "{output:?}");
 }
 
 /// Executes writes in one transaction.
@@ -198,4 +268,210 @@ fn v2_keys_can_be_the_source() {
     let copied = || content(&clusters.to).contains_key(&b"/b"[..]).then_some(());
     wait_until(TIMEOUT, copied).expect("the key is copied");
     drop(mirror);
+}
+
+#[test]
+fn a_running_mirror_stops_at_a_source_with_another_history() {
+    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    put_each(&clusters.from, &["a", "b"]);
+    // The flag covers only the source at the start.
+    let mirror = clusters.mirror(&["--resync"]);
+    clusters.wait_for_names(&["a", "b"]);
+    clusters.replace_source(None, &["c", "b", "d"]);
+    expect(mirror, 1, r#"differs from the copied one in the key "a""#);
+    compact(&clusters.from);
+    clusters.drain(&[], 1, "an earlier run has found that");
+    clusters.wait_for_names(&["a", "b"]);
+    clusters.drain(&["--resync"], 0, "");
+    clusters.replace_source(None, &[]);
+    clusters.drain(&[], 1, "its revision is 1, but 4 was copied");
+    clusters.wait_for_names(&["b", "c", "d"]);
+}
+
+#[test]
+fn a_compaction_does_not_hide_a_restore_or_a_wipe() {
+    for restore_flags in [Some("--bump-revision=1000 --mark-compacted"), None] {
+        let Some(mut clusters) = Clusters::of_pintle() else { return };
+        put_each(&clusters.from, &["other", "a/1"]);
+        clusters.ctl(&clusters.source, "snapshot save backup");
+        put_each(&clusters.from, &["a/2"]);
+        clusters.drain(&["--prefix=a/"], 0, "");
+        clusters.replace_source(restore_flags, &["b"; 9]);
+        compact(&clusters.from);
+        clusters.drain(&["--prefix=a/"], 1, "wiped, restored or replaced");
+        clusters.wait_for_names(&["a/1", "a/2"]);
+    }
+}
+
+#[test]
+fn a_wiped_or_restored_destination_is_filled_again() {
+    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    put_each(&clusters.from, &["a", "b"]);
+    let _mirror = clusters.mirror(&[]);
+    clusters.wait_for_equality(&[]);
+    clusters.ctl(&clusters.target, "snapshot save backup");
+    delete(&clusters.from, "a", "");
+    clusters.from.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();
+    clusters.from.call(&put("c", "1", 5)).unwrap();
+    clusters.wait_for_equality(&[]);
+    for is_restored in [true, false] {
+        clusters.target.kill().unwrap();
+        clusters.target.wipe().unwrap();
+        if is_restored {
+            clusters.restore(&clusters.target, "");
+        }
+        clusters.target.restart(&clusters.pintle).unwrap();
+        clusters.to = Client::connect(&clusters.target).unwrap();
+        clusters.wait_for_equality(&[]);
+    }
+}
+
+#[test]
+fn drain_compares_keys_and_leases() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let Clusters { from, to, .. } = &clusters;
+    put_each(from, &["a", "b"]);
+    clusters.drain(&[], 0, "");
+    delete(to, "a", "");
+    to.call(&put("b", "2", 0)).unwrap();
+    clusters.drain(&[], 1, r#"differs from the source in the key "b""#);
+    assert_eq!(clusters.ctl(&clusters.target, "get a c"), "a\n1\nb\n2\n");
+    from.call(&LeaseGrantRequest { id: 5, ttl: 6000 }).unwrap();
+    to.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();
+    from.call(&put("c", "1", 5)).unwrap();
+    clusters.drain(&["--resync"], 1, "a TTL of 600 s in the destination");
+    to.call(&LeaseRevokeRequest { id: 5 }).unwrap();
+    clusters.drain(&[], 0, "");
+    assert_eq!(content(to), content(from));
+}
+
+#[test]
+fn a_position_of_version_0_is_continued() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let Clusters { from, to, .. } = &clusters;
+    put_each(from, &["a", "b", "c"]);
+    delete(from, "b", "");
+    let id = from.call(&all_keys(0)).unwrap().header.unwrap().cluster_id;
+    let position = format!(
+        r#"{{"cluster_id":"{id:x}","start":0,"revision":3,"lease":"1","written":[[2,2]]}}"#
+    );
+    put_each(to, &["a"]);
+    put_together(to, [put("b", "1", 0), put(POSITION, &position, 0)]);
+    clusters.drain(&[], 0, "copied all changes up to revision 5");
+    assert_eq!(content(to), content(from));
+    assert_eq!(to.call(&all_keys(0)).unwrap().kvs[0].mod_revision, 2, "it is not copied again");
+}
+
+#[test]
+fn leases_are_renewed_while_the_source_is_silent() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let Clusters { from, to, .. } = &clusters;
+    // The mirror takes over a short lease of the destination, whose renewals are soon visible.
+    from.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();
+    let _mirror = clusters.mirror(&[]);
+    put_each(from, &["a"]);
+    clusters.wait_for_equality(&[]);
+    to.call(&LeaseGrantRequest { id: 5, ttl: 9 }).unwrap();
+    from.call(&put("lock", "1", 5)).unwrap();
+    clusters.wait_for_equality(&[]);
+    clusters.source.pause().unwrap();
+    let mut lowest = i64::MAX;
+    let is_renewed = || {
+        let ttl = to.call(&LeaseTimeToLiveRequest { id: 5, keys: false }).unwrap().ttl;
+        lowest = lowest.min(ttl);
+        (ttl > lowest).then_some(())
+    };
+    wait_until(TIMEOUT * 10, is_renewed).expect("the lease is renewed");
+}
+
+#[test]
+fn the_largest_value_is_copied_to_the_root_after_a_compaction() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let flags = ["--prefix=a/", "--no-dest-prefix"];
+    put_each(&clusters.from, &["a/1"]);
+    clusters.drain(&flags, 0, "");
+    clusters.from.call(&put("a/2", &"x".repeat((1536 << 10) - 40), 0)).unwrap();
+    compact(&clusters.from);
+    clusters.drain(&flags, 0, "comparing all keys");
+    clusters.wait_for_names(&["1", "2"]);
+}
+
+#[test]
+fn a_user_for_one_prefix_is_enough() {
+    for access in ["readwrite", "write"] {
+        let Some(mut clusters) = Clusters::of_pintle() else { return };
+        let grant = format!("role grant-permission r --prefix {access} a/");
+        let users = ["user add root:pw", "user add u:pw", "role add r", "user grant-role u r"];
+        for line in users.into_iter().chain([&grant, "auth enable"]) {
+            clusters.ctl(&clusters.target, line);
+        }
+        let mirror = clusters.mirror(&["--prefix=a/", "--dest-user=u:pw"]);
+        for key in ["a/1", "a/2"] {
+            put_each(&clusters.from, &[key]);
+            let get = || clusters.ctl(&clusters.target, &format!("--user=root:pw get {key}"));
+            let copied = wait_until(TIMEOUT, || (!get().is_empty()).then_some(()));
+            assert!(copied.is_some(), "{}", mirror.stderr());
+            clusters.target.restart(&clusters.pintle).unwrap();
+        }
+        assert!(mirror.stderr().contains("cannot store the position"), "{}", mirror.stderr());
+    }
+}
+
+#[test]
+fn copies_stay_known_while_others_write_to_other_prefixes() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let Clusters { from, to, .. } = &clusters;
+    put_each(from, &["other"]);
+    let mirror = clusters.mirror(&["--prefix=a/"]);
+    let ranges = || {
+        let position = to.call(&all_keys(0)).unwrap().kvs.pop().expect("there are keys").value;
+        String::from_utf8_lossy(&position).matches("],[").count() + 1
+    };
+    // The mirror learns of the gaps with a delay.
+    for number in (0..1000).take_while(|number| *number < 80 || ranges() > 32) {
+        let key = format!("a/{number}");
+        put_each(from, &[&key]);
+        wait_until(TIMEOUT, || content(to).remove(key.as_bytes())).expect("it is copied");
+        put_each(to, &[if number == 40 { "a/foreign" } else { "b" }]);
+    }
+    mirror.interrupt().unwrap();
+    delete(from, "a/", "a0");
+    put_each(from, &["other"]);
+    compact(from);
+    clusters.drain(&["--prefix=a/"], 0, "");
+    clusters.wait_for_names(&["a/foreign", "b"]);
+}
+
+#[test]
+fn two_clusters_can_be_copied_to_one_prefix() {
+    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    put_each(&clusters.from, &["a"]);
+    let mirror = clusters.mirror(&[]);
+    clusters.wait_for_names(&["a"]);
+    let flags = [&FLAGS[..], &["--initial-cluster-token=second"]].concat();
+    let second =
+        Member::start(&clusters.pintle, &clusters.temp_dir.join("second"), &flags).unwrap();
+    clusters.ctl(&second, "put b 1");
+    let _first = std::mem::replace(&mut clusters.source, second);
+    clusters.drain(&[], 0, "");
+    put_each(&clusters.from, &["c"]);
+    clusters.wait_for_names(&["a", "b", "c"]);
+    drop(mirror);
+    clusters.ctl(&clusters.source, "del b");
+    clusters.drain(&[], 0, "");
+    clusters.wait_for_names(&["a", "c"]);
+}
+
+#[test]
+fn an_ended_lease_does_not_stop_a_mirror_within_one_cluster() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let Clusters { to, target, .. } = &clusters;
+    let drain = format!("make-mirror --drain --prefix=a/ --dest-prefix=b/ {}", target.endpoint());
+    to.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();
+    to.call(&put("a/1", "1", 5)).unwrap();
+    clusters.ctl(target, &drain);
+    put_together(to, [put("a/2", "1", 5), put("a/3", "1", 0)]);
+    to.call(&LeaseRevokeRequest { id: 5 }).unwrap();
+    clusters.ctl(target, &drain);
+    clusters.wait_for_names(&["a/3", "b/3"]);
 }

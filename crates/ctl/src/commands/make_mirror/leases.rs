@@ -1,173 +1,232 @@
 //! Leases of the target that follow those of the source. They have the same IDs, so clients can go
 //! on renewing them after a switch to the target.
+//!
+//! A lease is renewed until the source says that it has ended. Renewals never wait for the source,
+//! so a slow or lost source ends no lease.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Client as TargetClient, Error as CallError, Options};
+use client::{Channel, ChannelOptions, Error as CallError, Options};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseTimeToLiveResponse,
 };
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::mirror::Failure;
+use super::REQUEST_TIMEOUT;
+use super::failure::Failure;
 use super::source::read_lease;
 use crate::Client;
 
 /// The gRPC status code for a lease that exists already.
 const FAILED_PRECONDITION: u32 = 9;
-/// The interval at which due checks are made.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The time that a lease of the target has at least, as long as that of the source exists.
-const MIN_REMAINING: Duration = Duration::from_secs(3);
+/// The interval at which due renewals and checks are made.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// The time after which a renewal is repeated, possibly with another member.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval and the time limit of pings, which take a frozen member out of use.
+const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Upper limit of concurrent calls.
+const MAX_CALLS: usize = 256;
+/// The TTL for a lease that has ended in the source before its keys are copied. Without a lease,
+/// they would stay forever if the mirror stops before their deletion.
+const ENDED_TTL: i64 = 5;
+/// The time for which a lease is kept after it was needed for a write.
+const WRITE_TIME: Duration = Duration::from_secs(30);
 
 /// The leases of copied keys.
 #[derive(Debug)]
 pub(super) struct Leases {
-    source: Client,
-    target: TargetClient,
-    followed: Followed,
-    /// Ends if a lease of the target has expired too early.
-    renewal: JoinHandle<()>,
+    shared: Arc<Shared>,
+    _tasks: JoinSet<()>,
 }
 
-/// The states of leases by their IDs.
-type Followed = Arc<Mutex<BTreeMap<i64, Lease>>>;
+#[derive(Debug)]
+struct Shared {
+    source: Client,
+    target: Client,
+    followed: Mutex<BTreeMap<i64, Lease>>,
+    has_lost_one: AtomicBool,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct Lease {
-    /// The time at which it ends in the target, unless it is renewed.
-    end: Instant,
-    /// The time at which to look how long the source's lease still has.
+    /// It is known to exist in the target.
+    is_confirmed: bool,
+    next_renewal: Instant,
+    /// The time at which to ask the source whether it has ended.
     next_check: Instant,
 }
 
 impl Leases {
     pub(super) fn new(source: Client, target: Options) -> Result<Leases, Failure> {
-        let followed = Followed::default();
-        let (known, client) = (Arc::clone(&followed), source.clone());
-        let target_client = TargetClient::new(target.clone())?;
-        let renewal = tokio::spawn(async move { follow(&client, target_client, &known).await });
-        Ok(Leases { source, target: TargetClient::new(target)?, followed, renewal })
+        let channel = Channel::new(ChannelOptions {
+            endpoints: target.endpoints,
+            dial_timeout: target.dial_timeout,
+            keepalive_time: KEEPALIVE,
+            keepalive_timeout: KEEPALIVE,
+            permit_without_stream: false,
+            tls: target.tls,
+            max_send_bytes: usize::MAX,
+            max_receive_bytes: usize::MAX,
+        })?;
+        let target = Client::new(channel, target.user, None)?;
+        let (followed, has_lost_one) = Default::default();
+        let shared = Arc::new(Shared { source, target, followed, has_lost_one });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&shared).keep_renewing());
+        tasks.spawn(Arc::clone(&shared).keep_checking());
+        Ok(Leases { shared, _tasks: tasks })
     }
 
-    /// Returns the lease in the target for that of a key in the source, and creates it if needed; 0
-    /// if it has ended, so that the source is about to delete the key.
-    pub(super) async fn find(&mut self, id: i64) -> Result<i64, Failure> {
-        if id == 0 || lock(&self.followed).contains_key(&id) {
-            return Ok(id);
-        }
-        let lease = read_lease(&self.source, id, false).await.map_err(Failure::Source)?;
-        if lease.ttl < 0 {
-            return Ok(0);
-        }
-        let ttl = match grant(&mut self.target, id, lease.granted_ttl).await {
-            Ok(granted) => u64::try_from(granted.ttl).unwrap_or(0),
-            // It is there from an earlier run or another mirror.
-            Err(CallError::Status { code: FAILED_PRECONDITION, .. }) => 0,
-            Err(error) => return Err(error.into()),
-        };
-        let now = Instant::now();
-        let end = now + Duration::from_secs(ttl);
-        lock(&self.followed).insert(id, Lease { end, next_check: now });
-        Ok(id)
+    /// Creates leases in the target if needed, and renews them from now on.
+    pub(super) async fn follow(&self, mut ids: BTreeSet<i64>) -> Result<(), Failure> {
+        ids.retain(|id| match self.shared.followed().get_mut(id) {
+            Some(lease) => {
+                lease.next_check = Instant::now() + WRITE_TIME;
+                !lease.is_confirmed
+            }
+            None => true,
+        });
+        let ids = stream::iter(ids).map(Ok);
+        ids.try_for_each_concurrent(MAX_CALLS, |id| self.shared.confirm(id)).await
     }
 
-    /// Returns true if a lease of the target has expired although that of the source still exists.
+    /// Returns true if a lease of the target has ended although it was followed.
     pub(super) fn has_lost_one(&self) -> bool {
-        self.renewal.is_finished()
+        self.shared.has_lost_one.load(Ordering::Relaxed)
+    }
+
+    /// Lets [`Leases::follow`] ask the target for each lease again.
+    pub(super) fn confirm_again(&self) {
+        self.shared.has_lost_one.store(false, Ordering::Relaxed);
+        for lease in self.shared.followed().values_mut() {
+            lease.is_confirmed = false;
+        }
+    }
+
+    /// Renews all leases. Returns an error if one would end before that of the source.
+    pub(super) async fn check_times(&self) -> Result<(), Failure> {
+        let shared = &self.shared;
+        let check = |id| async move {
+            let lease = read_lease(&shared.source, id).await.map_err(Failure::Source)?;
+            // An election adds time that no client was promised.
+            let remaining = lease.ttl.min(lease.granted_ttl);
+            match shared.renew(id, REQUEST_TIMEOUT).await? {
+                ..=0 => Err(Failure::LeaseLost),
+                ttl if ttl < remaining => Err(Failure::Refused(format!(
+                    "the lease {id:x} has {remaining} s left, but a TTL of {ttl} s in the \
+                     destination: revoke it there, and run the command again"
+                ))),
+                _ => Ok(()),
+            }
+        };
+        let ids = stream::iter(shared.select(|lease| lease.is_confirmed)).map(Ok);
+        ids.try_for_each_concurrent(MAX_CALLS, check).await?;
+        if self.has_lost_one() { Err(Failure::LeaseLost) } else { Ok(()) }
     }
 }
 
-impl Drop for Leases {
-    fn drop(&mut self) {
-        self.renewal.abort();
+impl Shared {
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<i64, Lease>> {
+        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-fn lock(followed: &Followed) -> MutexGuard<'_, BTreeMap<i64, Lease>> {
-    followed.lock().unwrap_or_else(PoisonError::into_inner)
-}
+    fn select(&self, condition: impl Fn(&Lease) -> bool) -> Vec<i64> {
+        self.followed().iter().filter(|(_, lease)| condition(lease)).map(|(id, _)| *id).collect()
+    }
 
-/// Renews the leases of the target when their owners renew those of the source. Returns if one of
-/// them has expired.
-async fn follow(source: &Client, mut target: TargetClient, followed: &Followed) {
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let now = Instant::now();
-        let due = |(id, lease): (&i64, &Lease)| (lease.next_check <= now).then_some((*id, *lease));
-        let due: Vec<_> = lock(followed).iter().filter_map(due).collect();
-        for (id, mut lease) in due {
-            match check(source, &mut target, id, &mut lease).await {
-                Ok(LeaseState::Alive) => {
-                    lock(followed).insert(id, lease);
-                }
-                // The deletion of its keys is a change that the mirror copies.
-                Ok(LeaseState::Ended) => {
-                    lock(followed).remove(&id);
-                }
-                Ok(LeaseState::Lost) => return,
-                // The next round tries again.
-                Err(_) => {}
+    /// Renews or creates a lease in the target, and adds it to the followed ones.
+    async fn confirm(&self, id: i64) -> Result<(), Failure> {
+        let start = Instant::now();
+        let mut ttl = self.renew(id, REQUEST_TIMEOUT).await?;
+        if ttl <= 0 {
+            let lease = read_lease(&self.source, id).await.map_err(Failure::Source)?;
+            ttl = if lease.granted_ttl > 0 { lease.granted_ttl } else { ENDED_TTL };
+            let target = self.target.clone().with_deadline(Instant::now() + REQUEST_TIMEOUT);
+            let (path, request) = ("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { ttl, id });
+            match target.write::<LeaseGrantResponse>(path, &request).await {
+                // Another mirror has just created it.
+                Ok(_) | Err(CallError::Status { code: FAILED_PRECONDITION, .. }) => {}
+                Err(error) => return Err(error.into()),
             }
         }
+        let (next_renewal, next_check) = (start + seconds(ttl) / 3, Instant::now() + WRITE_TIME);
+        self.followed().insert(id, Lease { is_confirmed: true, next_renewal, next_check });
+        Ok(())
     }
-}
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LeaseState {
-    Alive,
-    /// It has ended in the source.
-    Ended,
-    /// It has ended in the target only.
-    Lost,
-}
+    /// Renews a lease of the target, and returns its time in seconds; 0 if it has ended.
+    async fn renew(&self, id: i64, timeout: Duration) -> Result<i64, CallError> {
+        let target = self.target.clone().with_deadline(Instant::now() + timeout);
+        let (path, request) = ("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id });
+        Ok(target.read::<LeaseKeepAliveResponse>(path, &request).await?.ttl)
+    }
 
-async fn check(
-    source: &Client,
-    target: &mut TargetClient,
-    id: i64,
-    lease: &mut Lease,
-) -> Result<LeaseState, CallError> {
-    let Ok(remaining) = u64::try_from(read_lease(source, id, false).await?.ttl) else {
-        return Ok(LeaseState::Ended);
-    };
-    let (now, remaining) = (Instant::now(), Duration::from_secs(remaining));
-    if lease.end < now + remaining.max(MIN_REMAINING) {
-        match u64::try_from(renew(target, id).await?) {
-            Ok(0) | Err(_) => return Ok(LeaseState::Lost),
-            Ok(ttl) => lease.end = now + Duration::from_secs(ttl),
+    async fn keep_renewing(self: Arc<Self>) {
+        loop {
+            sleep(INTERVAL).await;
+            let now = Instant::now();
+            let due = stream::iter(self.select(|lease| lease.next_renewal <= now));
+            due.for_each_concurrent(MAX_CALLS, |id| self.renew_due(id)).await;
         }
     }
-    lease.next_check = now + remaining / 3;
-    Ok(LeaseState::Alive)
+
+    async fn renew_due(&self, id: i64) {
+        let start = Instant::now();
+        // After an error, the lease stays due.
+        let Ok(ttl) = self.renew(id, RENEWAL_TIMEOUT).await else { return };
+        let mut followed = self.followed();
+        let Some(lease) = followed.get_mut(&id) else { return };
+        lease.next_renewal = start + seconds(ttl) / 3;
+        if ttl <= 0 {
+            self.has_lost_one.fetch_or(lease.is_confirmed, Ordering::Relaxed);
+            followed.remove(&id);
+        }
+    }
+
+    async fn keep_checking(self: Arc<Self>) {
+        loop {
+            sleep(INTERVAL).await;
+            let now = Instant::now();
+            let due = stream::iter(self.select(|lease| lease.next_check <= now));
+            due.for_each_concurrent(MAX_CALLS, |id| self.check_due(id, now)).await;
+        }
+    }
+
+    /// Forgets a lease that has ended in the source. The mirror copies the deletion of its keys.
+    async fn check_due(&self, id: i64, due: Instant) {
+        let Ok(state) = read_lease(&self.source, id).await else { return };
+        let mut followed = self.followed();
+        // A write may have needed it in the meantime.
+        let Some(lease) = followed.get_mut(&id).filter(|it| it.next_check <= due) else { return };
+        lease.next_check = Instant::now() + seconds(state.ttl.max(1));
+        if has_ended(&state) {
+            followed.remove(&id);
+        }
+    }
 }
 
-/// Creates a lease. With the ID 0, the server chooses one.
-pub(super) async fn grant(
-    client: &mut TargetClient,
-    id: i64,
-    ttl: i64,
-) -> Result<LeaseGrantResponse, CallError> {
-    client.unary("/etcdserverpb.Lease/LeaseGrant", &LeaseGrantRequest { ttl, id }).await
+/// Returns those of the leases that have ended in the source.
+pub(super) async fn find_ended(
+    source: &Client,
+    ids: BTreeSet<i64>,
+) -> Result<BTreeSet<i64>, Failure> {
+    let states = stream::iter(ids).map(|id| read_lease(source, id)).buffer_unordered(MAX_CALLS);
+    let states: Vec<_> = states.try_collect().await.map_err(Failure::Source)?;
+    Ok(states.into_iter().filter(has_ended).map(|state| state.id).collect())
 }
 
-/// Renews a lease, and returns its time in seconds; 0 if it has ended.
-pub(super) async fn renew(client: &mut TargetClient, id: i64) -> Result<i64, CallError> {
-    let request = LeaseKeepAliveRequest { id };
-    let reply: LeaseKeepAliveResponse =
-        client.unary("/etcdserverpb.Lease/LeaseKeepAlive", &request).await?;
-    Ok(reply.ttl)
+/// Returns true if a lease is revoked. One that is only overdue has a negative time, too.
+fn has_ended(state: &LeaseTimeToLiveResponse) -> bool {
+    state.ttl < 0 && state.granted_ttl == 0
 }
 
-/// Returns the state of a lease with its keys; its `ttl` is negative if it has ended.
-pub(super) async fn time_to_live(
-    client: &mut TargetClient,
-    id: i64,
-) -> Result<LeaseTimeToLiveResponse, CallError> {
-    let request = LeaseTimeToLiveRequest { id, keys: true };
-    client.unary("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
+fn seconds(ttl: i64) -> Duration {
+    Duration::from_secs(ttl.clamp(0, i32::MAX.into()).unsigned_abs())
 }

@@ -1,89 +1,31 @@
 //! Copies all keys, and then each change.
 
-use std::collections::{BTreeMap, HashSet};
+mod all_keys;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
-use client::Error as CallError;
 use proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use super::leases::{Leases, time_to_live};
-use super::position::Position;
+use super::failure::Failure;
+use super::leases::{Leases, find_ended};
+use super::position::{Position, VERSION};
 use super::report::Report;
 use super::session::wait_for_end;
-use super::source::{Source, read_lease};
-use super::target::{POSITIONS, Target, split};
-use crate::Error;
+use super::source::{Source, read_lease, wait_for_disconnect};
+use super::target::{Target, is_position, split};
 use crate::commands::watch::watcher::cancel_reason;
-use crate::key_range::key_after;
 use crate::position_key::{delete, put};
 
 /// Pause before a new attempt after a transient error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the progress is determined while there are no changes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which the position is stored while there are no changes.
+/// The interval at which the position is stored with a new raft index of the source.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
-/// Keys per request with values: at first, and at most.
-const KEYS_PER_PAGE: (i64, i64) = (64, 4096);
-/// Size of a page above which the next one has fewer keys.
-const PAGE_BYTES: usize = 4 << 20;
-/// Upper limit of the operations in a transaction, if it has several. etcd's limit is 1.5 MiB.
-const TRANSACTION_BYTES: usize = 1 << 20;
-/// The gRPC status codes for an expired lease and an expired token.
-const NOT_FOUND: u32 = 5;
-const UNAUTHENTICATED: u32 = 16;
-
-/// The reason why a mirror has stopped.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
-    #[error("source: {0}")]
-    Source(CallError),
-    #[error("destination: {0}")]
-    Target(#[from] CallError),
-    /// The source has compacted a revision that is needed.
-    #[error("etcdserver: mvcc: required revision has been compacted")]
-    Compacted,
-    #[error("a lease has expired in the destination")]
-    LeaseLost,
-    #[error(
-        "another mirror writes to the same keys of the destination: stop it, or choose another \
-         --dest-prefix"
-    )]
-    Running,
-    #[error("{0}")]
-    Refused(String),
-    #[error(transparent)]
-    Output(#[from] Error),
-}
-
-impl Failure {
-    /// Returns true if the next attempt may succeed.
-    fn is_transient(&self) -> bool {
-        match self {
-            Failure::Target(CallError::Status { code: NOT_FOUND | UNAUTHENTICATED, .. })
-            | Failure::LeaseLost => true,
-            Failure::Source(error) | Failure::Target(error) => match error {
-                CallError::Status { .. } => !error.is_permanent(),
-                CallError::Lost(_) | CallError::Timeout | CallError::Unreachable { .. } => true,
-                _ => false,
-            },
-            _ => false,
-        }
-    }
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        match failure {
-            Failure::Output(error) => error,
-            failure => Error::failed(failure.to_string()),
-        }
-    }
-}
 
 /// From where to where to copy.
 #[derive(Debug, Clone, Copy)]
@@ -92,6 +34,8 @@ pub(super) struct Goal {
     pub(super) start: i64,
     /// End when all changes are copied that exist at the start.
     pub(super) drain: bool,
+    /// Copy all keys of the source at the start, whatever its history is.
+    pub(super) resync: bool,
 }
 
 /// A mirror.
@@ -109,12 +53,12 @@ pub(super) struct Mirror<'a> {
     end: Option<i64>,
     /// This mirror has written its session to the position.
     is_open: bool,
-    /// The target may have copies of an earlier revision.
-    has_copies: bool,
+    /// The copies were compared with the source, and nothing has put that in doubt since then.
+    is_checked: bool,
     has_ordered_progress: bool,
     has_split: bool,
-    /// The number of keys that the source doesn't have, and that others have written.
-    foreign: usize,
+    /// The last transient error that was printed.
+    reported: String,
     next_store: Instant,
     next_progress: Instant,
     /// The revision of the source when the progress was last determined.
@@ -140,10 +84,10 @@ impl<'a> Mirror<'a> {
             goal,
             end: None,
             is_open: false,
-            has_copies: false,
+            is_checked: false,
             has_ordered_progress: false,
             has_split: false,
-            foreign: 0,
+            reported: String::new(),
             next_store: now,
             next_progress: now,
             newest: 0,
@@ -153,118 +97,154 @@ impl<'a> Mirror<'a> {
 
     /// Copies all keys, and then each change. Ends without an error only if it drains.
     pub(super) async fn run(&mut self) -> Result<(), Failure> {
-        let mut reported = String::new();
         loop {
-            let Err(error) = self.open_and_copy().await else { return Ok(()) };
-            if !self.is_open || !error.is_transient() {
-                return Err(error);
-            }
-            let text = error.to_string();
-            if text != reported {
-                self.report.line(format_args!("{text}; trying again"))?;
-                reported = text;
-            }
-            sleep(RETRY_INTERVAL).await;
+            let Err(error) = self.run_while_connected().await else { return Ok(()) };
+            self.wait_to_retry(error).await?;
         }
     }
 
-    async fn open_and_copy(&mut self) -> Result<(), Failure> {
-        self.open().await?;
-        loop {
-            match self.copy_and_follow().await {
-                Err(Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
-                    return Err(Failure::Refused(format!(
-                        "{}; without --rev, all keys are copied",
-                        Failure::Compacted
-                    )));
-                }
-                Err(Failure::Compacted) => {
-                    self.report.line(
-                        "the source has compacted changes before they were copied; comparing all \
-                         keys",
-                    )?;
-                    let header = self.source.read_header().await?;
-                    self.compare_all(&header);
-                }
-                result => return result,
+    /// Runs until a connection to the source breaks. Reads and watches would continue on the next
+    /// one by themselves, but that may lead to another history.
+    async fn run_while_connected(&mut self) -> Result<(), Failure> {
+        self.is_checked = false;
+        let connection = self.source.connect().await?;
+        let attempts = async {
+            while let Err(error) = self.attempt().await {
+                self.is_checked &= matches!(error, Failure::Target(_));
+                self.wait_to_retry(error).await?;
             }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            error = wait_for_disconnect(connection) => Err(error),
+            result = attempts => result,
         }
     }
 
-    async fn copy_and_follow(&mut self) -> Result<(), Failure> {
-        self.restore_leased_keys().await?;
-        if self.position.next_key.is_some() {
-            self.copy().await?;
+    /// Prints a transient error and pauses. Returns other errors.
+    async fn wait_to_retry(&mut self, error: Failure) -> Result<(), Failure> {
+        if !self.is_open || !error.is_transient() {
+            return Err(error);
         }
-        self.follow().await
-    }
-
-    /// Reads the position, and stores it with this mirror's session.
-    async fn open(&mut self) -> Result<(), Failure> {
-        let header = self.source.read_header().await?;
-        let stored = self.target.read_position().await?;
-        match &stored {
-            Some(stored) if stored.lease == self.session => {}
-            _ if self.is_open => return Err(Failure::Running),
-            Some(stored) => wait_for_end(&mut self.target.client, &stored.lease).await?,
-            None => {}
+        let text = error.to_string();
+        if text != self.reported {
+            self.report.line(format_args!("{text}; trying again"))?;
+            self.reported = text;
         }
-        self.position = self.start_position(stored, &header);
-        self.has_copies = !self.position.written.is_empty();
-        if self.goal.drain && self.end.is_none() {
-            self.end = Some(header.revision);
-        }
-        self.has_ordered_progress = self.source.has_ordered_progress().await;
-        if self.goal.drain && !self.has_ordered_progress {
-            // A watch could not tell when all changes have arrived.
-            self.compare_all(&header);
-        }
-        self.open_leases().await?;
-        self.position.lease.clone_from(&self.session);
-        self.commit(Vec::new()).await?;
-        self.is_open = true;
+        sleep(RETRY_INTERVAL).await;
         Ok(())
     }
 
-    /// Returns the position at which to continue or start.
-    fn start_position(&self, stored: Option<Position>, header: &ResponseHeader) -> Position {
-        let mut position = Position {
+    /// Continues from the stored position.
+    async fn attempt(&mut self) -> Result<(), Failure> {
+        let mut has_copies = self.open().await?;
+        // The previous mirror may have copied further revisions until it ended.
+        let header = self.source.read_header().await?;
+        if self.goal.resync {
+            self.restart_position(&header);
+            has_copies = true;
+        } else if has_copies && !self.is_checked {
+            self.check_history(&header).await?;
+        }
+        if self.position.start > self.goal.start || self.position.revision < self.goal.start - 1 {
+            self.restart_position(&header);
+        }
+        self.has_ordered_progress = self.source.has_ordered_progress().await;
+        if self.goal.drain {
+            let end = *self.end.get_or_insert(header.revision);
+            if !self.has_ordered_progress && self.position.revision < end {
+                // A watch could not tell when all changes have arrived.
+                self.start_copy(&header);
+            }
+        }
+        self.store_history().await?;
+        (self.is_checked, self.goal.resync) = (true, false);
+        if self.position.next_key.is_some() {
+            self.copy(has_copies).await?;
+        }
+        match self.follow().await {
+            Err(error @ Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
+                let text = format!("{error}; without --rev, all keys are copied");
+                return Err(Failure::Refused(text));
+            }
+            result => result?,
+        }
+        self.check_drained().await?;
+        // This fails if the target was replaced during the comparison.
+        self.store_position().await?;
+        let revision = self.position.revision;
+        Ok(self.report.line(format_args!("copied all changes up to revision {revision}"))?)
+    }
+
+    /// Reads the position, and stores it with this mirror's session. Returns false if it is new.
+    async fn open(&mut self) -> Result<bool, Failure> {
+        let header = self.source.read_header().await?;
+        if !self.is_open {
+            self.open_leases().await?;
+            if let Some(warning) = self.target.choose_position_key(header.cluster_id).await? {
+                self.report.line(warning)?;
+            }
+        }
+        let known_revision = self.target.position_revision();
+        let stored = self.target.read_position().await?;
+        let was_restored = self.target.position_revision() < known_revision;
+        self.is_checked &= !was_restored && self.target.stores_position();
+        match &stored {
+            Some(stored) if stored.lease == self.session => {}
+            Some(_) if self.is_open && self.target.position_revision() > known_revision => {
+                return Err(Failure::Running);
+            }
+            Some(stored) => wait_for_end(&mut self.target.client, &stored.lease).await?,
+            None => {}
+        }
+        let has_copies = stored.is_some();
+        self.position = Position { lease: self.session.clone(), ..stored.unwrap_or_default() };
+        if !has_copies {
+            self.restart_position(&header);
+        }
+        match self.store_position().await {
+            Err(Failure::PositionLost) if !self.is_open => return Err(Failure::Running),
+            result => result?,
+        }
+        self.is_open = true;
+        Ok(has_copies)
+    }
+
+    /// Sets the position to the start that the flags ask for.
+    fn restart_position(&mut self, header: &ResponseHeader) {
+        let written = std::mem::take(&mut self.position.written);
+        self.position = Position {
+            version: VERSION,
             cluster_id: format!("{:x}", header.cluster_id),
             start: self.goal.start,
             revision: self.goal.start - 1,
+            lease: self.session.clone(),
             ..Position::default()
         };
+        // With `--rev`, earlier copies are not brought up to date, so they count as keys of others.
         if self.goal.start == 0 {
-            position.revision = header.revision;
-            position.next_key = Some(self.source.first_key.to_vec());
+            self.position.written = written;
+            self.start_copy(header);
         }
-        let is_same = |stored: &Position| stored.cluster_id == position.cluster_id;
-        match stored.filter(is_same) {
-            // The revision is lower if the source was restored from a backup.
-            Some(stored)
-                if stored.start <= self.goal.start
-                    && (self.goal.start - 1..=header.revision).contains(&stored.revision) =>
-            {
-                stored
-            }
-            Some(stored) => Position { written: stored.written, ..position },
-            None => position,
+        if let Some(leases) = &self.leases {
+            leases.confirm_again();
         }
     }
 
-    /// Prepares a comparison of all keys.
-    fn compare_all(&mut self, header: &ResponseHeader) {
-        self.position.start = 0;
-        self.position.revision = header.revision;
-        self.position.next_key = Some(self.source.first_key.to_vec());
-        self.has_copies = !self.position.written.is_empty();
+    /// Stores the position with the facts that identify the source's history after a compaction.
+    async fn store_history(&mut self) -> Result<(), Failure> {
+        self.position.log = self.source.read_log_position().await?;
+        self.position.old_key = self.source.read_other_key().await?;
+        self.next_store = Instant::now() + STORE_INTERVAL;
+        self.store_position().await
     }
 
     /// Starts to follow the leases of the source, unless the target is the same cluster.
     async fn open_leases(&mut self) -> Result<(), Failure> {
         let session = i64::from_str_radix(&self.session, 16).unwrap_or_default();
         let client = &self.source.client;
-        if read_lease(client, session, false).await.map_err(Failure::Source)?.ttl < 0 {
+        if read_lease(client, session).await.map_err(Failure::Source)?.ttl < 0 {
             self.leases = Some(Leases::new(client.clone(), self.target.options.clone())?);
         } else if self.target.names.overlap() {
             return Err(Failure::Refused(
@@ -276,120 +256,17 @@ impl<'a> Mirror<'a> {
         Ok(())
     }
 
-    /// Returns the lease of the copy of a key.
-    async fn find_lease(&mut self, lease: i64) -> Result<i64, Failure> {
-        match &mut self.leases {
-            Some(leases) => leases.find(lease).await,
-            None => Ok(lease),
+    /// Makes sure that the target has the leases of keys. Returns those that it cannot have: within
+    /// one cluster, an ended lease must stay ended, and its keys count as deleted.
+    async fn follow_leases(
+        &self,
+        keys: impl Iterator<Item = &KeyValue>,
+    ) -> Result<BTreeSet<i64>, Failure> {
+        let ids = keys.map(|kv| kv.lease).filter(|id| *id != 0).collect();
+        match &self.leases {
+            Some(leases) => leases.follow(ids).await.map(|()| BTreeSet::new()),
+            None => find_ended(&self.source.client, ids).await,
         }
-    }
-
-    /// Copies the keys again whose leases have ended while no mirror renewed them.
-    async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
-        let revision = self.position.revision;
-        let is_first = self.position.next_key.as_deref() == Some(&self.source.first_key[..]);
-        // With `--rev`, older keys are no copies.
-        if self.leases.is_none() || is_first || revision < self.position.start {
-            return Ok(());
-        }
-        let Some(leases) = self.source.read_leases().await? else {
-            let header = self.source.read_header().await?;
-            self.report.line("cannot list the leases of the source; comparing all keys")?;
-            self.compare_all(&header);
-            return Ok(());
-        };
-        for lease in leases {
-            let keys = self.source.read_leased_keys(lease).await?;
-            if !keys.is_empty() {
-                self.restore_keys_of(lease, keys).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Copies the keys of a lease that are missing in the target.
-    async fn restore_keys_of(&mut self, lease: i64, keys: Vec<Bytes>) -> Result<(), Failure> {
-        let present = time_to_live(&mut self.target.client, lease).await?.keys;
-        let present: HashSet<Bytes> = present.into_iter().collect();
-        if self.find_lease(lease).await? == 0 {
-            return Ok(());
-        }
-        let mut operations = Vec::new();
-        for key in keys {
-            let copy = self.target.names.copy_of(&key);
-            if present.contains(&copy) {
-                continue;
-            }
-            // Keys that have changed since then follow with their changes.
-            if let Some(kv) = self.source.read_key(key, self.position.revision).await?
-                && kv.lease == lease
-                && kv.mod_revision >= self.position.start
-            {
-                operations.push(put(copy, kv.value, lease));
-            }
-        }
-        if !operations.is_empty() {
-            self.write(self.split_freely(operations), |_| {}).await?;
-        }
-        Ok(())
-    }
-
-    /// Copies the keys of one revision, from the position on.
-    async fn copy(&mut self) -> Result<(), Failure> {
-        let (first_limit, max_limit) = KEYS_PER_PAGE;
-        let mut limit = first_limit;
-        while let Some(first) = self.position.next_key.clone() {
-            let revision = self.position.revision;
-            let page = self.source.read_page(first.clone().into(), revision, limit).await?;
-            let next = page.kvs.last().filter(|_| page.more);
-            let next = next.map(|last| key_after(&last.key).to_vec());
-            let copies = match self.has_copies {
-                true => self.target.read_between(&first, next.as_deref()).await?,
-                false => BTreeMap::new(),
-            };
-            let bytes: usize = page.kvs.iter().map(|kv| kv.value.len()).sum();
-            limit = if bytes > PAGE_BYTES { limit / 2 } else { limit * 2 }.clamp(1, max_limit);
-            let operations = self.compare(page.kvs, copies).await?;
-            let transactions = self.split_freely(operations);
-            self.write(transactions, |position| position.next_key = next).await?;
-        }
-        let (revision, foreign) = (self.position.revision, std::mem::take(&mut self.foreign));
-        self.report.line(format_args!("copied all keys of revision {revision}"))?;
-        if foreign > 0 {
-            self.report.line(format_args!(
-                "{foreign} keys that the source does not have stay, since others wrote them"
-            ))?;
-        }
-        Ok(())
-    }
-
-    /// Returns the operations that make copies equal to their keys.
-    async fn compare(
-        &mut self,
-        keys: Vec<KeyValue>,
-        mut copies: BTreeMap<Bytes, KeyValue>,
-    ) -> Result<Vec<RequestOp>, Failure> {
-        let mut operations = Vec::new();
-        for kv in keys.into_iter().filter(|kv| !is_position(&kv.key)) {
-            let name = self.target.names.copy_of(&kv.key);
-            let lease = self.find_lease(kv.lease).await?;
-            let is_equal = copies.remove(&name).is_some_and(|copy| {
-                copy.value == kv.value && copy.lease == lease && self.is_own(&copy)
-            });
-            if !is_equal {
-                operations.push(put(name, kv.value, lease));
-            }
-        }
-        let (deleted, foreign): (Vec<_>, Vec<_>) =
-            copies.into_values().partition(|copy| self.is_own(copy));
-        operations.extend(deleted.into_iter().map(|copy| delete(copy.key)));
-        self.foreign += foreign.iter().filter(|copy| !is_position(&copy.key)).count();
-        Ok(operations)
-    }
-
-    /// Returns true if a key of the target was last written by the mirror.
-    fn is_own(&self, copy: &KeyValue) -> bool {
-        self.position.written.contains(copy.mod_revision) && !is_position(&copy.key)
     }
 
     /// Copies each change.
@@ -401,9 +278,7 @@ impl<'a> Mirror<'a> {
             let response = tokio::select! {
                 response = watcher.next() => response,
                 _ = ticks.tick() => {
-                    if self.leases.as_ref().is_some_and(Leases::has_lost_one) {
-                        return Err(Failure::LeaseLost);
-                    }
+                    self.check_target().await?;
                     self.update_progress().await?;
                     if self.has_ordered_progress {
                         watcher.request_progress();
@@ -414,11 +289,16 @@ impl<'a> Mirror<'a> {
             };
             self.apply(response).await?;
         }
-        // The position may have advanced without a change.
-        self.commit(Vec::new()).await?;
-        let revision = self.position.revision;
-        self.report.line(format_args!("copied all changes up to revision {revision}"))?;
         Ok(())
+    }
+
+    /// Returns an error if the target has lost a lease or the position.
+    async fn check_target(&mut self) -> Result<(), Failure> {
+        self.target.check_position().await?;
+        match self.leases.as_ref().is_some_and(Leases::has_lost_one) {
+            true => Err(Failure::LeaseLost),
+            false => Ok(()),
+        }
     }
 
     /// Applies a response of the watch.
@@ -429,11 +309,13 @@ impl<'a> Mirror<'a> {
         if response.canceled {
             return Err(Failure::Refused(format!("source: {}", cancel_reason(&response))));
         }
+        let keys = response.events.iter().filter_map(|event| event.kv.as_ref());
+        let ended_leases = self.follow_leases(keys).await?;
         let revision_of = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
         let same_revision = |one: &Event, other: &Event| revision_of(one) == revision_of(other);
         for events in response.events.chunk_by(same_revision) {
             let revision = events.first().map_or(0, revision_of);
-            self.apply_revision(revision, events).await?;
+            self.apply_revision(revision, events, &ended_leases).await?;
             if Instant::now() >= self.next_progress {
                 self.update_progress().await?;
             }
@@ -441,21 +323,24 @@ impl<'a> Mirror<'a> {
         if response.events.is_empty() {
             let revision = response.header.map_or(0, |header| header.revision);
             self.position.revision = self.position.revision.max(revision);
-            if Instant::now() >= self.next_store {
-                self.commit(Vec::new()).await?;
-            }
         }
         Ok(())
     }
 
     /// Applies the changes of one revision.
-    async fn apply_revision(&mut self, revision: i64, events: &[Event]) -> Result<(), Failure> {
+    async fn apply_revision(
+        &mut self,
+        revision: i64,
+        events: &[Event],
+        ended_leases: &BTreeSet<i64>,
+    ) -> Result<(), Failure> {
         let mut operations = Vec::new();
         for event in events {
             let Some(kv) = event.kv.as_ref().filter(|kv| !is_position(&kv.key)) else { continue };
             let name = self.target.names.copy_of(&kv.key);
             operations.push(match event.r#type() {
-                EventType::Put => put(name, kv.value.clone(), self.find_lease(kv.lease).await?),
+                EventType::Put if ended_leases.contains(&kv.lease) => delete(name),
+                EventType::Put => put(name, kv.value.clone(), kv.lease),
                 EventType::Delete => delete(name),
             });
         }
@@ -464,7 +349,7 @@ impl<'a> Mirror<'a> {
             self.position.revision = revision;
             return Ok(());
         }
-        let transactions = split(operations, self.target.max_operations, usize::MAX);
+        let mut transactions = split(operations, self.target.max_operations, usize::MAX);
         if transactions.len() > 1 && !self.has_split {
             self.has_split = true;
             self.report.line(format_args!(
@@ -473,7 +358,15 @@ impl<'a> Mirror<'a> {
                 transactions.len()
             ))?;
         }
-        self.write(transactions, |position| position.revision = revision).await
+        let last = transactions.pop().unwrap_or_default();
+        for operations in transactions {
+            // A position that is stored now would claim copies that its revision does not have.
+            let count = operations.len();
+            self.target.write(operations, &mut self.position.written).await?;
+            self.report.add(count)?;
+        }
+        self.position.revision = revision;
+        self.commit(last).await
     }
 
     /// Shows how many revisions are missing of those that the source had at the last call: the
@@ -482,45 +375,29 @@ impl<'a> Mirror<'a> {
         self.next_progress = Instant::now() + PROGRESS_INTERVAL;
         self.report.set_behind(self.newest - self.position.revision);
         self.newest = self.source.read_header().await?.revision;
-        Ok(())
-    }
-
-    /// Divides operations that need not be in the same transaction, with room for the position.
-    fn split_freely(&self, operations: Vec<RequestOp>) -> Vec<Vec<RequestOp>> {
-        let max_operations = self.target.max_operations.saturating_sub(1).max(1);
-        split(operations, max_operations, TRANSACTION_BYTES)
-    }
-
-    /// Executes transactions. `advance` changes the position to the one after the last of them.
-    async fn write(
-        &mut self,
-        mut transactions: Vec<Vec<RequestOp>>,
-        advance: impl FnOnce(&mut Position),
-    ) -> Result<(), Failure> {
-        let last = transactions.pop().unwrap_or_default();
-        for operations in transactions {
-            self.commit(operations).await?;
+        // Behind a proxy, the source can be replaced although no connection breaks.
+        if self.position.revision >= self.position.start && self.newest < self.position.revision {
+            return Err(Failure::RevisionLost);
         }
-        advance(&mut self.position);
-        if !self.commit(last).await? {
-            self.commit(Vec::new()).await?;
+        let has_first_other_key =
+            self.position.old_key.is_none() && self.source.read_other_key().await?.is_some();
+        if has_first_other_key || Instant::now() >= self.next_store {
+            self.store_history().await?;
         }
         Ok(())
     }
 
-    /// Executes a transaction, and returns whether it has also stored the position.
-    async fn commit(&mut self, operations: Vec<RequestOp>) -> Result<bool, Failure> {
+    async fn store_position(&mut self) -> Result<(), Failure> {
+        self.commit(Vec::new()).await
+    }
+
+    /// Executes operations and stores the position.
+    async fn commit(&mut self, operations: Vec<RequestOp>) -> Result<(), Failure> {
         let count = operations.len();
-        let has_position = self.target.commit(operations, &mut self.position).await?;
-        if has_position {
-            self.next_store = Instant::now() + STORE_INTERVAL;
+        self.target.commit(operations, &mut self.position).await?;
+        if count > 0 {
+            self.reported.clear();
         }
-        self.report.add(count)?;
-        Ok(has_position)
+        Ok(self.report.add(count)?)
     }
-}
-
-/// Returns true for the position of a mirror, also of others.
-fn is_position(key: &[u8]) -> bool {
-    key.starts_with(POSITIONS.as_bytes())
 }

@@ -5,22 +5,30 @@
 //!       '-- time of leases --> Leases --> renewals
 //! ```
 //!
+//! Guarantee: before a mirror continues, and before `--drain` succeeds, the copies equal the source
+//! at the copied revision; if the source contradicts them, the mirror stops and changes none
+//! without `--resync`. If that revision is compacted, `comparison` decides by the evidence left.
+//!
 //! Invariants:
 //!
 //! - The position in the target covers exactly the changes that were written with it or before it,
 //!   and is a condition of each write. So the process may be killed at any moment, and a second one
-//!   cannot write.
-//! - A revision of the source is one transaction in the target, unless it has too many operations.
+//!   cannot write. The exceptions are a user without access to the position, and a value that fills
+//!   a whole request.
+//! - A revision of the source is one transaction in the target, unless it is too large for that.
 //! - Only keys that the mirror itself has written are deleted when all keys are compared.
 //! - A lease has the same ID in both clusters.
 //!
-//! Files in reading order: `mod`, `mirror`, `position`, `source`, `target`, `leases`, `session`,
-//! `report`.
+//! Files in reading order: `mod`, `mirror`, `position`, `mirror/all_keys`, `comparison`, `source`,
+//! `target`, `revisions`, `leases`, `session`, `failure`, `report`.
 
+mod comparison;
+mod failure;
 mod leases;
 mod mirror;
 mod position;
 mod report;
+mod revisions;
 mod session;
 mod source;
 mod target;
@@ -102,7 +110,14 @@ pub(super) const COMMAND: Command = Command {
             "mirror key-values to the root of the destination cluster",
         ),
         flag("prefix", FlagKind::Text, "", "Key-value prefix to mirror"),
+        flag(
+            "resync",
+            FlagKind::Bool,
+            "",
+            "Overwrite and delete copies even if the source was wiped or restored",
+        ),
         flag("rev", FlagKind::Int, "", "Specify the kv revision to start to mirror"),
+        flag("skip-hidden", FlagKind::Bool, "", "Let --v2 --drain succeed without hidden keys"),
         flag("v2", FlagKind::Bool, "", "Mirror the keys of the v2 API; --prefix is a directory"),
     ],
     run: Some(|context| Box::pin(run(context))),
@@ -132,7 +147,11 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     };
     let start = flags.int("rev");
     // There are no changes before revision 2, so all keys are copied as in etcdctl.
-    let goal = Goal { start: if start <= 1 { 0 } else { start }, drain: flags.bool("drain") };
+    let start = if start <= 1 { 0 } else { start };
+    let goal = Goal { start, drain: flags.bool("drain"), resync: flags.bool("resync") };
+    if goal.resync && start != 0 {
+        return Err(Error::bad_arguments("--resync copies all keys: leave out --rev"));
+    }
     let max_operations = match usize::try_from(flags.uint("max-txn-ops")) {
         Ok(0) | Err(_) => usize::MAX,
         Ok(limit) => limit,
@@ -141,9 +160,12 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if is_v2 && (flags.is_given("rev") || flags.is_given("max-txn-ops")) {
         return Err(Error::bad_arguments("--rev and --max-txn-ops have no effect with --v2"));
     }
+    if !is_v2 && flags.bool("skip-hidden") {
+        return Err(Error::bad_arguments("--skip-hidden has no effect without --v2"));
+    }
     let options = target_options(context).await?;
     if is_v2 {
-        return mirror_v2(context, &prefix, options, &target_prefix, goal.drain).await;
+        return mirror_v2(context, &prefix, options, &target_prefix, goal).await;
     }
     let source = Source::new(context, &prefix).await?;
     let mut signals = Signals::new()?;
@@ -192,18 +214,19 @@ async fn mirror_v2(
     directory: &str,
     target: Options,
     target_prefix: &str,
-    drain: bool,
+    goal: Goal,
 ) -> Result<(), Error> {
     let tls = context.http_tls(true).await?;
     let options = V2Options { tls, user: context.user().await?, proxy: None };
     let source = V2Client::new(context.endpoints().await?, options);
     let source = source.map_err(|error| Error::bad_connection(error.to_string()))?;
-    let migration = Migration::new(source, directory, target, target_prefix);
+    let migration = Migration::new(source, directory, target, target_prefix, goal.resync);
     let failed = |error: crate::v2_migration::Failure| Error::failed(error.to_string());
-    if !drain {
+    if !goal.drain {
         match migration.follow().await.map_err(failed)? {}
     }
-    let comparison = migration.finish(V2_QUIET_TIME).await.map_err(failed)?;
+    let skips_hidden = context.flags().bool("skip-hidden");
+    let comparison = migration.finish(V2_QUIET_TIME, skips_hidden).await.map_err(failed)?;
     context.write(comparison.to_string().as_bytes())?;
     if comparison.is_equal() { Ok(()) } else { Err(Error::reported()) }
 }

@@ -1,11 +1,19 @@
 //! The stored state of a mirror.
 
+use proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
+
+use super::revisions::Revisions;
+
+/// The version of the format. Version 0 lacks `version`, `log`, `old_key` and `diverged`.
+pub(super) const VERSION: u32 = 1;
 
 /// The progress of a copy. It is stored in a key of the target, with the writes that it
 /// covers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
+    #[serde(default)]
+    pub(super) version: u32,
     /// The ID of the source's cluster.
     pub(super) cluster_id: String,
     /// The first copied revision of the source; 0 if all keys are copied.
@@ -17,81 +25,76 @@ pub(super) struct Position {
     pub(super) next_key: Option<Vec<u8>>,
     /// The ID of the lease that exists while the mirror runs.
     pub(super) lease: String,
-    /// The revisions of the target that the mirror has made.
+    /// The revisions of the target in which only the mirror has written to its prefix.
     pub(super) written: Revisions,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) log: Option<LogPosition>,
+    /// A key of the source outside of the prefix. It tells a cluster whose copied keys were all
+    /// deleted from one that was wiped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) old_key: Option<KeyId>,
+    /// The last run has stopped because the source had another history.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) diverged: bool,
 }
 
-/// Ranges of revisions, with the first and the last one of each. They tell which keys of the target
-/// are copies and which were written by others, so that only copies are deleted.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(super) struct Revisions(Vec<(i64, i64)>);
+/// A raft index of the source, and its revision at about the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LogPosition {
+    pub(super) index: u64,
+    pub(super) revision: i64,
+}
 
-/// Upper limit of ranges. There is one for each write of others that came between.
-const MAX_RANGES: usize = 64;
-
-impl Revisions {
-    /// Adds a revision, which is higher than all others. The shortest range is forgotten if there
-    /// are too many, so that its copies count as keys of others.
-    pub(super) fn add(&mut self, revision: i64) {
-        match self.0.last_mut() {
-            Some((_, last)) if revision <= *last => {}
-            Some((_, last)) if revision == *last + 1 => *last = revision,
-            _ => self.0.push((revision, revision)),
-        }
-        if self.0.len() > MAX_RANGES {
-            let complete = self.0.iter().take(MAX_RANGES).enumerate();
-            let shortest = complete.min_by_key(|(_, (first, last))| last - first);
-            if let Some((index, _)) = shortest {
-                self.0.remove(index);
-            }
-        }
+impl LogPosition {
+    /// Returns true if one log can have both positions. Each revision takes an entry, whereas a
+    /// restore starts a new log and keeps or raises the revision.
+    pub(super) fn can_precede(self, later: LogPosition) -> bool {
+        let revisions = u64::try_from(later.revision.saturating_sub(self.revision)).unwrap_or(0);
+        revisions <= later.index.saturating_sub(self.index)
     }
+}
 
-    pub(super) fn contains(&self, revision: i64) -> bool {
-        self.0.iter().any(|(first, last)| (*first..=*last).contains(&revision))
+/// The checksum of a key's name, and the revision of its creation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeyId(u32, i64);
+
+impl KeyId {
+    pub(super) fn of(kv: &KeyValue) -> KeyId {
+        KeyId(crc32c::crc32c(&kv.key), kv.create_revision)
     }
+}
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+impl Position {
+    /// Parses a stored position of this or an earlier version.
+    pub(super) fn parse(value: &[u8]) -> Result<Position, String> {
+        let position: Position = serde_json::from_slice(value).map_err(|it| it.to_string())?;
+        if position.version > VERSION {
+            return Err(format!("its version {} needs a newer pintle", position.version));
+        }
+        Ok(Position { version: VERSION, ..position })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{MAX_RANGES, Position, Revisions};
+    use super::{LogPosition, Position};
 
     #[test]
-    fn consecutive_revisions_are_one_range() {
-        let mut revisions = Revisions::default();
-        for revision in [3, 4, 5, 5, 8] {
-            revisions.add(revision);
-        }
-        assert_eq!(revisions.0, [(3, 5), (8, 8)]);
-        let known: Vec<_> = (1..10).filter(|&revision| revisions.contains(revision)).collect();
-        assert_eq!(known, [3, 4, 5, 8]);
-    }
-
-    #[test]
-    fn the_shortest_range_is_forgotten() {
-        let mut revisions = Revisions::default();
-        for revision in [1, 2, 4].into_iter().chain((10..).step_by(2).take(MAX_RANGES)) {
-            revisions.add(revision);
-        }
-        assert_eq!(revisions.0.len(), MAX_RANGES);
-        assert!(revisions.contains(2) && !revisions.contains(4) && !revisions.contains(10));
-        assert!(revisions.contains(12));
-    }
-
-    #[test]
-    fn the_position_is_short_json() {
-        let mut position = Position { revision: 7, ..Position::default() };
-        position.written.add(3);
+    fn earlier_versions_are_read_and_later_ones_refused() {
+        let fields = r#""cluster_id":"a","start":0,"revision":7,"lease":"b","written":[[3,3]]"#;
+        let position = Position::parse(format!("{{{fields}}}").as_bytes()).expect("it is valid");
         let text = serde_json::to_string(&position).expect("it is valid");
-        assert_eq!(
-            text,
-            r#"{"cluster_id":"","start":0,"revision":7,"lease":"","written":[[3,3]]}"#
-        );
-        assert_eq!(serde_json::from_str::<Position>(&text).ok(), Some(position));
+        assert_eq!(text, format!(r#"{{"version":1,{fields}}}"#));
+        assert!(Position::parse(format!(r#"{{"version":2,{fields}}}"#).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn each_revision_takes_a_log_entry() {
+        let earlier = LogPosition { index: 100, revision: 50 };
+        for (index, revision, expected) in
+            [(110, 60, true), (90, 45, true), (109, 60, false), (5, 1_000_000, false)]
+        {
+            assert_eq!(earlier.can_precede(LogPosition { index, revision }), expected);
+        }
     }
 }

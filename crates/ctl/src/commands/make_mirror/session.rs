@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use client::{Client, Options};
-use proto::etcdserverpb::{LeaseRevokeRequest, LeaseRevokeResponse};
+use client::{Client, Error as CallError, Options};
+use proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leases::{grant, renew, time_to_live};
-use super::mirror::Failure;
+use super::failure::Failure;
 
 /// The seconds after which a killed mirror counts as ended.
 const TTL: i64 = 3;
@@ -63,16 +65,37 @@ impl Session {
 /// Waits until the session of an earlier mirror has ended. It is an error if it is renewed.
 pub(super) async fn wait_for_end(client: &mut Client, name: &str) -> Result<(), Failure> {
     let Ok(id) = i64::from_str_radix(name, 16) else { return Ok(()) };
-    let start = Instant::now();
+    let mut first = None;
     loop {
         let lease = time_to_live(client, id).await?;
         // A running mirror renews it long before the last second.
         if lease.ttl <= 0 {
             return Ok(());
         }
-        if start.elapsed().as_secs() >= u64::try_from(lease.granted_ttl).unwrap_or(0) {
+        // After an election, it has more time than was granted.
+        let (start, ttl) = *first.get_or_insert((Instant::now(), lease.ttl.unsigned_abs()));
+        if start.elapsed().as_secs() > ttl {
             return Err(Failure::Running);
         }
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Creates a lease. With the ID 0, the server chooses one.
+async fn grant(client: &mut Client, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+    client.unary("/etcdserverpb.Lease/LeaseGrant", &LeaseGrantRequest { ttl, id }).await
+}
+
+/// Renews a lease, and returns its time in seconds; 0 if it has ended.
+async fn renew(client: &mut Client, id: i64) -> Result<i64, CallError> {
+    let request = LeaseKeepAliveRequest { id };
+    let reply: LeaseKeepAliveResponse =
+        client.unary("/etcdserverpb.Lease/LeaseKeepAlive", &request).await?;
+    Ok(reply.ttl)
+}
+
+/// Returns the state of a lease; its `ttl` is negative if it has ended.
+async fn time_to_live(client: &mut Client, id: i64) -> Result<LeaseTimeToLiveResponse, CallError> {
+    let request = LeaseTimeToLiveRequest { id, keys: false };
+    client.unary("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
 }

@@ -4,20 +4,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Error as CallError;
+use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    RangeRequest, RangeResponse, ResponseHeader, StatusRequest, StatusResponse, WatchCreateRequest,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
+    StatusRequest, StatusResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    WatchResponse,
 };
-use proto::mvccpb::KeyValue;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::mirror::Failure;
+use super::failure::Failure;
+use super::position::{KeyId, LogPosition};
 use crate::commands::watch::watcher::Watcher;
-use crate::key_range::{NO_END, with_prefix};
-use crate::{Client, Context, Error};
+use crate::key_range::{NO_END, key_after, with_prefix};
+use crate::{Client, Context, Error, Stream};
 
 /// The gRPC status code for a revision that is compacted, or that does not exist yet.
 const OUT_OF_RANGE: u32 = 11;
+/// Keys per request without values.
+const NAMES_PER_PAGE: i64 = 1000;
+/// The interval of messages that keep proxies from closing an idle stream.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The number of requests for a status with an index that fits its revision, and the pause between.
+const STATUS_ATTEMPTS: usize = 3;
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The keys of a cluster with a prefix.
 #[derive(Debug)]
@@ -28,6 +37,8 @@ pub(super) struct Source {
     range_end: Bytes,
     /// The time limit for finding out whether the cluster can be reached.
     timeout: Duration,
+    /// False if there can be no keys outside of the prefix, or the user may not read them.
+    reads_other_keys: bool,
 }
 
 impl Source {
@@ -35,12 +46,22 @@ impl Source {
         let client = context.client_without_timeout().await?;
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());
         let timeout = context.flags().duration("command-timeout").to_std();
-        Ok(Source { client, first_key, range_end, timeout })
+        Ok(Source { client, first_key, range_end, timeout, reads_other_keys: !prefix.is_empty() })
+    }
+
+    fn client_with_deadline(&self) -> Client {
+        self.client.clone().with_deadline(Instant::now() + self.timeout)
+    }
+
+    /// Opens a watch stream without watchers, for [`wait_for_disconnect`].
+    pub(super) async fn connect(&self) -> Result<Stream, Failure> {
+        let client = self.client_with_deadline();
+        client.stream("/etcdserverpb.Watch/Watch").await.map_err(Failure::Source)
     }
 
     /// Reads the ID and the current revision of the cluster.
     pub(super) async fn read_header(&self) -> Result<ResponseHeader, Failure> {
-        let client = self.client.clone().with_deadline(Instant::now() + self.timeout);
+        let client = self.client_with_deadline();
         let request =
             RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
         let reply = client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
@@ -58,33 +79,74 @@ impl Source {
         self.read(RangeRequest { key, range_end, revision, limit, ..Default::default() }).await
     }
 
-    /// Reads a key of a revision.
-    pub(super) async fn read_key(
-        &self,
-        key: Bytes,
-        revision: i64,
-    ) -> Result<Option<KeyValue>, Failure> {
-        let reply = self.read(RangeRequest { key, revision, ..Default::default() }).await?;
-        Ok(reply.kvs.into_iter().next())
+    /// Returns the first key outside of the prefix, if the user may read it.
+    pub(super) async fn read_other_key(&mut self) -> Result<Option<KeyId>, Failure> {
+        for (key, end) in [(NO_END, self.first_key.clone()), (self.range_end.clone(), NO_END)] {
+            if let Some(kv) = self.read_other_names(key, end, 1).await?.kvs.first() {
+                return Ok(Some(KeyId::of(kv)));
+            }
+        }
+        Ok(None)
     }
 
-    /// Returns the IDs of all leases; `None` if the user may not list them, or the server cannot.
-    pub(super) async fn read_leases(&self) -> Result<Option<Vec<i64>>, Failure> {
-        let path = "/etcdserverpb.Lease/LeaseLeases";
-        match self.client.read::<LeaseLeasesResponse>(path, &LeaseLeasesRequest {}).await {
-            Ok(reply) => Ok(Some(reply.leases.into_iter().map(|lease| lease.id).collect())),
-            Err(error) if error.is_permanent() => Ok(None),
-            Err(error) => Err(Failure::Source(error)),
+    /// Returns true if a key of [`Source::read_other_key`] still exists.
+    pub(super) async fn has_key(&mut self, id: KeyId) -> Result<bool, Failure> {
+        let mut key = NO_END;
+        loop {
+            let page = self.read_other_names(key, NO_END, NAMES_PER_PAGE).await?;
+            let is_found = page.kvs.iter().any(|kv| KeyId::of(kv) == id);
+            match page.kvs.last() {
+                Some(last) if page.more && !is_found => key = key_after(&last.key),
+                _ => return Ok(is_found),
+            }
         }
     }
 
-    /// Returns the keys of a lease that belong to this source.
-    pub(super) async fn read_leased_keys(&self, lease: i64) -> Result<Vec<Bytes>, Failure> {
-        let reply = read_lease(&self.client, lease, true).await.map_err(Failure::Source)?;
-        let belongs = |key: &Bytes| {
-            *key >= self.first_key && (self.range_end == NO_END || *key < self.range_end)
-        };
-        Ok(reply.keys.into_iter().filter(belongs).collect())
+    async fn read_other_names(
+        &mut self,
+        key: Bytes,
+        range_end: Bytes,
+        limit: i64,
+    ) -> Result<RangeResponse, Failure> {
+        let request = RangeRequest { key, range_end, limit, keys_only: true, ..Default::default() };
+        if self.reads_other_keys {
+            match self.read(request).await {
+                Err(error) if !error.is_transient() => self.reads_other_keys = false,
+                result => return result,
+            }
+        }
+        Ok(RangeResponse::default())
+    }
+
+    /// Returns the status of a member; `None` if the user may not read it.
+    async fn read_status(&self) -> Result<Option<StatusResponse>, Failure> {
+        let path = "/etcdserverpb.Maintenance/Status";
+        match self.client.read(path, &StatusRequest::default()).await {
+            Err(error) if error.is_permanent() => Ok(None),
+            result => result.map(Some).map_err(Failure::Source),
+        }
+    }
+
+    /// Returns a raft index, and a revision that includes all entries up to it.
+    pub(super) async fn read_log_position(&self) -> Result<Option<LogPosition>, Failure> {
+        let Some(status) = self.read_status().await? else { return Ok(None) };
+        let revision = self.read_header().await?.revision;
+        Ok(Some(LogPosition { index: status.raft_index, revision }))
+    }
+
+    /// Returns true if the log has too few entries for the revisions since `earlier`.
+    pub(super) async fn has_shorter_log(&self, earlier: LogPosition) -> Result<bool, Failure> {
+        let mut revision = i64::MAX;
+        // A member may report a revision shortly before the index of its entry.
+        for _ in 0..STATUS_ATTEMPTS {
+            let Some(status) = self.read_status().await? else { return Ok(false) };
+            revision = revision.min(status.header.map_or(0, |header| header.revision));
+            if earlier.can_precede(LogPosition { index: status.raft_index, revision }) {
+                return Ok(false);
+            }
+            sleep(STATUS_INTERVAL).await;
+        }
+        Ok(true)
     }
 
     async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
@@ -110,10 +172,26 @@ impl Source {
     /// Returns true if the reply to a request for the progress of a watch comes after all events
     /// that it covers.
     pub(super) async fn has_ordered_progress(&self) -> bool {
-        let path = "/etcdserverpb.Maintenance/Status";
-        let reply = self.client.read::<StatusResponse>(path, &StatusRequest::default()).await;
-        reply.is_ok_and(|status| has_ordered_progress(&status.version))
+        let status = self.read_status().await;
+        matches!(status, Ok(Some(status)) if has_ordered_progress(&status.version))
     }
+}
+
+/// Waits for the end of a stream. Until then, its member has not been restarted.
+pub(super) async fn wait_for_disconnect(mut stream: Stream) -> Failure {
+    let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest::default()));
+    let request = WatchRequest { request_union };
+    let reason = loop {
+        match timeout(IDLE_INTERVAL, stream.next::<WatchResponse>()).await {
+            Ok(Ok(Some(_))) => {}
+            Ok(Ok(None)) => break "the server has ended the call".to_owned(),
+            Ok(Err(CallError::Lost(reason))) => break reason,
+            Ok(Err(error)) => break error.to_string(),
+            // If the connection is broken, the next response is an error.
+            Err(_) => drop(stream.send(&request)),
+        }
+    };
+    Failure::Source(CallError::Lost(reason))
 }
 
 /// Returns true for etcd 3.4.25, 3.5.8 and later versions of each.
@@ -131,9 +209,8 @@ fn has_ordered_progress(version: &str) -> bool {
 pub(super) async fn read_lease(
     source: &Client,
     id: i64,
-    keys: bool,
 ) -> Result<LeaseTimeToLiveResponse, CallError> {
-    let request = LeaseTimeToLiveRequest { id, keys };
+    let request = LeaseTimeToLiveRequest { id, keys: false };
     source.read("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
 }
 

@@ -1,24 +1,34 @@
 //! The cluster with the copies.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use client::{Client, Options};
+use client::{Client, Error as CallError, Options};
 use proto::Message as _;
-use proto::etcdserverpb::{RangeRequest, RangeResponse, RequestOp};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{
+    PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
+};
 use proto::mvccpb::KeyValue;
 
-use super::mirror::Failure;
+use super::failure::Failure;
 use super::position::Position;
-use crate::key_range::{NO_END, key_after, prefix_end};
-use crate::position_key::{Commit, PositionKey};
+use super::revisions::{GapWatch, Revisions};
+use super::session::wait_for_end;
+use crate::key_range::{NO_END, from_key, key_after, prefix_end};
+use crate::position_key::{Commit, PositionKey, has_revision};
 
 /// The start of the names of all position keys. They are not copied.
-pub(super) const POSITIONS: &str = "pintle-mirror/";
-/// Keys per request.
-const KEYS_PER_PAGE: i64 = 1000;
-/// The gRPC status code for a missing permission.
+const POSITIONS: &str = "pintle-mirror/";
+/// Keys per request with values: at first, and at most.
+const KEYS_PER_PAGE: (i64, i64) = (32, 4096);
+/// Size of a page above which the next one has fewer keys.
+const PAGE_BYTES: usize = 4 << 20;
+/// The size up to which gRPC accepts a request, whatever `--max-request-bytes` is.
+const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
+/// gRPC status codes.
+const INVALID_ARGUMENT: u32 = 3;
+const NOT_FOUND: u32 = 5;
 const PERMISSION_DENIED: u32 = 7;
+const RESOURCE_EXHAUSTED: u32 = 8;
 
 /// The copies, and the key with the position.
 #[derive(Debug)]
@@ -26,9 +36,35 @@ pub(super) struct Target {
     pub(super) client: Client,
     pub(super) options: Options,
     pub(super) names: Names,
-    position: PositionKey,
+    /// `None` if the user may not write it.
+    position_key: Option<PositionKey>,
+    /// The position if there is no key for it.
+    position_in_memory: Option<Position>,
+    /// False if the user may only write the copies.
+    pub(super) is_readable: bool,
     /// Upper limit of operations in a transaction.
     pub(super) max_operations: usize,
+    page_limit: PageLimit,
+    /// Runs once others have written to the cluster.
+    gap_watch: Option<GapWatch>,
+}
+
+/// The number of keys in the next request with values.
+#[derive(Debug)]
+pub(super) struct PageLimit(pub(super) i64);
+
+impl Default for PageLimit {
+    fn default() -> PageLimit {
+        PageLimit(KEYS_PER_PAGE.0)
+    }
+}
+
+impl PageLimit {
+    /// Adapts the limit to the size of the last page.
+    pub(super) fn adapt(&mut self, page: &[KeyValue]) {
+        let bytes: usize = page.iter().map(KeyValue::encoded_len).sum();
+        self.0 = if bytes > PAGE_BYTES { self.0 / 2 } else { self.0 * 2 }.clamp(1, KEYS_PER_PAGE.1);
+    }
 }
 
 /// The prefixes of a key and of its copy.
@@ -64,84 +100,274 @@ impl Target {
     ) -> Result<Target, Failure> {
         let client = Client::new(options.clone())?;
         let names = Names { source: source_prefix.to_owned(), target: target_prefix.to_owned() };
-        let name = match source_prefix == target_prefix {
-            true => target_prefix.to_owned(),
-            false => format!("{source_prefix}->{target_prefix}"),
+        Ok(Target {
+            client,
+            options,
+            names,
+            position_key: None,
+            position_in_memory: None,
+            is_readable: true,
+            max_operations,
+            page_limit: PageLimit::default(),
+            gap_watch: None,
+        })
+    }
+
+    /// Chooses the key for the position of a source. Returns a warning if the user may not use it.
+    pub(super) async fn choose_position_key(
+        &mut self,
+        cluster_id: u64,
+    ) -> Result<Option<String>, Failure> {
+        let name = match &self.names {
+            Names { source, target } if source == target => format!("{POSITIONS}{target}"),
+            Names { source, target } => format!("{POSITIONS}{source}->{target}"),
         };
-        let position = PositionKey::new(format!("{POSITIONS}{name}"));
-        Ok(Target { client, options, names, position, max_operations })
+        // Several clusters may be copied to one prefix at the same time.
+        let cluster_id = format!("{cluster_id:x}");
+        let name_with_id = format!("{name}@{cluster_id}");
+        if self.use_position_key(&name_with_id).await?.is_some() {
+            return Ok(None);
+        }
+        if let Some(stored) = self.use_position_key(&name).await?
+            && stored.cluster_id != cluster_id
+        {
+            match wait_for_end(&mut self.client, &stored.lease).await {
+                Err(Failure::Running) => drop(self.use_position_key(&name_with_id).await?),
+                result => result?,
+            }
+        }
+        Ok(self.position_key.is_none().then(|| {
+            format!(
+                "cannot store the position: the destination's user lacks the permission readwrite \
+                 for the prefix {name}. The next run copies all keys again and misses deletions"
+            )
+        }))
+    }
+
+    /// Uses a key for the position if the user may read and write it, and returns its value.
+    async fn use_position_key(&mut self, name: &str) -> Result<Option<Position>, Failure> {
+        let mut key = PositionKey::new(name.to_owned());
+        // Permissions are also checked for a write whose condition is never met.
+        let never = vec![has_revision(name.to_owned().into(), -1)];
+        self.position_key =
+            match key.commit(&mut self.client, never, Vec::new(), Some(Bytes::new())).await {
+                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => None,
+                result => result.map(|_| Some(key))?,
+            };
+        self.read_position().await
+    }
+
+    pub(super) fn stores_position(&self) -> bool {
+        self.position_key.is_some()
+    }
+
+    /// Returns the revision of the position that was last written or read; 0 if there is none.
+    pub(super) fn position_revision(&self) -> i64 {
+        self.position_key.as_ref().map_or(0, PositionKey::revision)
     }
 
     /// Reads the stored position.
     pub(super) async fn read_position(&mut self) -> Result<Option<Position>, Failure> {
-        let stored = self.position.read(&mut self.client).await;
-        let Some(value) = stored.map_err(|error| self.explain(error))? else { return Ok(None) };
-        let position = serde_json::from_slice::<Position>(&value);
-        let mut position = position.map_err(|error| {
+        // Its revisions may be those of another history.
+        self.gap_watch = None;
+        let Some(key) = &mut self.position_key else {
+            match self.check_position().await {
+                Err(Failure::PositionLost) => self.position_in_memory = None,
+                result => result?,
+            }
+            return Ok(self.position_in_memory.clone());
+        };
+        let Some(value) = key.read(&mut self.client).await? else { return Ok(None) };
+        let mut position = Position::parse(&value).map_err(|error| {
             Failure::Refused(format!(
-                "the value of the key {} is no position: {error}; delete it to copy all keys",
-                self.position
+                "the value of the key {key} is no position: {error}; delete it to copy all keys"
             ))
         })?;
-        position.written.add(self.position.revision());
+        position.written.add(key.revision(), key.revision());
         Ok(Some(position))
     }
 
-    /// Names the key with the position if the user may not access it.
-    fn explain(&self, error: client::Error) -> Failure {
-        match error {
-            client::Error::Status { code: PERMISSION_DENIED, .. } => Failure::Refused(format!(
-                "{error}: the destination's user needs the permission readwrite for the copied \
-                 keys and for {}, where the mirror stores its position",
-                self.position
-            )),
-            error => error.into(),
-        }
+    /// Returns an error if the last write of this mirror is lost, or another one has taken over.
+    pub(super) async fn check_position(&mut self) -> Result<(), Failure> {
+        let is_current = match &self.position_key {
+            Some(key) => key.read_revision(&mut self.client).await? == key.revision(),
+            None if !self.is_readable => true,
+            None => match self.client.get(from_key(self.names.copy_of(b"")).0).await {
+                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => {
+                    self.is_readable = false;
+                    true
+                }
+                reply => {
+                    let revision = reply?.header.map_or(0, |header| header.revision);
+                    let last = self.position_in_memory.as_ref().and_then(|it| it.written.last());
+                    last.is_none_or(|last| last <= revision)
+                }
+            },
+        };
+        if is_current { Ok(()) } else { Err(Failure::PositionLost) }
     }
 
     /// Reads the keys from the copy of `first` to that of `next`, or to the last possible one.
+    /// There are none if the user may only write them.
     pub(super) async fn read_between(
         &mut self,
         first: &[u8],
         next: Option<&[u8]>,
-    ) -> Result<BTreeMap<Bytes, KeyValue>, Failure> {
-        let mut found = BTreeMap::new();
-        let mut key = self.names.copy_of(first);
+        needs_value: impl Fn(&Bytes) -> bool,
+    ) -> Result<Vec<KeyValue>, Failure> {
+        let mut found = Vec::new();
+        let (key, _) = from_key(self.names.copy_of(first));
         let range_end = next.map_or_else(|| self.names.range_end(), |key| self.names.copy_of(key));
-        loop {
-            let request = RangeRequest {
-                key,
-                range_end: range_end.clone(),
-                limit: KEYS_PER_PAGE,
-                ..Default::default()
+        let mut request = RangeRequest { key, range_end, ..Default::default() };
+        while self.is_readable {
+            request.limit = self.page_limit.0;
+            let page = self.client.unary::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+            let page = match page {
+                // The response may have been too large.
+                Err(CallError::Lost(_) | CallError::Timeout) if request.limit > 1 => {
+                    self.page_limit = PageLimit(1);
+                    continue;
+                }
+                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => {
+                    self.is_readable = false;
+                    break;
+                }
+                page => page?,
             };
-            let page: RangeResponse = self.client.unary("/etcdserverpb.KV/Range", &request).await?;
-            let last = page.kvs.last().map(|kv| key_after(&kv.key));
-            found.extend(page.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
-            match last {
-                Some(next) if page.more => key = next,
-                _ => return Ok(found),
+            self.page_limit.adapt(&page.kvs);
+            let next = page.kvs.last().filter(|_| page.more).map(|kv| key_after(&kv.key));
+            for kv in page.kvs {
+                if needs_value(&kv.key) {
+                    found.push(kv);
+                } else if !is_position(&kv.key) {
+                    // A slice would keep the whole response in memory.
+                    let key = Bytes::copy_from_slice(&kv.key);
+                    found.push(KeyValue { key, value: Bytes::new(), ..kv });
+                }
             }
+            let Some(next) = next else { break };
+            request.key = next;
+        }
+        Ok(found)
+    }
+
+    /// Executes operations and stores the position: in one transaction if it has room for both.
+    pub(super) async fn commit(
+        &mut self,
+        mut operations: Vec<RequestOp>,
+        position: &mut Position,
+    ) -> Result<(), Failure> {
+        if self.gap_watch.as_mut().is_some_and(|watch| !watch.add_to(&mut position.written)) {
+            self.gap_watch = None;
+        }
+        if !self.stores_position() {
+            self.write(operations, &mut position.written).await?;
+            self.position_in_memory = Some(position.clone());
+            return Ok(());
+        }
+        loop {
+            if operations.len() < self.max_operations {
+                let value = serde_json::to_vec(position).expect("the position is valid JSON");
+                match self.execute(operations.clone(), Some(value.into())).await {
+                    Err(error) if is_too_large(&error, &operations) => {}
+                    result => return result.map(|it| self.add_revision(it, &mut position.written)),
+                }
+            }
+            self.write(std::mem::take(&mut operations), &mut position.written).await?;
         }
     }
 
-    /// Executes operations in one transaction. It also stores the position, unless the operations
-    /// leave no room for that; then it returns false.
-    pub(super) async fn commit(
+    /// Executes operations without storing the position: in one transaction, unless the cluster
+    /// refuses its size.
+    pub(super) async fn write(
         &mut self,
         operations: Vec<RequestOp>,
-        position: &mut Position,
-    ) -> Result<bool, Failure> {
-        let has_room = operations.len() < self.max_operations;
-        let value = serde_json::to_vec(position).expect("the position is valid JSON");
-        let value = has_room.then(|| value.into());
-        let result = self.position.commit(&mut self.client, Vec::new(), operations, value).await;
-        match result.map_err(|error| self.explain(error))? {
-            Commit::Done(revision) => position.written.add(revision),
-            Commit::Refused | Commit::TakenOver => return Err(Failure::Running),
+        written: &mut Revisions,
+    ) -> Result<(), Failure> {
+        let mut parts = vec![operations];
+        while let Some(mut part) = parts.pop() {
+            let revision = match self.execute(part.clone(), None).await {
+                Err(error) if is_too_large(&error, &part) => match part.as_slice() {
+                    [operation] => self.put_alone(operation, error).await?,
+                    _ => {
+                        parts.extend([part.split_off(part.len() / 2), part]);
+                        continue;
+                    }
+                },
+                result => result?,
+            };
+            // A deletion of missing keys returns the revision of someone else's write.
+            if part.iter().any(|it| matches!(it.request, Some(Request::RequestPut(_)))) {
+                self.add_revision(revision, written);
+            }
         }
-        Ok(has_room)
+        Ok(())
     }
+
+    /// Writes a key that leaves no room for a condition in the request, and returns its revision.
+    async fn put_alone(&mut self, operation: &RequestOp, error: Failure) -> Result<i64, Failure> {
+        let Some(Request::RequestPut(put)) = &operation.request else { return Err(error) };
+        self.check_position().await?;
+        match self.client.unary::<PutResponse>("/etcdserverpb.KV/Put", put).await {
+            Ok(reply) => Ok(reply.header.map_or(0, |header| header.revision)),
+            Err(error @ CallError::Status { code: INVALID_ARGUMENT | RESOURCE_EXHAUSTED, .. }) => {
+                Err(Failure::Refused(format!(
+                    "cannot write {:?} with {} bytes to the destination: {error}",
+                    String::from_utf8_lossy(&put.key),
+                    put.value.len()
+                )))
+            }
+            Err(error) => Err(write_failure(error)),
+        }
+    }
+
+    /// Executes one transaction, and returns the revision of the cluster after it.
+    async fn execute(
+        &mut self,
+        success: Vec<RequestOp>,
+        position: Option<Bytes>,
+    ) -> Result<i64, Failure> {
+        let Some(key) = &mut self.position_key else {
+            let request = TxnRequest { success, ..Default::default() };
+            let reply = self.client.unary::<TxnResponse>("/etcdserverpb.KV/Txn", &request).await;
+            return Ok(reply.map_err(write_failure)?.header.map_or(0, |header| header.revision));
+        };
+        let result = key.commit(&mut self.client, Vec::new(), success, position).await;
+        match result.map_err(write_failure)? {
+            Commit::Done(revision) => Ok(revision),
+            Commit::Refused | Commit::TakenOver | Commit::Lost => Err(Failure::PositionLost),
+        }
+    }
+
+    /// Adds a revision that this mirror has made.
+    fn add_revision(&mut self, revision: i64, written: &mut Revisions) {
+        let next = written.last().map_or(revision, |last| last.saturating_add(1));
+        if next < revision && self.gap_watch.is_none() && self.is_readable {
+            let prefix = self.names.target.clone();
+            self.gap_watch = Some(GapWatch::start(self.options.clone(), prefix, next));
+        }
+        written.add(revision, revision);
+    }
+}
+
+/// Returns true for the position of a mirror, also of others.
+pub(super) fn is_position(key: &[u8]) -> bool {
+    key.starts_with(POSITIONS.as_bytes())
+}
+
+fn write_failure(error: CallError) -> Failure {
+    match error {
+        CallError::Status { code: NOT_FOUND, .. } => Failure::LeaseLost,
+        error => error.into(),
+    }
+}
+
+/// Returns true if a request may have been refused for its size or its number of operations.
+fn is_too_large(error: &Failure, operations: &[RequestOp]) -> bool {
+    let Failure::Target(CallError::Status { code, .. }) = error else { return false };
+    let bytes: usize = operations.iter().map(RequestOp::encoded_len).sum();
+    (*code == INVALID_ARGUMENT && bytes > 0)
+        || (*code == RESOURCE_EXHAUSTED && bytes > GRPC_OVERHEAD_BYTES)
 }
 
 /// Divides operations into transactions with a limited number and size of operations.

@@ -17,6 +17,7 @@ use proto::mvccpb::KeyValue;
 
 use super::server::{FLAGS, ROOT};
 use crate::gateway::http::{Connection, HttpRequest, Reply};
+use crate::mirror::expect;
 use crate::takeover::documented_commands::code_blocks;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -156,7 +157,7 @@ fn copies_a_tree_with_unusual_names_and_follows_its_changes() {
         let stopped = command.interrupt().unwrap();
         assert_eq!(stopped.stdout, "");
         assert_eq!(stopped.stderr, "copied 6 keys\nfollowing changes\n");
-        let finished = migration.finish(&["--dest-prefix=/v2"]);
+        let finished = migration.finish(&["--dest-prefix=/v2", "--skip-hidden"]);
         assert_eq!(finished.stdout, "equal: 6\nThe migration is complete.\n");
         assert_eq!((finished.code, finished.stderr.as_str()), (0, ""));
         assert_eq!(migration.values("/v2"), expected);
@@ -462,5 +463,82 @@ fn the_documented_commands_migrate_all_keys() {
         run("cancel");
         let reply = Connection::new(migration.member.address()).send(&put);
         assert_eq!(reply.status, 403, "the key is a directory");
+    });
+}
+
+#[test]
+fn known_hidden_keys_must_be_copied() {
+    with_each_source(|mut migration| {
+        migration.set("/_gone", "1");
+        migration.delete("/_gone");
+        migration.set("/a/_b/c", "1");
+        let refused = migration.finish(&[]);
+        let is_named = refused.stdout.contains("hidden, not copied: 1 (/a/_b/c)");
+        assert!(refused.code == 1 && is_named, "{refused:?}");
+        assert_eq!(migration.finish(&["--prefix=/a/_b", "--dest-prefix=/a/_b"]).code, 0);
+        assert_eq!(migration.finish(&[]).code, 0);
+    });
+}
+
+#[test]
+fn ttls_of_the_prefix_and_above_are_copied_and_a_refresh_is_a_write() {
+    with_each_source(|mut migration| {
+        migration.request("PUT", "/a", "dir=true&ttl=600");
+        migration.request("PUT", "/locks/a", "value=1&ttl=600");
+        migration.set("/a/b/c", "1");
+        for (prefix, copy) in [("/a", "/1"), ("/a/b", "/2")] {
+            assert_eq!(migration.finish(&["--prefix", prefix, "--dest-prefix", copy]).code, 0);
+            assert_ne!(migration.copies(copy)[0].lease, 0, "{prefix}");
+        }
+        let refresh = "ttl=600&refresh=true&prevExist=true";
+        for (key, query, form) in
+            [("/locks/a", "", refresh), ("/a", "?dir=true", refresh), ("/_a", "", "value=1")]
+        {
+            // On a slow machine, no write may fall into a short quiet time.
+            let is_refused = ["200ms", "2s", "20s"].iter().any(|time| {
+                let copy = format!("--dest-prefix=/{time}{key}");
+                let mut command = migration.start(&["--finish", "--quiet-time", time, &copy]);
+                wait_until(TIMEOUT, || {
+                    migration.request("PUT", &format!("{key}{query}"), form);
+                    command.has_ended().then_some(())
+                });
+                command.stderr().contains(&format!("still write v2 keys, such as {key}:"))
+            });
+            assert!(is_refused, "{key}");
+        }
+    });
+}
+
+#[test]
+fn a_wiped_destination_is_filled_again_and_a_wiped_source_deletes_nothing() {
+    with_each_source(|mut migration| {
+        let wipe = |member: &mut Member| {
+            member.kill().unwrap();
+            member.wipe().unwrap();
+            member.restart(&member.server().clone()).unwrap();
+        };
+        let dir = migration.temp_dir.join("target");
+        let mut target = Member::start(&migration.pintle, &dir, &[]).unwrap();
+        let flag = format!("--dest-endpoints={}", target.endpoint());
+        let copied = map(&[("/a", "1"), ("/b", "1")]);
+        migration.set("/a", "1");
+        migration.set("/b", "1");
+        let command = migration.start(&[&flag]);
+        migration.v3 = Client::connect(&target).unwrap();
+        migration.wait_for("", &copied);
+        wipe(&mut target);
+        migration.v3 = Client::connect(&target).unwrap();
+        migration.wait_for("", &copied);
+
+        wipe(&mut migration.member);
+        expect(command, 1, "wiped or restored: its index is");
+        migration.v2 = Connection::new(migration.member.address());
+        for key in ["/c", "/c", "/c", "/a"] {
+            migration.set(key, "2");
+        }
+        expect(migration.start(&[&flag, "--finish"]), 1, "no event has deleted /b");
+        assert_eq!(migration.values(""), copied);
+        assert_eq!(migration.finish(&[&flag, "--resync"]).code, 0);
+        assert_eq!(migration.values(""), map(&[("/a", "2"), ("/c", "2")]));
     });
 }

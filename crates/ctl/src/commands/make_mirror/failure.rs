@@ -1,0 +1,66 @@
+//! The errors of a mirror.
+
+use client::Error as CallError;
+
+use crate::Error;
+
+/// The reason why a mirror has stopped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("source: {0}")]
+    Source(CallError),
+    #[error("destination: {0}")]
+    Target(#[from] CallError),
+    /// The source has compacted a revision that is needed.
+    #[error("etcdserver: mvcc: required revision has been compacted")]
+    Compacted,
+    #[error("a lease has expired in the destination")]
+    LeaseLost,
+    #[error("the revision of the source has gone back")]
+    RevisionLost,
+    /// The target was wiped or restored, or another mirror has started.
+    #[error("the destination no longer has the position of this mirror")]
+    PositionLost,
+    #[error(
+        "the source seems to be wiped, restored or replaced: {0}. The destination keeps its keys, \
+         which may be the only ones left. Bring them back to the source, or run the mirror once \
+         with --resync to overwrite and delete them"
+    )]
+    Diverged(String),
+    #[error(
+        "another mirror writes to the same keys of the destination: stop it, or choose another \
+         --dest-prefix"
+    )]
+    Running,
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Output(#[from] Error),
+}
+
+impl Failure {
+    /// Returns true if the next attempt may succeed.
+    pub(super) fn is_transient(&self) -> bool {
+        match self {
+            Failure::Compacted
+            | Failure::LeaseLost
+            | Failure::RevisionLost
+            | Failure::PositionLost => true,
+            Failure::Source(error) | Failure::Target(error) => match error {
+                CallError::Status { .. } => !error.is_permanent(),
+                CallError::Lost(_) | CallError::Timeout | CallError::Unreachable { .. } => true,
+                _ => false,
+            },
+            _ => false,
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        match failure {
+            Failure::Output(error) => error,
+            failure => Error::failed(failure.to_string()),
+        }
+    }
+}
