@@ -32,7 +32,7 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Renames a file or directory. An existing file at `to` is replaced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file. For large ones, see [`remove_file`](crate::remove_file).
+    /// Removes a file. [`remove_file`](crate::remove_file) does so durably.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and its content.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
@@ -54,8 +54,11 @@ pub trait File: Send + Sync + std::fmt::Debug {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Returns the number of names that the file has in directories.
-    fn links(&self) -> io::Result<u64>;
+    /// Returns whether another handle, usually of another program, was opened since the first call
+    /// and is still open. It counts for an hour at most. False if the system cannot tell.
+    fn is_open_elsewhere(&self) -> bool {
+        false
+    }
     /// Truncates the file or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Truncates the file in steps. Linux frees the space of a large file in one go, and with the

@@ -9,14 +9,15 @@
 //!   Random:      Random::from_os             Random::new(seed)
 //! ```
 //!
-//! Files in reading order: [`disk`](Disk), `real_disk`, `removed_files`, `bulk_writer`, `clock`,
-//! `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`.
+//! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
+//! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`.
 
 mod bulk_writer;
 mod clock;
 mod control_group;
 mod disk;
 mod failpoint;
+mod open_watch;
 mod random;
 mod real_disk;
 mod removed_files;

@@ -1,14 +1,16 @@
 use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc::{F_UNLCK, F_WRLCK, c_int};
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 
+use crate::RealClock;
 use crate::disk::{Access, Disk, File};
+use crate::open_watch::OpenWatch;
 
 /// The file system of the operating system.
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,7 +29,7 @@ impl Disk for RealDisk {
                 options.write(true).create(true).truncate(false);
             }
         }
-        Ok(Arc::new(RealFile { file: options.open(path)? }))
+        Ok(Arc::new(RealFile::new(options.open(path)?)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -63,16 +65,31 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        let Err(error) = fs::File::open(path).and_then(|dir| dir.sync_all()) else { return Ok(()) };
+        let is_writable = rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
+        match error.kind() {
+            // Mode 711, or a read-only file system without syncs: this user has changed no name.
+            io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput if !is_writable => {}
+            // Mode 733: the sync of a single directory needs the permission to read it.
+            io::ErrorKind::PermissionDenied => rustix::fs::sync(),
+            _ => return Err(error),
+        }
+        Ok(())
     }
 }
 
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
+    /// `None` inside if the system cannot watch the file.
+    open_watch: OnceLock<Option<OpenWatch>>,
 }
 
 impl RealFile {
+    fn new(file: fs::File) -> Self {
+        Self { file, open_watch: OnceLock::new() }
+    }
+
     fn set_segment_lock(&self, kind: c_int) -> nix::Result<c_int> {
         let whole = nix::libc::flock {
             l_type: kind as _,
@@ -112,8 +129,9 @@ impl File for RealFile {
         Ok(self.file.metadata()?.len())
     }
 
-    fn links(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.nlink())
+    fn is_open_elsewhere(&self) -> bool {
+        let start = || OpenWatch::new(&self.file, Box::new(RealClock::new())).ok();
+        self.open_watch.get_or_init(start).as_ref().is_some_and(OpenWatch::is_open)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -178,7 +196,7 @@ mod tests {
         let path = dir.join("f");
         let file = fs::File::create(&path).unwrap();
         let shared = file.try_clone().unwrap();
-        let holder = RealFile { file };
+        let holder = RealFile::new(file);
         holder.try_lock_segment().unwrap();
         holder.try_lock_db().unwrap();
         drop(holder);

@@ -1,77 +1,56 @@
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::disk::{Access, Disk, File};
 
 /// Removed and replaced files whose space is still to be freed.
 ///
-/// Linux frees the space of a large file in one go when its last handle closes, and with the mount
-/// option `discard` syncs of all other files wait for that. Therefore the files stay open here
-/// until [`RemovedFiles::free`] truncates them in steps, on a thread that may take its time.
+/// Linux frees the space of a file when its last handle closes, which takes long if it is large.
+/// Therefore the files stay open here until [`RemovedFiles::free`] closes them, on a thread that
+/// may take its time.
+///
+/// They are never truncated: a program that has one open, or a hard link to it, reads all of it.
 #[derive(Debug, Default)]
 pub struct RemovedFiles {
-    files: Mutex<Vec<RemovedFile>>,
-}
-
-#[derive(Debug)]
-struct RemovedFile {
-    /// The directory in which it had its name.
-    dir: PathBuf,
-    file: Arc<dyn File>,
+    files: Mutex<Vec<Arc<dyn File>>>,
 }
 
 impl RemovedFiles {
-    /// Removes a file.
+    /// Removes a file. A crash may restore it.
     pub fn remove(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        let file = disk.open(path, Access::ReadWrite)?;
+        let removed = disk.open(path, Access::Read);
         disk.remove_file(path)?;
-        self.add(RemovedFile { dir: parent(path), file });
+        self.files().extend(removed);
         Ok(())
     }
 
     /// Renames a file durably. An existing file at `to` is replaced.
     pub fn replace(&self, disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
-        let replaced = disk.open(to, Access::ReadWrite);
+        let replaced = disk.open(to, Access::Read);
         disk.rename(from, to)?;
-        let dir = parent(to);
-        disk.sync_dir(&dir)?;
-        if let Ok(file) = replaced {
-            self.add(RemovedFile { dir, file });
-        }
-        Ok(())
+        self.files().extend(replaced);
+        disk.sync_dir(&parent(to))
     }
 
-    /// Makes the removals durable, and frees the space in steps. Files that are still open as db
-    /// files are left for the next call.
-    pub fn free(&self, disk: &dyn Disk) -> io::Result<()> {
-        let files = std::mem::take(&mut *self.files.lock().unwrap_or_else(PoisonError::into_inner));
-        for removed in files {
-            // A crash must not restore the name of a file that has lost its content.
-            disk.sync_dir(&removed.dir)?;
-            match removed.file.try_lock_db() {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.add(removed),
-                // A file with another name, such as a hard link in a backup, keeps its content.
-                Ok(()) if removed.file.links().is_ok_and(|links| links == 0) => {
-                    // A failure is harmless: closing the file frees the rest.
-                    let _ = removed.file.shorten(0);
-                }
-                _ => {}
-            }
-        }
-        Ok(())
+    /// Closes the files. Those that are still open as db files are left for the next call.
+    pub fn free(&self) {
+        let mut files = std::mem::take(&mut *self.files());
+        files.retain(|file| {
+            file.try_lock_db().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        });
+        self.files().append(&mut files);
     }
 
-    fn add(&self, removed: RemovedFile) {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner).push(removed);
+    fn files(&self) -> MutexGuard<'_, Vec<Arc<dyn File>>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Removes a file durably, and frees its space in steps (see [`RemovedFiles`]).
+/// Removes a file durably.
 pub fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    let removed = RemovedFiles::default();
-    removed.remove(disk, path)?;
-    removed.free(disk)
+    disk.remove_file(path)?;
+    disk.sync_dir(&parent(path))
 }
 
 fn parent(path: &Path) -> PathBuf {
@@ -119,7 +98,7 @@ mod tests {
                 assert!(found.as_ref().is_none_or(|found| *found == content));
                 assert!(removed.is_err() || found.is_none());
                 if !is_off {
-                    assert_eq!(changes, 6, "removal, sync, and four steps");
+                    assert_eq!(changes, 2, "removal and sync");
                     break;
                 }
             }
@@ -138,7 +117,7 @@ mod tests {
                 disk.crash_after(changes);
                 let removed = RemovedFiles::default();
                 let replaced = removed.replace(&disk, new, db);
-                let _ = removed.free(&disk);
+                removed.free();
                 let is_off = disk.is_off();
                 let after = disk.crash();
                 let found = read(&after, db).expect("one of the two is there");
@@ -164,11 +143,11 @@ mod tests {
         drop(write(&disk, new, &[2]));
         let removed = RemovedFiles::default();
         removed.replace(&disk, new, db).unwrap();
-        removed.free(&disk).unwrap();
+        removed.free();
         assert_eq!(reader.len().unwrap(), 2 * MIB as u64);
         drop(reader);
         assert_eq!(disk.used(), 2 * MIB as u64 + 1);
-        removed.free(&disk).unwrap();
+        removed.free();
         assert_eq!(disk.used(), 1);
     }
 
@@ -181,8 +160,19 @@ mod tests {
         remove_file(&RealDisk, &path).unwrap();
         assert_eq!(RealDisk.list(dir.path()).unwrap(), ["backup"]);
         assert_eq!(read(&RealDisk, &backup).unwrap(), b"content");
-        let handle = RealDisk.open(&backup, Access::Read).unwrap();
-        remove_file(&RealDisk, &backup).unwrap();
-        assert_eq!(handle.len().unwrap(), 0, "nothing refers to it by name");
+    }
+
+    #[test]
+    fn a_reader_of_a_removed_or_replaced_file_gets_all_of_it() {
+        let dir = TempDir::new("readers");
+        let paths = ["segment", "received", "db", "new"].map(|name| dir.join(name));
+        let readers = paths.each_ref().map(|path| write(&RealDisk, path, b"content"));
+        let [segment, received, db, new] = &paths;
+        let removed = RemovedFiles::default();
+        remove_file(&RealDisk, segment).unwrap();
+        removed.remove(&RealDisk, received).unwrap();
+        removed.replace(&RealDisk, new, db).unwrap();
+        removed.free();
+        assert_eq!(readers.map(|reader| reader.len().unwrap()), [7; 4]);
     }
 }

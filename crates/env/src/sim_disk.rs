@@ -378,14 +378,6 @@ impl File for SimFile {
         Ok(state.tree.file(self.inode)?.len())
     }
 
-    fn links(&self) -> io::Result<u64> {
-        let state = self.disk.state();
-        if state.faults.is_off() {
-            return Err(power_failure());
-        }
-        Ok(state.tree.links(self.inode))
-    }
-
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.grow(len, true)
     }

@@ -280,8 +280,8 @@ impl PurgeJob {
             wal::snap::purge(&*self.disk, &self.snap_dir, self.max_snapshots, self.last_index)?;
         }
         wal::snap::release_dbs(&*self.disk, &self.snap_dir, self.last_index)?;
-        let freed = self.removed_files.free(&*self.disk);
-        freed.map_err(|source| Fatal::Io { what: "sync", path: self.snap_dir, source })
+        self.removed_files.free();
+        Ok(())
     }
 }
 

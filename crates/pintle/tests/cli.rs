@@ -376,6 +376,28 @@ fn locked_kilobytes(child: &Child) -> u64 {
 }
 
 #[test]
+fn starts_below_a_directory_that_it_may_not_list() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let parent = std::env::temp_dir().join(format!("pintle-cli-{}-closed", std::process::id()));
+    std::fs::create_dir_all(parent.join("data")).expect("the disk works");
+    let set_mode = |mode| std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(mode));
+    set_mode(0o111).expect("the directory belongs to this user");
+    // Permissions apply to root only without its capabilities.
+    let is_root = rustix::process::geteuid().is_root();
+    let wrapper =
+        if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"][..] } else { &[] };
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut member =
+        Member::start("closed/data", wrapper, &["--unsafe-no-fsync=false"], &[("PATH", &path)]);
+    let messages = member.messages_until(SERVING_CLIENTS);
+    set_mode(0o700).expect("the directory belongs to this user");
+    drop(member);
+    std::fs::remove_dir(&parent).expect("the directory is empty");
+    assert!(messages.last().is_some_and(|last| last.starts_with(SERVING_CLIENTS)), "{messages:?}");
+}
+
+#[test]
 fn memory_mlock_locks_the_memory() {
     let mut plain = Member::start("not-locked", &[], &[], &[]);
     plain.messages_until(SERVING_CLIENTS);

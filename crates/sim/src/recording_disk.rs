@@ -189,10 +189,6 @@ impl File for RecordingFile {
         self.record("len", &[], &[], self.inner.len())
     }
 
-    fn links(&self) -> io::Result<u64> {
-        self.record("links", &[], &[], self.inner.links())
-    }
-
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.record("set_len", &[len], &[], self.inner.set_len(len))
     }

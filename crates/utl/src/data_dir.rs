@@ -28,8 +28,6 @@ pub(crate) fn wal_dir(data_dir: &Path) -> PathBuf {
 
 /// Removes the directory of a member, or another one, with its content. It need not exist.
 pub(crate) fn remove_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    // The space of the db file is freed in steps. If there is none, this does nothing.
-    let _ = env::remove_file(disk, &dir.join(SNAP).join(DB));
     match disk.remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(Error::file("remove", dir)(error))

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Access, Clock as _, RealClock, RemovedFiles};
+use env::{Access, Clock as _, RealClock};
 use print::human_bytes;
 
 use crate::{DbOpener, Error, data_dir};
@@ -38,8 +38,7 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
         "defragmenting"
     );
     let temporary = path.with_file_name(TEMPORARY);
-    let replaced = RemovedFiles::default();
-    let (new_size, new_in_use) = match rewrite(opener, db, &path, &temporary, &replaced) {
+    let (new_size, new_in_use) = match rewrite(opener, db, &path, &temporary) {
         Ok(sizes) => sizes,
         Err(error) => {
             // It need not exist, and the next start of the member removes it as well.
@@ -52,9 +51,6 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
             (db.size(), db.size_in_use())
         }
     };
-    drop(backend);
-    // After an error, the end of the process frees the space.
-    let _ = replaced.free(&*opener.disk);
     tracing::info!(
         path = %path.display(),
         "current-db-size-bytes-diff" = difference(new_size, size),
@@ -69,14 +65,12 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Replaces the file by a new one with the same records. Returns its size and the size in use. The
-/// old file is added to `replaced`.
+/// Replaces the file by a new one with the same records. Returns its size and the size in use.
 fn rewrite(
     opener: &DbOpener,
     db: &bolt::Db,
     path: &Path,
     temporary: &Path,
-    replaced: &RemovedFiles,
 ) -> Result<(u64, u64), Error> {
     let disk = &opener.disk;
     match env::remove_file(&**disk, temporary) {
@@ -97,7 +91,9 @@ fn rewrite(
     let file = disk.open(temporary, Access::ReadWrite).map_err(Error::file("open", temporary))?;
     file.set_len(sizes.0).map_err(Error::file("truncate", temporary))?;
     file.sync_data().map_err(Error::file("sync", temporary))?;
-    replaced.replace(&**disk, temporary, path).map_err(Error::file("rename", temporary))?;
+    disk.rename(temporary, path).map_err(Error::file("rename", temporary))?;
+    let dir = path.parent().expect("the db file is in the snap directory");
+    disk.sync_dir(dir).map_err(Error::file("sync", dir))?;
     Ok(sizes)
 }
 
@@ -182,7 +178,9 @@ mod tests {
         let opener = fixture.opener();
         let before = snapshot_status(&opener, &path).expect("the db file is valid");
         assert!(before.total_size > 400_000, "{before:?}");
+        let backup = fixture.disk.open(&path, Access::Read).expect("the file exists");
         defragment(&opener, Path::new("/data")).expect("the db file is valid");
+        assert!(backup.len().expect("it is open") > 400_000, "a reader keeps the old file");
         let after = snapshot_status(&opener, &path).expect("the db file is valid");
         assert!(after.total_size < 50_000, "{after:?}");
         assert_eq!(

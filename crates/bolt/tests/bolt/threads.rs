@@ -198,9 +198,6 @@ impl File for GatedFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
-    fn links(&self) -> io::Result<u64> {
-        self.file.links()
-    }
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }

@@ -274,15 +274,6 @@ impl FileTree {
         self.inodes.retain(|inode, _| reached.contains(inode));
     }
 
-    /// Returns the number of names of a file or directory.
-    pub(super) fn links(&self, inode: InodeId) -> u64 {
-        let links = |in_dir: &Inode| match in_dir {
-            Inode::File(_) => 0,
-            Inode::Dir(dir) => dir.entries.values().filter(|id| **id == inode).count(),
-        };
-        self.inodes.values().map(links).sum::<usize>() as u64
-    }
-
     /// Returns the total size of all files in bytes.
     pub(super) fn used(&self) -> u64 {
         let len = |inode: &Inode| match inode {

@@ -97,7 +97,13 @@ fn check_permissions(
         Ok(_) => shown.to_string(),
         Err(_) => format!("{shown} {}", dirs.wal_dir.display()),
     };
-    if let Some((path, file)) = files.iter().find(|(_, file)| file.uid() != user) {
+    // The member opens nothing else, such as root's `lost+found` of a volume.
+    let member = dirs.data_dir.join(MEMBER);
+    let used = files.iter().filter(|(path, _)| {
+        (path.starts_with(&member) || path.starts_with(&dirs.wal_dir))
+            && !path.ends_with("lost+found")
+    });
+    if let Some((path, file)) = used.clone().find(|(_, file)| file.uid() != user) {
         let (path, owner) = (path.display(), file.uid());
         let text = format!(
             "{path} belongs to user {owner}, and {shown} to user {user}: a member that runs as \
@@ -109,7 +115,7 @@ fn check_permissions(
         let needed = if file.is_dir() { 0o700 } else { 0o600 };
         file.mode() & needed == needed
     };
-    if let Some((path, _)) = files.iter().find(|(_, file)| !is_usable(file)) {
+    if let Some((path, _)) = used.clone().find(|(_, file)| !is_usable(file)) {
         let text = format!("the owner of {} may not read and write it", path.display());
         findings.push(Finding::error(text, format!("`chmod -R u+rwX {all}`")));
     }

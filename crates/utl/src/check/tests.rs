@@ -182,3 +182,18 @@ fn warns_of_a_full_disk() {
     assert!(finding.text.starts_with("the disk of /data has only 5.2 MB left"), "{finding}");
     assert_eq!(files::check_space(Path::new("/data"), 1 << 30), None);
 }
+
+#[test]
+fn permissions_of_files_that_a_member_does_not_open_are_no_problem() {
+    use std::os::unix::fs::{DirBuilderExt as _, chown};
+
+    let member = Member::new();
+    for name in ["", "member", "member/snap", "member/wal", SEGMENT, SNAPSHOT, DB] {
+        // Files of root are not checked. Other users may not do this, and need not.
+        let _ = chown(member.path(name), Some(65534), None);
+    }
+    for name in ["lost+found", "backups", "member/wal/lost+found"] {
+        fs::DirBuilder::new().mode(0o500).create(member.path(name)).expect("the disk works");
+    }
+    assert!(member.problems().is_empty(), "{:?}", member.problems());
+}
