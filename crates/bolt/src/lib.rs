@@ -30,7 +30,7 @@
 //!
 //! Files in reading order: `page` and `meta` (the format), `pager`, `cache`, `cursor`, `read`;
 //! `node`, `write`, `rebalance`, `spill`, `page_runs`, `freelist`, `commit`; `db`, `open`, `walk`;
-//! `check`, `image`, `vacuum`.
+//! `check`, `image`, `vacuum`, `repack`.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -53,6 +53,7 @@ mod page_runs;
 mod pager;
 mod read;
 mod rebalance;
+mod repack;
 mod spill;
 mod vacuum;
 mod walk;
@@ -63,5 +64,6 @@ pub use commit::CommitStats;
 pub use db::{Db, FreePageSearch, Options};
 pub use error::{Error, OpenError};
 pub use read::{Bucket, Range, ReadTx};
+pub use repack::Repack;
 pub use vacuum::VacuumStep;
 pub use write::{WriteRange, WriteTx};

@@ -77,6 +77,24 @@ fn spill_child(
     }
 }
 
+/// Returns the number of pages that a leaf with these elements is written to.
+pub(crate) fn leaf_pages(
+    mut elements: &[LeafElement],
+    page_size: usize,
+    fill_percent: usize,
+) -> u64 {
+    let mut pages = 0;
+    while !elements.is_empty() {
+        let lens = elements.iter().map(leaf_element_len);
+        let (head, rest) =
+            elements.split_at(first_page(lens, elements.len(), page_size, fill_percent));
+        let len = HEADER_LEN + head.iter().map(leaf_element_len).sum::<usize>();
+        pages += len.div_ceil(page_size) as u64;
+        elements = rest;
+    }
+    pages
+}
+
 fn spill_leaf(
     mut elements: &[LeafElement],
     fill_percent: usize,

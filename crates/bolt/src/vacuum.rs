@@ -23,6 +23,12 @@ pub struct VacuumStep {
 }
 
 impl Db {
+    /// Returns whether another program has the file open ([`env::File::is_open_elsewhere`]). The
+    /// pages that it has yet to read survive one step of [`Db::vacuum`], but no second one.
+    pub fn is_open_elsewhere(&self) -> bool {
+        self.shared.pager.file.is_open_elsewhere()
+    }
+
     /// Moves up to `max_pages` pages from the end of the file to lower free pages in one small
     /// transaction, and truncates the file if its end is free. Call it until `more` is false. Other
     /// transactions may run in between. Readers are not disturbed: the pages that they use stay in
@@ -228,7 +234,7 @@ impl WriteTx {
         let used = self.shared.current().len_bytes().max(uncertain);
         let spare = writer.file_len.saturating_sub(used);
         let keep = if all { 0 } else { self.shared.options.grow_bytes };
-        if spare <= keep {
+        if spare <= keep || self.shared.pager.file.is_open_elsewhere() {
             return Ok(0);
         }
         // After an error the file may have any length from this one on.

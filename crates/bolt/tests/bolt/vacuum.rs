@@ -132,3 +132,52 @@ fn vacuum_moves_pages_with_overflow_pages() {
         assert!(spare < 0.15, "seed {seed}: {spare}");
     }
 }
+
+/// Creates a db whose leaves have lost a third of their keys, too few for a merge.
+fn with_sparse_leaves(disk: &SimDisk, keys: u32, max_value_bytes: usize) -> Db {
+    let (db, mut random) = (open(disk, 1024), Random::new(keys.into()));
+    let mut tx = db.write();
+    tx.create_bucket(b"b").unwrap();
+    tx.set_fill_percent(b"b", 90).unwrap();
+    for key in 0..keys {
+        let value = vec![key as u8; random.index(max_value_bytes)];
+        tx.put(b"b", key.to_be_bytes().to_vec().into(), value.into()).unwrap();
+    }
+    tx.commit().unwrap();
+    let mut tx = db.write();
+    for key in (0..keys).step_by(3) {
+        tx.delete(b"b", &key.to_be_bytes()).unwrap();
+    }
+    tx.commit().unwrap();
+    db
+}
+
+#[test]
+fn a_repack_frees_the_space_of_scattered_deletions() {
+    let db = with_sparse_leaves(&SimDisk::new(1), 6000, 100);
+    let before = db.size_in_use();
+    let mut repack = db.repack(b"b", 90);
+    while repack.step(64).unwrap() {}
+    assert!(db.size_in_use() < before * 3 / 4, "{} of {before}", db.size_in_use());
+}
+
+#[test]
+fn a_repack_keeps_all_keys_also_if_the_power_fails() {
+    for seed in seeds(60) {
+        let (disk, mut random) = (SimDisk::new(seed), Random::new(seed));
+        let keys = 1 << random.index(12);
+        let db = with_sparse_leaves(&disk, keys, [100, 400, 3000][random.index(3)]);
+        let reader = db.read();
+        let model = contents(&reader);
+        disk.crash_after(random.below(60));
+        let mut repack = db.repack(b"b", 90);
+        while repack.step(1 + random.index(80)).is_ok_and(|more| more) {}
+        if !disk.is_off() {
+            assert_consistent(&db);
+            assert_eq!(contents(&reader), model);
+        }
+        let db = open(&disk.crash(), 1024);
+        assert_consistent(&db);
+        assert_eq!(contents(&db.read()), model);
+    }
+}
