@@ -37,6 +37,7 @@ mod go_json;
 mod ids;
 mod lease;
 mod members;
+mod nested_txn;
 mod offline;
 mod quota;
 mod reply;

@@ -54,8 +54,8 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), Status> {
     if request.key.is_empty() { Err(error::EMPTY_KEY) } else { Ok(()) }
 }
 
-/// Maximum nesting of transactions. The decoder that reads the log accepts only about ten levels
-/// more, and it must be able to read every acknowledged entry.
+/// Maximum nesting of transactions. The generated decoders of requests and replies accept only
+/// about ten levels more.
 const MAX_DEPTH: usize = 40;
 
 /// Returns whether an encoded `TxnRequest` is nested deeper than [`MAX_DEPTH`]. Invalid parts are
