@@ -70,9 +70,4 @@ impl ReplyRest {
             if rows.is_empty() { std::mem::take(&mut self.last) } else { reply::rows(&rows) };
         Ok(Some(part).filter(|part| !part.is_empty()))
     }
-
-    /// Lets compactions delete the revision that is read.
-    pub(crate) fn unpin(&mut self) {
-        self.rows.unpin();
-    }
 }

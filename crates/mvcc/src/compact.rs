@@ -19,7 +19,8 @@ const KEYS_PER_LOCK: usize = 128;
 ///
 /// ```text
 ///   schedule:  reads below the revision fail from now on; the scheduled mark is in the backend
-///   wait:      for earlier reads below the revision, and for the preceding compaction
+///   wait:      for earlier reads below the revision, and for the preceding compaction;
+///              the rows that slow clients have yet to receive are loaded instead
 ///   index:     old revisions of each key are dropped, and so are deleted keys
 ///   records:   each record up to the revision is hashed, and deleted unless it is retained
 ///   done:      the finished mark is in the backend, and the hash is stored
@@ -114,6 +115,7 @@ impl CompactJob {
         let limit = limit.max(1);
         match &mut self.phase {
             Phase::Waiting => {
+                self.shared.open_ranges.load_below(self.revision);
                 let is_next = self.shared.compactions().front() == Some(&self.revision);
                 if !is_next || self.shared.is_pinned_below(self.revision) {
                     return Ok(CompactionProgress::Waiting);

@@ -8,9 +8,11 @@ use bytes::Bytes;
 
 use crate::index::{Index, KeyEntry, SCAN_CHUNK, ScanRange, StateAt};
 use crate::kv::{KvFields, field_len};
+use crate::restore::{FINISHED_COMPACTION, read_compaction_mark};
 use crate::store::Shared;
 use crate::{Backend, Error, KeyRange, Revision};
 
+pub(crate) use remaining_rows::OpenRanges;
 pub use remaining_rows::RemainingRows;
 
 /// Reads the store, from any thread. Clones are cheap and read the same store.
@@ -182,6 +184,11 @@ impl Reader {
         self.shared.range_up_to(request, None, max_bytes)
     }
 
+    /// Loads all [`RemainingRows`] into memory, so that they do not keep this store open.
+    pub fn load_remaining_rows(&self) {
+        self.shared.open_ranges.load_below(i64::MAX);
+    }
+
     /// Returns an upper bound of the number of rows that [`range`](Self::range) will read, counted
     /// up to `limit`. This is quick; callers use it to move long reads to another thread.
     pub fn estimate_rows(&self, request: &Range, limit: usize) -> usize {
@@ -207,6 +214,12 @@ impl Reader {
     /// that can be read.
     pub fn compact_revision(&self) -> i64 {
         self.shared.compacted()
+    }
+
+    /// Returns true if a compaction is unfinished, and none to this revision or beyond is finished.
+    pub fn is_compacting_to(&self, revision: i64) -> Result<bool, Error> {
+        let finished = read_compaction_mark(self.backend(), FINISHED_COMPACTION)?;
+        Ok(finished.unwrap_or(-1) < revision.min(self.compact_revision()))
     }
 
     /// Returns the encoded `mvccpb.KeyValue` of a key at a revision, or `None` if it did not exist

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::compact::CompactJob;
 use crate::hash::HashKv;
 use crate::index::Index;
+use crate::read::OpenRanges;
 use crate::{Backend, Error, Reader, Writer, restore};
 
 /// A part of the work of opening a store.
@@ -61,6 +62,7 @@ impl Store {
             compacted: AtomicI64::new(restored.finished),
             backend,
             pins: Mutex::default(),
+            open_ranges: OpenRanges::default(),
             hashes: Mutex::default(),
             compactions: Mutex::default(),
         });
@@ -85,6 +87,8 @@ pub(crate) struct Shared {
     pub(crate) backend: Backend,
     /// Revisions read without holding the lock of the index, with the number of such reads.
     pins: Mutex<BTreeMap<i64, usize>>,
+    /// Large ranges that clients are receiving. Each has a pin.
+    pub(crate) open_ranges: OpenRanges,
     /// Hashes computed by compactions, ascending by revision.
     hashes: Mutex<VecDeque<HashKv>>,
     /// Revisions of the compactions in progress. They run one after another.

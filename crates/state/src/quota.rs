@@ -2,7 +2,8 @@
 //!
 //! The costs are etcd's. Unlike etcd, they are compared with the bytes *in use* in the db file and
 //! not with the file size. So an operator who deletes keys and compacts can write again without
-//! defragmenting.
+//! defragmenting. The quota limits the file all the same: once writes extend it although it has
+//! free pages, its whole size counts until the next compaction.
 
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 

@@ -16,6 +16,9 @@ use crate::reply::TxnReply;
 use crate::schema::{self, RecordWrite, keys};
 use crate::{Alarms, Error, LeaseId, Leases, Members, QuotaBytes, Rejected, V2Tree, Version, txn};
 
+/// The part of the write buffer that counts towards the quota.
+const MAX_COUNTED_BUFFER_BYTES: u64 = 64 << 20;
+
 /// Options of the state machine. All but `quota` and the limits after it must be the same on
 /// all members, because they determine the effect of entries.
 #[derive(Debug, Clone, Copy)]
@@ -141,9 +144,22 @@ impl Views {
         self.quota
     }
 
-    /// Returns the bytes in use in the db file plus those in the write buffers.
+    /// Returns the occupied bytes of the db file plus those in the active write buffer, up to
+    /// 64 MiB. More wait there only if this member's disk hangs, which must not raise the alarm
+    /// that stops the writes of all members.
     pub fn used_bytes(&self) -> u64 {
-        self.backend.db().size_in_use() + self.backend.pending().bytes as u64
+        self.backend.occupied_bytes() + self.buffered_bytes().min(MAX_COUNTED_BUFFER_BYTES)
+    }
+
+    /// Returns whether commits are so far behind that the write buffer fills the rest of the quota.
+    pub fn is_write_buffer_full(&self) -> bool {
+        let buffered = self.buffered_bytes();
+        buffered > MAX_COUNTED_BUFFER_BYTES
+            && self.quota.check(self.backend.occupied_bytes(), buffered).is_err()
+    }
+
+    fn buffered_bytes(&self) -> u64 {
+        self.backend.pending().bytes as u64
     }
 
     /// Returns the storage version in the db file.

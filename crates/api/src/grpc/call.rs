@@ -25,7 +25,7 @@ pub(super) struct Call<H> {
     /// Its row of the rpc table; `None` for plain HTTP, and for a large reply, whose call has been
     /// counted.
     pub(super) rpc: Option<Arc<Rpc<H>>>,
-    /// The client's deadline, or the time to unpin the revision of a large reply.
+    /// The client's deadline.
     pub(super) deadline: Option<Instant>,
     pub(super) body: MessageReader,
     pub(super) state: CallState,

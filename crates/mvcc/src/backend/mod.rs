@@ -20,7 +20,7 @@ mod write_buffer;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ use env::Disk;
 pub use bucket::Bucket;
 pub(crate) use bucket::KEY_BUCKET;
 pub(crate) use scan::RecordChunk;
-use write_buffer::{BufferedWrite, WriteBuffer};
+use write_buffer::{BufferedWrite, RECORD_PAGE_FILL_PERCENT, WriteBuffer};
 
 use crate::record::RecordKey;
 use crate::{Error, Revision};
@@ -48,6 +48,8 @@ struct Shared {
     commit_lock: Mutex<()>,
     /// The number of sealed buffers committed to the db file.
     commits: AtomicU64,
+    /// Whether new records have extended the file since records were last deleted.
+    is_growing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +93,8 @@ impl Backend {
     fn new(db: bolt::Db) -> Self {
         let buffers = RwLock::new(WriteBuffers::default());
         let (commit_lock, commits) = (Mutex::new(()), AtomicU64::new(0));
-        Self { shared: Arc::new(Shared { buffers, db, commit_lock, commits }) }
+        let is_growing = AtomicBool::new(false);
+        Self { shared: Arc::new(Shared { buffers, db, commit_lock, commits, is_growing }) }
     }
 
     /// Writes a key. Readers see it immediately.
@@ -137,7 +140,13 @@ impl Backend {
         let Some(sealed) = self.buffers().sealed.clone() else { return Ok(None) };
         let mut tx = self.shared.db.write();
         sealed.write_to(&mut tx)?;
+        let size_before = self.shared.db.size();
         let stats = tx.commit()?;
+        if !sealed.deleted_records().is_empty() {
+            self.shared.is_growing.store(false, Ordering::Relaxed);
+        } else if sealed.has_records() && stats.size_bytes > size_before {
+            self.shared.is_growing.store(true, Ordering::Relaxed);
+        }
         let done = self.buffers_mut().sealed.take();
         self.shared.commits.fetch_add(1, Ordering::AcqRel);
         // Freeing thousands of values takes a while, so it happens without the lock.
@@ -148,6 +157,18 @@ impl Backend {
     /// Returns the number of sealed buffers committed since the db file was opened.
     pub fn commits(&self) -> u64 {
         self.shared.commits.load(Ordering::Acquire)
+    }
+
+    /// Returns the bytes of the db file that new records cannot use. These include the free pages
+    /// if the file has grown in spite of them: readers hold them, or they are too scattered.
+    pub fn occupied_bytes(&self) -> u64 {
+        let Shared { db, is_growing, .. } = &*self.shared;
+        if is_growing.load(Ordering::Relaxed) { db.size() } else { db.size_in_use() }
+    }
+
+    /// Begins to fill the pages that compactions have left partly empty.
+    pub fn repack(&self) -> bolt::Repack {
+        self.shared.db.repack(KEY_BUCKET, RECORD_PAGE_FILL_PERCENT)
     }
 
     /// Returns true if both refer to the same opened backend.

@@ -11,7 +11,7 @@ use crate::record::RecordKey;
 
 /// Records are appended in ascending order, so full pages are rarely split again and can be filled
 /// up.
-const RECORD_PAGE_FILL_PERCENT: u8 = 90;
+pub(super) const RECORD_PAGE_FILL_PERCENT: u8 = 90;
 
 /// A buffered put or delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +64,10 @@ impl WriteBuffer {
 
     pub(super) fn is_empty(&self) -> bool {
         self.ops == 0
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.records.is_empty()
     }
 
     pub(super) fn record(&self, key: RecordKey) -> Option<BufferedWrite<&Bytes>> {

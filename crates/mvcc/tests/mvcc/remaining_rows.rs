@@ -97,21 +97,50 @@ fn sorted_and_filtered_ranges_are_read_at_once() {
 }
 
 #[test]
-fn a_compaction_waits_until_the_revision_is_unpinned() {
-    let mut store = open(&SimDisk::new(1), usize::MAX);
-    put_each(&mut store, &["a", "b", "c"]);
-    let read = |store: &Store| store.reader.range_up_to(&all(), 1).unwrap().1.unwrap();
-    let (mut unpinned, mut pinned) = (read(&store), read(&store));
-    put_each(&mut store, &["b", "c"]);
+fn a_compaction_neither_waits_for_a_slow_reader_nor_ends_its_read() {
+    for value_budget_bytes in [0, usize::MAX] {
+        let mut random = Random::new(4);
+        let mut store = open(&SimDisk::new(1), value_budget_bytes);
+        fill(&mut store, &mut random);
+        for range in [all(), Range { limit: 200, ..all() }, Range { keys_only: true, ..all() }] {
+            let whole = store.reader.range(&range).unwrap();
+            let (first, mut remaining) = store.reader.range_up_to(&range, 1).unwrap();
+            let second = remaining.as_mut().unwrap().read_part().unwrap();
+            fill(&mut store, &mut random);
+            let mut job = store.writer.compact(store.reader.current_revision()).unwrap();
+            assert_eq!(job.step(10).unwrap(), CompactionProgress::More);
+            finish(&mut job);
+            flush(store.reader.backend());
+            assert!([first.kvs, second, read_all(remaining).0].concat() == whole.kvs);
+        }
+    }
+}
+
+#[test]
+fn rows_that_are_read_while_they_are_loaded_come_once() {
+    let mut store = open(&SimDisk::new(1), 0);
+    fill(&mut store, &mut Random::new(5));
+    flush(store.reader.backend());
+    let whole = store.reader.range(&all()).unwrap();
+    for _ in 0..20 {
+        let (first, remaining) = store.reader.range_up_to(&all(), 1).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| store.reader.load_remaining_rows());
+            assert!([first.kvs, read_all(remaining).0].concat() == whole.kvs);
+        });
+    }
+}
+
+#[test]
+fn rows_that_cannot_be_loaded_end_the_read_and_not_the_compaction() {
+    let disk = SimDisk::new(1);
+    let mut store = open(&disk, 0);
+    fill(&mut store, &mut Random::new(6));
+    flush(store.reader.backend());
+    let mut remaining = store.reader.range_up_to(&all(), 1).unwrap().1.unwrap();
+    put_each(&mut store, &["a"]);
     let mut job = store.writer.compact(store.reader.current_revision()).unwrap();
-    unpinned.unpin();
-    assert!(matches!(unpinned.read_part(), Err(Error::Compacted)));
-    assert_eq!(job.step(10).unwrap(), CompactionProgress::Waiting);
-    assert_eq!(pinned.read_part().unwrap().len(), 2);
-    drop(pinned);
+    disk.fail(env::DiskCall::Read, "db", 0);
     finish(&mut job);
-    // Without a compaction, unpinned rows can be read.
-    let mut later = read(&store);
-    later.unpin();
-    assert_eq!(later.read_part().unwrap().len(), 2);
+    assert!(matches!(remaining.read_part(), Err(Error::Damaged(_))));
 }

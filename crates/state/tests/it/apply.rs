@@ -363,6 +363,42 @@ fn an_exceeded_quota_changes_the_reply_but_not_the_data() {
     assert_eq!(views.check_quota(0), Ok(()));
 }
 
+#[test]
+fn the_quota_limits_a_file_whose_free_pages_are_held_by_readers() {
+    let mut machine =
+        Machine::with(Options { quota: QuotaBytes::from_flag(1 << 20), ..Options::default() });
+    let backend = machine.state.views().backend.clone();
+    let request = put_request(put("k", &"v".repeat(30_000)));
+    let compact = |machine: &mut Machine| {
+        let request = crate::helpers::compact_request(machine.revision());
+        crate::helpers::run_compaction(machine.apply(&request).effect);
+        machine.commit();
+    };
+    let mut snapshots = Vec::new();
+    while machine.outcome(&request).is_ok() {
+        machine.commit();
+        assert!(backend.db().size() < 3 << 19, "{} bytes", backend.db().size());
+        if machine.revision() % 10 == 0 {
+            snapshots.push(backend.snapshot());
+            compact(&mut machine);
+        }
+    }
+    drop(snapshots);
+    compact(&mut machine);
+    machine.outcome(&request).expect("the free pages can be used");
+}
+
+#[test]
+fn a_member_whose_commits_hang_raises_no_alarm() {
+    let mut machine =
+        Machine::with(Options { quota: QuotaBytes::from_flag(70 << 20), ..Options::default() });
+    let request = put_request(put("k", &"v".repeat(1 << 20)));
+    for mebibytes in 1..75 {
+        assert!(!machine.apply(&request).needs_no_space_alarm);
+        assert_eq!(machine.state.views().is_write_buffer_full(), mebibytes >= 70);
+    }
+}
+
 // Members and versions.
 
 fn change(kind: ConfChangeKind, id: u64, context: &str) -> ConfChange {

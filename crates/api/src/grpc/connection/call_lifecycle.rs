@@ -4,7 +4,6 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http2::StreamKey;
@@ -27,8 +26,6 @@ use crate::unary_reply::{ReplyRest, UnaryReply};
 
 /// Bytes of a plain HTTP response that are sent per poll.
 const TURN_BYTES: usize = 64 << 10;
-/// The time for which compactions wait until the client has received a large reply.
-const PIN_TIME: Duration = Duration::from_secs(60);
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn begin(&mut self, key: StreamKey, end: bool) {
@@ -270,11 +267,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let Some((call, _)) = self.calls.get(key) else { return };
         let rpc = call.rpc.take();
         call.state = CallState::SendingReply(rest);
-        let unpin_at = Instant::now() + PIN_TIME;
-        if let Some(deadline) = call.deadline.replace(unpin_at) {
+        if let Some(deadline) = call.deadline.take() {
             self.deadlines.remove(&(deadline, key.slot()));
         }
-        self.deadlines.insert((unpin_at, key.slot()));
         self.count_reply(key, rpc, len);
         self.http2.headers(key, call::head(false), false);
         self.http2.data(key, &prefix_of_len(len, false), first);
@@ -299,13 +294,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         }
     }
 
-    /// Ends a call whose deadline is exceeded. A large reply continues, but compactions no longer
-    /// wait for it.
+    /// Ends a call whose deadline is exceeded.
     pub(super) fn deadline_reached(&mut self, key: StreamKey) {
-        match self.calls.get(key) {
-            Some((Call { state: CallState::SendingReply(rest), .. }, _)) => rest.unpin(),
-            _ => self.end_call(key, error::DEADLINE_EXCEEDED),
-        }
+        self.end_call(key, error::DEADLINE_EXCEEDED);
     }
 
     pub(super) fn finish_stream(&mut self, key: StreamKey, outcome: Result<(), Status>) {

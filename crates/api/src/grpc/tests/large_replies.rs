@@ -67,15 +67,12 @@ async fn a_large_range_is_the_same_in_parts() {
 }
 
 #[tokio::test]
-async fn a_compaction_ends_a_reply_that_takes_over_a_minute() {
+async fn a_slow_client_gets_its_whole_reply_after_a_physical_compaction() {
     let member = TestMember::new().await;
     put_rows(&member.services).await;
     let mut client = Client::of(Arc::clone(&member.services)).await;
     let response = range(&mut client, false).await.await.expect("the server responds");
     put_rows(&member.services).await;
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(61)).await;
-    tokio::time::resume();
     let revision = 2 * ROWS as i64 + 1;
     // This waits until the old revisions are deleted.
     call(&member.services, "Compact", &CompactionRequest { revision, physical: true }).await;
@@ -86,10 +83,9 @@ async fn a_compaction_ends_a_reply_that_takes_over_a_minute() {
         body.flow_control().release_capacity(part.len()).expect("the bytes were received");
         received += part.len();
     }
-    assert!(received < ROWS * VALUE_BYTES, "{received} bytes");
+    assert!(received > ROWS * VALUE_BYTES, "{received} bytes");
     let trailers = body.trailers().await.expect("the stream is not reset");
-    let text = "etcdserver: mvcc: required revision has been compacted";
-    assert_eq!(status(&trailers.expect("there is a status")), ("11", text));
+    assert_eq!(status(&trailers.expect("there is a status")), ("0", ""));
     disconnect(client).await;
     member.stop();
 }
