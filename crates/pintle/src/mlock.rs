@@ -6,18 +6,31 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::logging::Logger;
 
-/// Locks all current and future memory of the process.
+/// Locks the memory of the process.
 ///
 /// etcd locks its memory map of the db file. pintle has no memory map; it keeps the same data in
-/// process memory.
+/// process memory. Future memory is locked only if no limit applies: the limit counts reserved
+/// addresses, and an allocation or a thread beyond it would end the member.
 pub(crate) fn lock_memory(logger: &Logger) -> anyhow::Result<()> {
-    let limit = getrlimit(Resource::Memlock);
-    // Raising the soft limit needs no privilege. If it fails, `mlockall` reports the reason.
-    let _ = setrlimit(Resource::Memlock, Rlimit { current: limit.maximum, ..limit });
+    let maximum = getrlimit(Resource::Memlock).maximum;
+    // Changing the soft limit needs no privilege. If it fails, `mlockall` reports the reason.
+    let set_limit = |current| setrlimit(Resource::Memlock, Rlimit { current, maximum });
     // Locks pages when they are first used: most of the stacks and reserved memory never are.
-    let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    mlockall(all).map_err(|error| anyhow::anyhow!("mlock error: {}", mlock_error_text(error)))?;
+    let current = MlockAllFlags::CURRENT | MlockAllFlags::ONFAULT;
+    // Only a process with CAP_IPC_LOCK gets past a limit of zero.
+    let is_exempt = set_limit(Some(0)).and_then(|()| mlockall(current)).is_ok();
+    let _ = set_limit(maximum);
+    let limit = maximum.filter(|_| !is_exempt);
+    let flags = if limit.is_some() { current } else { current | MlockAllFlags::FUTURE };
+    mlockall(flags).map_err(|error| anyhow::anyhow!("mlock error: {}", mlock_error_text(error)))?;
     logger.info("locked the memory of this process").send();
+    if let Some(limit) = limit {
+        logger
+            .warn("locked memory is limited, so memory that is reserved later will not be locked")
+            .text("limit-bytes", limit.to_string())
+            .text("remedy", "grant CAP_IPC_LOCK, or remove the limit (LimitMEMLOCK=infinity)")
+            .send();
+    }
     Ok(())
 }
 
