@@ -1,46 +1,46 @@
 //! The thread that runs compactions, in small steps with pauses between them.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
-use std::thread::{JoinHandle, Thread};
+use std::collections::VecDeque;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use env::Clock;
-use mvcc::{Backend, CompactJob, CompactionProgress};
+use mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
 use crate::{human_bytes, metrics};
 
 /// Time between two checks whether readers still need the revisions to delete.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Longest pause while the index is compacted. It lets writers take the lock. The configured pause
+/// is meant for the disk, and would make compactions take up to twice as long as in etcd.
+const MAX_INDEX_PAUSE: Duration = Duration::from_millis(1);
 
 /// Handle of the compaction thread. A compaction that is interrupted by a stop continues at the
 /// next start.
 #[derive(Debug)]
 pub(crate) struct CompactionThread {
-    jobs: Mutex<Option<mpsc::Sender<CompactJob>>>,
-    stop: Arc<AtomicBool>,
-    /// Handle to wake the thread during a pause.
-    thread: Thread,
-    finished: watch::Sender<i64>,
-    target: CompactionTarget,
+    requests: mpsc::Sender<Request>,
+    changes: watch::Receiver<()>,
 }
 
-/// Clock and backend of the compactions.
-#[derive(Debug, Clone)]
-pub(crate) struct CompactionTarget {
+enum Request {
+    Compact(Box<CompactJob>),
+    Replace(Reader),
+    Stop,
+}
+
+/// The state of the thread.
+pub(crate) struct CompactionWorker {
+    requests: mpsc::Receiver<Request>,
+    changes: watch::Sender<()>,
+    pace: CompactionPace,
     clock: Arc<dyn Clock>,
-    backend: Arc<Mutex<Backend>>,
-}
-
-impl CompactionTarget {
-    pub(crate) fn new(clock: Arc<dyn Clock>, backend: Backend) -> Self {
-        Self { clock, backend: Arc::new(Mutex::new(backend)) }
-    }
-
-    fn backend(&self) -> MutexGuard<'_, Backend> {
-        self.backend.lock().expect("no holder of this lock panics")
-    }
+    store: Reader,
+    jobs: VecDeque<CompactJob>,
+    /// The time at which the first of the jobs has begun.
+    started: Option<Duration>,
+    is_stopped: bool,
 }
 
 /// Size of the steps, and the pause between them.
@@ -53,103 +53,111 @@ pub(crate) struct CompactionPace {
 }
 
 impl CompactionThread {
-    /// Starts the thread. Compactions up to revision `finished` are done already; `failed` is
-    /// called with the error if one ends the thread.
-    pub(crate) fn start(
+    /// Returns the handle and the state of the thread, which begins with the `resumed` job.
+    pub(crate) fn new(
         pace: CompactionPace,
-        target: CompactionTarget,
-        finished: i64,
-        failed: impl Fn(mvcc::Error) + Send + 'static,
-    ) -> std::io::Result<(Self, JoinHandle<()>)> {
-        let (jobs, inbox) = mpsc::channel::<CompactJob>();
-        let finished = watch::Sender::new(finished);
-        let (finished_in_thread, thread_target) = (finished.clone(), target.clone());
-        let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
-        let join = std::thread::Builder::new().name("compaction".to_owned()).spawn(move || {
-            while let Ok(job) = inbox.recv() {
-                let revision = job.revision();
-                match run(job, pace, &thread_target, &stopped) {
-                    Ok(true) => finished_in_thread
-                        .send_modify(|finished| *finished = revision.max(*finished)),
-                    Ok(false) => return,
-                    Err(error) => return failed(error),
-                }
-            }
-        })?;
-        let (jobs, thread) = (Mutex::new(Some(jobs)), join.thread().clone());
-        Ok((Self { jobs, stop, thread, finished, target }, join))
+        clock: Arc<dyn Clock>,
+        store: Reader,
+        resumed: Option<CompactJob>,
+    ) -> (Self, CompactionWorker) {
+        let (sender, requests) = mpsc::channel();
+        let changes = watch::Sender::new(());
+        let this = Self { requests: sender, changes: changes.subscribe() };
+        let (jobs, started, is_stopped) = (resumed.into_iter().collect(), None, false);
+        (
+            this,
+            CompactionWorker { requests, changes, pace, clock, store, jobs, started, is_stopped },
+        )
     }
 
     /// Queues a job.
     pub(crate) fn add(&self, job: CompactJob) {
-        if let Some(jobs) = &*self.jobs() {
-            // The thread has ended only if the member has failed.
-            let _ = jobs.send(job);
-        }
+        self.send(Request::Compact(Box::new(job)));
     }
 
-    /// Uses another backend, after the state was replaced by a snapshot. It is compacted up to
-    /// revision `done`.
-    pub(crate) fn replace_backend(&self, backend: Backend, done: Option<i64>) {
-        *self.target.backend() = backend;
-        if let Some(done) = done {
-            self.finished.send_modify(|finished| *finished = done.max(*finished));
-        }
+    /// Drops the jobs of a store that a snapshot has replaced.
+    pub(crate) fn replace_store(&self, store: Reader) {
+        self.send(Request::Replace(store));
     }
 
     /// Ends the thread after its current step.
     pub(crate) fn stop(&self) {
-        self.stop.store(true, Ordering::Release);
-        self.jobs().take();
-        self.thread.unpark();
+        self.send(Request::Stop);
     }
 
-    fn jobs(&self) -> MutexGuard<'_, Option<mpsc::Sender<CompactJob>>> {
-        self.jobs.lock().expect("no holder of this lock panics")
+    fn send(&self, request: Request) {
+        // The thread has ended only if the member has failed.
+        let _ = self.requests.send(request);
     }
 
-    /// Returns a receiver for the revision of the newest finished compaction.
-    pub(crate) fn finished_revision(&self) -> watch::Receiver<i64> {
-        self.finished.subscribe()
+    /// Returns a receiver that is notified when a compaction ends or the store is replaced.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changes.clone()
     }
 }
 
-/// Runs a compaction. Returns whether it has finished, or was stopped.
-fn run(
-    mut job: CompactJob,
-    pace: CompactionPace,
-    target: &CompactionTarget,
-    stop: &AtomicBool,
-) -> Result<bool, mvcc::Error> {
-    let started = target.clock.now();
-    let mut in_index = true;
-    while !stop.load(Ordering::Acquire) {
+impl CompactionWorker {
+    /// Runs steps until the thread is stopped or fails.
+    pub(crate) fn run(mut self) -> Result<(), mvcc::Error> {
+        let mut pause = Duration::ZERO;
+        while !self.is_stopped {
+            match self.requests.recv_timeout(pause) {
+                Ok(request) => self.handle(request),
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => break,
+            }
+            pause = self.step()?.unwrap_or(Duration::MAX);
+        }
+        Ok(())
+    }
+
+    fn handle(&mut self, request: Request) {
+        match request {
+            Request::Compact(job) => self.jobs.push_back(*job),
+            Request::Replace(store) => {
+                self.jobs.clear();
+                self.started = None;
+                std::mem::replace(&mut self.store, store).load_remaining_rows();
+                self.changes.send_replace(());
+            }
+            Request::Stop => self.is_stopped = true,
+        }
+    }
+
+    /// Takes the new requests, and runs a step of the oldest job. Returns the pause until the next
+    /// step, or `None` if there is nothing to do.
+    pub(crate) fn step(&mut self) -> Result<Option<Duration>, mvcc::Error> {
+        while let Ok(request) = self.requests.try_recv() {
+            self.handle(request);
+        }
+        let Some(job) = self.jobs.front_mut().filter(|_| !self.is_stopped) else { return Ok(None) };
+        let started = *self.started.get_or_insert_with(|| self.clock.now());
         let timer = metrics::COMPACTION_PAUSE.start_timer();
-        let before = job.deleted();
-        let progress = job.step(pace.batch)?;
+        let (before, in_index) = (job.deleted(), job.is_compacting_index());
+        let progress = job.step(self.pace.batch)?;
         // This metric is in milliseconds.
         metrics::COMPACTION_PAUSE.observe(timer.stop_and_discard() * 1000.0);
         metrics::COMPACTED_KEYS.inc_by((job.deleted() - before) as u64);
+        let took = self.clock.now() - started;
         if in_index && !job.is_compacting_index() {
-            in_index = false;
-            metrics::INDEX_COMPACTION_PAUSE.observe(millis(target.clock.now() - started));
+            metrics::INDEX_COMPACTION_PAUSE.observe(millis(took));
             tracing::info!(revision = job.revision(), "compact tree index");
         }
-        match progress {
-            CompactionProgress::More => std::thread::park_timeout(pace.pause),
-            CompactionProgress::Waiting => std::thread::park_timeout(RETRY_INTERVAL),
+        Ok(Some(match progress {
+            CompactionProgress::More if in_index => self.pace.pause.min(MAX_INDEX_PAUSE),
+            CompactionProgress::More => self.pace.pause,
+            CompactionProgress::Waiting => RETRY_INTERVAL,
             CompactionProgress::Done => {
-                let took = target.clock.now() - started;
                 metrics::COMPACTION_TOTAL.observe(millis(took));
-                metrics::COMPACTION_LAST.set(target.clock.unix().as_secs() as f64);
-                let backend = target.backend().clone();
-                log_finished(&job, took, &backend);
-                return Ok(true);
+                metrics::COMPACTION_LAST.set(self.clock.unix().as_secs() as f64);
+                log_finished(job, took, self.store.backend());
+                self.changes.send_replace(());
+                self.jobs.pop_front();
+                self.started = None;
+                Duration::ZERO
             }
-        }
+        }))
     }
-    Ok(false)
 }
 
 fn log_finished(job: &CompactJob, took: Duration, backend: &Backend) {

@@ -63,8 +63,8 @@ struct Shared {
 }
 
 impl CpuHolder {
-    /// Starts the thread, which sleeps at first.
-    pub(crate) fn start(clock: Arc<dyn Clock>) -> std::io::Result<Self> {
+    /// Returns a handle that never holds the CPU.
+    pub(crate) fn without_thread(clock: Arc<dyn Clock>) -> Self {
         let shared = Arc::new(Shared {
             clock,
             hold_until: AtomicU64::new(0),
@@ -73,12 +73,19 @@ impl CpuHolder {
             is_parked: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
         });
+        Self { shared, thread: None }
+    }
+
+    /// Starts the thread, which sleeps at first.
+    pub(crate) fn start(clock: Arc<dyn Clock>) -> std::io::Result<Self> {
+        let mut this = Self::without_thread(clock);
         if env::has_cpu_quota() {
-            return Ok(Self { shared, thread: None });
+            return Ok(this);
         }
-        let (holder, name) = (Arc::clone(&shared), "cpu-holder".to_owned());
+        let (holder, name) = (Arc::clone(&this.shared), "cpu-holder".to_owned());
         let thread = std::thread::Builder::new().name(name).spawn(move || holder.run())?;
-        Ok(Self { shared, thread: Some(thread) })
+        this.thread = Some(thread);
+        Ok(this)
     }
 
     /// Holds the CPU for a short time from now, if the machine is busy. To be called by the thread

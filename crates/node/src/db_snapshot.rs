@@ -61,10 +61,19 @@ impl DbSnapshot {
 impl Node {
     /// Returns when the compactions up to `revision` are finished and committed to the db file.
     pub async fn wait_compacted(&self, revision: i64) -> Result<(), Error> {
-        let mut finished = self.shared.workers.compactions.finished_revision();
-        let target = revision.min(self.shared.views().reader.compact_revision());
-        finished.wait_for(|finished| *finished >= target).await.map_err(|_| Error::Stopped)?;
-        self.flush().await
+        let mut changes = self.shared.workers.compactions.changes();
+        loop {
+            let store = self.shared.views().reader.clone();
+            if store.is_compacting_to(revision)? {
+                changes.changed().await.map_err(|_| Error::Stopped)?;
+                continue;
+            }
+            self.flush().await?;
+            // A snapshot may have brought a db file in which the compaction is not finished.
+            if store.backend().is_same(&self.shared.views().backend) {
+                return Ok(());
+            }
+        }
     }
 
     /// Returns when everything applied by now is committed to the db file.

@@ -1,13 +1,60 @@
 //! Defragmentation of the db file on request.
+//!
+//! It frees what etcd's copy of the file frees, the empty parts of pages included, but needs no
+//! space for a second file. Pages that a snapshot in progress reads are left for later.
 
+use mvcc::Backend;
+
+use crate::vacuum::step_pages;
 use crate::{Error, Node, human_bytes, metrics};
+
+/// A defragmentation in progress. It fills the pages, then moves them to the start of the file.
+pub(crate) struct Defragmentation {
+    db: bolt::Db,
+    repack: Option<bolt::Repack>,
+}
+
+impl Defragmentation {
+    pub(crate) fn new(backend: &Backend) -> Self {
+        metrics::DEFRAG_INFLIGHT.set(1);
+        Self { db: backend.db().clone(), repack: Some(backend.repack()) }
+    }
+
+    /// Runs one small transaction. Returns whether another step is needed.
+    pub(crate) fn step(&mut self) -> Result<bool, bolt::Error> {
+        let pages = step_pages(&self.db);
+        let Some(repack) = &mut self.repack else {
+            // The file is not truncated if another program has opened it during the step.
+            return Ok(self.db.vacuum(pages)?.more || self.db.is_open_elsewhere());
+        };
+        match repack.step(pages) {
+            Ok(true) => {}
+            Ok(false) => self.repack = None,
+            Err(error) if error.is_disk_full() => {
+                tracing::warn!(%error, "no space to fill pages of the db file; only moving them");
+                self.repack = None;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+}
+
+impl Drop for Defragmentation {
+    fn drop(&mut self) {
+        metrics::DEFRAG_INFLIGHT.set(0);
+    }
+}
 
 impl Node {
     /// Shrinks the db file as far as possible. Requests are served meanwhile.
     pub async fn defragment(&self) -> Result<(), Error> {
-        let views = self.shared.views();
-        let db = views.backend.db();
-        let (size, in_use) = (db.size(), db.size_in_use());
+        // A snapshot may replace the file in the meantime.
+        let sizes = || {
+            let views = self.shared.views();
+            (views.backend.db().size(), views.backend.db().size_in_use())
+        };
+        let (size, in_use) = sizes();
         let path = self.context.db_path.display().to_string();
         tracing::info!(
             path,
@@ -18,15 +65,13 @@ impl Node {
             "defragmenting"
         );
         let started = self.now();
-        metrics::DEFRAG_INFLIGHT.set(1);
         let flushed = self.flush().await;
         let done = self.shared.workers.committer.vacuum().await;
-        metrics::DEFRAG_INFLIGHT.set(0);
         let took = self.now().saturating_sub(started);
         metrics::BACKEND_DEFRAG.observe(took.as_secs_f64());
         flushed?;
         done.map_err(|_| Error::Stopped)?.map_err(Error::Storage)?;
-        let (size_now, in_use_now) = (db.size(), db.size_in_use());
+        let (size_now, in_use_now) = sizes();
         tracing::info!(
             path,
             "current-db-size-bytes-diff" = difference(size_now, size),

@@ -68,6 +68,7 @@ mod v2_metrics;
 mod vacuum;
 mod version_compat;
 mod wire;
+mod workers;
 
 pub use auto_compactor::AutoCompaction;
 pub use bootstrap::Environment;

@@ -1,7 +1,7 @@
 //! The handle of a member for its callers: proposals, reads and settings.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use mvcc::Hub;
@@ -9,15 +9,12 @@ use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use state::{AuthInfo, Reply, RequiredPermission, V2Tree, Views};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::compaction_thread::CompactionThread;
 use crate::context::Context;
-use crate::cpu_holder::CpuHolder;
-use crate::db::Committer;
 use crate::queue::{Proposal, Queue};
 use crate::raft_loop::{AppliedRequest, RaftLoop, no_space_alarm_request};
 use crate::request_metrics::{self, RequestKind};
 use crate::slow_request_log::SlowRequestLog;
-use crate::snapshot::FileJob;
+use crate::workers::Workers;
 use crate::{Error, metrics};
 
 /// Limit on queued requests; more are refused.
@@ -88,17 +85,6 @@ impl Shared {
     pub(crate) fn raft_loop(&self) -> MutexGuard<'_, RaftLoop> {
         self.raft_loop.lock().expect("the raft loop has not panicked")
     }
-}
-
-/// The threads that do work for the raft loop.
-pub(crate) struct Workers {
-    pub(crate) committer: Committer,
-    pub(crate) compactions: CompactionThread,
-    pub(crate) segments: mpsc::Sender<wal::NextSegmentJob>,
-    pub(crate) syncs: mpsc::Sender<(u64, wal::SyncJob)>,
-    /// Snapshot files to write; `None` ends the thread.
-    pub(crate) snapshots: mpsc::Sender<FileJob>,
-    pub(crate) cpu_holder: CpuHolder,
 }
 
 impl Node {
@@ -204,8 +190,12 @@ impl Node {
     /// Checks that a request of this cost fits into the quota. If not, raises the NOSPACE alarm
     /// before it returns the error.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        let Err(no_space) = self.shared.views().check_quota(cost) else { return Ok(()) };
-        if !self.shared.views().alarms.is_active(AlarmType::Nospace) {
+        let views = self.shared.views();
+        let Err(no_space) = views.check_quota(cost) else {
+            let must_wait = cost > 0 && views.is_write_buffer_full();
+            return if must_wait { Err(Error::TooManyRequests) } else { Ok(()) };
+        };
+        if !views.alarms.is_active(AlarmType::Nospace) {
             let alarm = Some(no_space_alarm_request(self.context.member_id));
             let raise = InternalRaftRequest { alarm, ..Default::default() };
             if let Err(error) = self.propose(raise).await {

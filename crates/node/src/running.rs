@@ -10,14 +10,16 @@ use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, Environment, bootstrap};
-use crate::compaction_thread::{CompactionPace, CompactionTarget, CompactionThread};
+use crate::compaction_thread::CompactionWorker;
 use crate::context::Context;
 use crate::cpu_holder::CpuHolder;
-use crate::db::Committer;
+use crate::db::DbWorker;
 use crate::history_thread::HistoryThread;
-use crate::node::{Node, Shared, Workers};
+use crate::node::{Node, Shared};
 use crate::queue::{Command, Input};
 use crate::snapshot::FileJob;
+use crate::vacuum::{MIN_FREE_BYTES, Vacuum};
+use crate::workers::{WorkerStates, Workers};
 use crate::{Fatal, Options, PeerTransport, metrics};
 
 /// Interval of checks of the cluster version.
@@ -40,38 +42,19 @@ impl Running {
         metrics::register();
         let Bootstrapped { context, mut raft_loop, .. } = bootstrap(&environment, &options)?;
         metrics::set_member_info(context.member_id, &options.features);
-        let backend = raft_loop.state().views().backend.clone();
-        let (committer, db) = {
-            let context = Arc::clone(&context);
-            let committed = move |result: Result<(), bolt::Error>| match result {
-                Ok(()) => context.wake(),
-                Err(failure) => context.fail(Fatal::Storage(failure.into())),
-            };
-            Committer::start(backend.clone(), Arc::clone(&environment.clock), committed)
-                .map_err(thread_error)?
-        };
-        let resumed = raft_loop.take_resumed_compaction();
-        let finished = match &resumed {
-            Some(_) => 0,
-            None => raft_loop.state().views().reader.compact_revision(),
-        };
-        let (compactions, compaction) = {
-            let context = Arc::clone(&context);
-            let pace =
-                CompactionPace { batch: options.compaction_batch, pause: options.compaction_pause };
-            let target = CompactionTarget::new(environment.clock, backend);
-            CompactionThread::start(pace, target, finished, move |error| {
-                context.fail(Fatal::Storage(error));
-            })
-            .map_err(thread_error)?
-        };
-        resumed.into_iter().for_each(|job| compactions.add(job));
-        let (segments, segment) = start_segments().map_err(thread_error)?;
-        let (syncs, sync_jobs) = mpsc::channel();
-        let (snapshots, snapshot_jobs) = mpsc::channel();
-        let cpu_holder =
-            CpuHolder::start(Arc::clone(&context.environment.clock)).map_err(thread_error)?;
-        let workers = Workers { committer, compactions, segments, syncs, snapshots, cpu_holder };
+        let cpu_holder = CpuHolder::start(Arc::clone(&environment.clock)).map_err(thread_error)?;
+        let (workers, WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs }) =
+            Workers::new(
+                &context,
+                &mut raft_loop,
+                &options,
+                Vacuum::new(MIN_FREE_BYTES),
+                cpu_holder,
+            );
+        let db = start_db(db).map_err(thread_error)?;
+        let compaction =
+            start_compactions(Arc::clone(&context), compaction).map_err(thread_error)?;
+        let segment = start_segments(segment_jobs).map_err(thread_error)?;
         let shared = Arc::new(Shared::new(Arc::clone(&context), raft_loop, workers));
         let raft_loop = start_raft_loop(Arc::clone(&shared)).map_err(thread_error)?;
         let sync = start_syncs(Arc::downgrade(&shared), sync_jobs).map_err(thread_error)?;
@@ -313,36 +296,36 @@ fn start_snapshots(
 ) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || {
         for job in inbox {
-            match job {
-                FileJob::WriteSnapshot(job) => {
-                    let written = job.run();
-                    let Some(shared) = shared.upgrade() else { return };
-                    shared.queue.push_command(Command::SnapshotWritten(written));
-                    shared.context.wake();
-                }
-                FileJob::Purge(job) => {
-                    if let Err(failure) = job.run()
-                        && let Some(shared) = shared.upgrade()
-                    {
-                        shared.context.fail(failure);
-                    }
-                }
-                FileJob::Stop => return,
+            if !job.run(&shared) {
+                return;
             }
         }
     })
 }
 
+fn start_db(worker: DbWorker) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name("db".to_owned()).spawn(move || worker.run())
+}
+
+fn start_compactions(
+    context: Arc<Context>,
+    worker: CompactionWorker,
+) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name("compaction".to_owned()).spawn(move || {
+        if let Err(error) = worker.run() {
+            context.fail(Fatal::Storage(error));
+        }
+    })
+}
+
 /// Starts the thread that prepares log segments. It ends with the last sender.
-fn start_segments() -> std::io::Result<(mpsc::Sender<wal::NextSegmentJob>, JoinHandle<()>)> {
-    let (jobs, inbox) = mpsc::channel::<wal::NextSegmentJob>();
-    let thread = std::thread::Builder::new().name("segments".to_owned()).spawn(move || {
+fn start_segments(inbox: mpsc::Receiver<wal::NextSegmentJob>) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name("segments".to_owned()).spawn(move || {
         for job in inbox {
             if let Err(error) = job.run() {
                 // The log then creates the segment when it needs one, and reports its own error.
                 tracing::warn!(error = %error, "failed to prepare the next log segment");
             }
         }
-    })?;
-    Ok((jobs, thread))
+    })
 }

@@ -36,10 +36,11 @@ impl Shared {
 
     fn run_follow_up(&self, follow_up: FollowUp) {
         if let Some(views) = follow_up.replaced {
-            self.workers.committer.replace(views.backend.clone());
-            let done = follow_up.compactions.is_empty().then(|| views.reader.compact_revision());
-            self.workers.compactions.replace_backend(views.backend.clone(), done);
+            let store = views.reader.clone();
+            // First, because the workers wake callers who then look at the state.
             self.replace_views(views);
+            self.workers.committer.replace(store.backend().clone());
+            self.workers.compactions.replace_store(store);
             // The next step answers the reads that have waited for this state.
             self.context.wake();
         }
@@ -127,7 +128,7 @@ impl Node {
 
 /// Lets the other ready tasks of this thread run. Unlike `tokio::task::yield_now` it does not poll
 /// for I/O, which would cost two system calls per request.
-async fn yield_to_ready_tasks() {
+pub(crate) async fn yield_to_ready_tasks() {
     let mut has_yielded = false;
     std::future::poll_fn(|cx| {
         if std::mem::replace(&mut has_yielded, true) {

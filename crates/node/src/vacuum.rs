@@ -57,6 +57,11 @@ impl Vacuum {
         }
     }
 
+    /// Forgets everything about a file that was replaced.
+    pub(crate) fn reset(&mut self) {
+        *self = Self::new(self.min_free_bytes);
+    }
+
     /// Returns the time of the next step, or `None` if there is nothing to do. Must be called again
     /// after every commit, which may change it.
     pub(crate) fn due(&mut self, now: Duration, db: &bolt::Db) -> Option<Duration> {
