@@ -173,14 +173,16 @@ impl CompactJob {
             let rule = RetentionRule::Compaction(self.revision);
             retained.extend(self.shared.find_retained(chunk, rule, |_| true)?);
         }
-        let mut dropped = Vec::new();
+        let (mut dropped, mut retained_bytes) = (Vec::new(), 0);
         for ((key, value), is_retained) in records.iter().zip(retained) {
             self.hasher.add(*key, value, is_retained || retains_none);
-            if !is_retained {
+            if is_retained {
+                retained_bytes += value.len();
+            } else {
                 dropped.push(*key);
             }
         }
-        self.shared.backend.delete_records(&dropped);
+        self.shared.backend.delete_records(&dropped, retained_bytes);
         self.deleted += dropped.len();
         Ok(next)
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::{human_bytes, metrics};
 
-/// Time between two checks whether readers still need the revisions to delete.
+/// Time between two checks whether a compaction still has to wait for readers or for a commit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest pause while the index is compacted. It lets writers take the lock. The configured pause
 /// is meant for the disk, and would make compactions take up to twice as long as in etcd.
@@ -131,6 +131,9 @@ impl CompactionWorker {
             self.handle(request);
         }
         let Some(job) = self.jobs.front_mut().filter(|_| !self.is_stopped) else { return Ok(None) };
+        if self.store.backend().pending().blocks_compaction {
+            return Ok(Some(RETRY_INTERVAL));
+        }
         let started = *self.started.get_or_insert_with(|| self.clock.now());
         let timer = metrics::COMPACTION_PAUSE.start_timer();
         let (before, in_index) = (job.deleted(), job.is_compacting_index());
@@ -186,4 +189,37 @@ fn log_finished(job: &CompactJob, took: Duration, backend: &Backend) {
 
 fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use env::{ManualClock, SimDisk};
+    use mvcc::Store;
+
+    use super::*;
+
+    #[test]
+    fn a_compaction_needs_little_space_however_slow_the_commits_are() {
+        let disk = Arc::new(SimDisk::new(1));
+        let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default()).unwrap();
+        let mut store = Store::open(backend.clone(), mvcc::Options::without_values()).unwrap();
+        for number in 0..400_u32 {
+            let mut txn = store.writer.txn();
+            txn.put(&number.to_be_bytes(), &vec![1; 100_000], 0);
+            txn.put(b"overwritten", b"", 0);
+            txn.finish();
+        }
+        let job = store.writer.compact(store.reader.current_revision()).ok();
+        let pace = CompactionPace { batch: 20, pause: Duration::ZERO };
+        let (_, mut worker) =
+            CompactionThread::new(pace, Arc::new(ManualClock::default()), store.reader, job);
+        while backend.seal() {
+            backend.commit_sealed().unwrap();
+            assert!(backend.db().size() < 60 << 20, "{} bytes", backend.db().size());
+            (0..100).for_each(|_| _ = worker.step().unwrap());
+        }
+        assert_eq!(worker.step().unwrap(), None);
+    }
 }

@@ -34,6 +34,10 @@ use write_buffer::{BufferedWrite, RECORD_PAGE_FILL_PERCENT, WriteBuffer};
 use crate::record::RecordKey;
 use crate::{Error, Revision};
 
+/// The size of the records that one commit may copy for a compaction. Their old pages are free only
+/// afterwards, so a compaction that ran ahead of the commits could double the file.
+const MAX_RETAINED_BYTES: usize = 16 << 20;
+
 /// A db file with buffered writes. Clones refer to the same backend.
 #[derive(Debug, Clone)]
 pub struct Backend {
@@ -65,6 +69,8 @@ pub struct PendingWrites {
     pub ops: usize,
     /// The size of their keys and values, in bytes.
     pub bytes: usize,
+    /// Whether the buffer must be sealed before a compaction continues.
+    pub blocks_compaction: bool,
 }
 
 impl Backend {
@@ -111,15 +117,18 @@ impl Backend {
         self.buffers_mut().active.put_record(key, value);
     }
 
-    pub(crate) fn delete_records(&self, keys: &[RecordKey]) {
+    /// Deletes records, between which others with `retained_bytes` remain.
+    pub(crate) fn delete_records(&self, keys: &[RecordKey], retained_bytes: usize) {
         let mut buffers = self.buffers_mut();
+        buffers.active.retained_bytes += if keys.is_empty() { 0 } else { retained_bytes };
         keys.iter().for_each(|key| buffers.active.delete_record(*key));
     }
 
     /// Returns the number and size of the writes since the last [`seal`](Self::seal).
     pub fn pending(&self) -> PendingWrites {
         let buffers = self.buffers();
-        PendingWrites { ops: buffers.active.ops, bytes: buffers.active.bytes }
+        let WriteBuffer { ops, bytes, retained_bytes, .. } = buffers.active;
+        PendingWrites { ops, bytes, blocks_compaction: retained_bytes >= MAX_RETAINED_BYTES }
     }
 
     /// Seals the active buffer, so that it can be committed. Returns false, and does nothing, if

@@ -30,6 +30,8 @@ pub(super) struct WriteBuffer {
     buckets: [BTreeMap<Bytes, BufferedWrite<Bytes>>; Bucket::ALL.len()],
     pub(super) ops: usize,
     pub(super) bytes: usize,
+    /// The size of the records between the deleted ones, which the commit may have to copy.
+    pub(super) retained_bytes: usize,
 }
 
 impl WriteBuffer {

@@ -227,9 +227,10 @@ impl RaftLoop {
     /// Seals the buffer of the backend if a commit of the db file is due.
     pub(super) fn seal_if_due(&mut self) {
         let now = self.now;
-        let pending = self.parts.state.views().backend.pending().ops;
+        let pending = self.parts.state.views().backend.pending();
         let due = now >= self.next_seal
-            || pending >= self.options.batch_limit
+            || pending.blocks_compaction
+            || pending.ops >= self.options.batch_limit
             || self.outgoing_snapshots.needs_commit();
         if due && self.seal() {
             self.follow_up.commit = true;
