@@ -19,7 +19,8 @@ const KEYS_PER_LOCK: usize = 128;
 ///
 /// ```text
 ///   schedule:  reads below the revision fail from now on; the scheduled mark is in the backend
-///   wait:      for earlier reads below the revision, and for the preceding compaction
+///   wait:      for earlier reads below the revision, and for the preceding compaction;
+///              the rows that slow clients have yet to receive are loaded instead
 ///   index:     old revisions of each key are dropped, and so are deleted keys
 ///   records:   each record up to the revision is hashed, and deleted unless it is retained
 ///   done:      the finished mark is in the backend, and the hash is stored
@@ -114,6 +115,7 @@ impl CompactJob {
         let limit = limit.max(1);
         match &mut self.phase {
             Phase::Waiting => {
+                self.shared.open_ranges.load_below(self.revision);
                 let is_next = self.shared.compactions().front() == Some(&self.revision);
                 if !is_next || self.shared.is_pinned_below(self.revision) {
                     return Ok(CompactionProgress::Waiting);
@@ -171,14 +173,16 @@ impl CompactJob {
             let rule = RetentionRule::Compaction(self.revision);
             retained.extend(self.shared.find_retained(chunk, rule, |_| true)?);
         }
-        let mut dropped = Vec::new();
+        let (mut dropped, mut retained_bytes) = (Vec::new(), 0);
         for ((key, value), is_retained) in records.iter().zip(retained) {
             self.hasher.add(*key, value, is_retained || retains_none);
-            if !is_retained {
+            if is_retained {
+                retained_bytes += value.len();
+            } else {
                 dropped.push(*key);
             }
         }
-        self.shared.backend.delete_records(&dropped);
+        self.shared.backend.delete_records(&dropped, retained_bytes);
         self.deleted += dropped.len();
         Ok(next)
     }

@@ -20,7 +20,7 @@ mod write_buffer;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -29,10 +29,14 @@ use env::Disk;
 pub use bucket::Bucket;
 pub(crate) use bucket::KEY_BUCKET;
 pub(crate) use scan::RecordChunk;
-use write_buffer::{BufferedWrite, WriteBuffer};
+use write_buffer::{BufferedWrite, RECORD_PAGE_FILL_PERCENT, WriteBuffer};
 
 use crate::record::RecordKey;
 use crate::{Error, Revision};
+
+/// The size of the records that one commit may copy for a compaction. Their old pages are free only
+/// afterwards, so a compaction that ran ahead of the commits could double the file.
+const MAX_RETAINED_BYTES: usize = 16 << 20;
 
 /// A db file with buffered writes. Clones refer to the same backend.
 #[derive(Debug, Clone)]
@@ -48,6 +52,8 @@ struct Shared {
     commit_lock: Mutex<()>,
     /// The number of sealed buffers committed to the db file.
     commits: AtomicU64,
+    /// Whether new records have extended the file since records were last deleted.
+    is_growing: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +69,8 @@ pub struct PendingWrites {
     pub ops: usize,
     /// The size of their keys and values, in bytes.
     pub bytes: usize,
+    /// Whether the buffer must be sealed before a compaction continues.
+    pub blocks_compaction: bool,
 }
 
 impl Backend {
@@ -91,7 +99,8 @@ impl Backend {
     fn new(db: bolt::Db) -> Self {
         let buffers = RwLock::new(WriteBuffers::default());
         let (commit_lock, commits) = (Mutex::new(()), AtomicU64::new(0));
-        Self { shared: Arc::new(Shared { buffers, db, commit_lock, commits }) }
+        let is_growing = AtomicBool::new(false);
+        Self { shared: Arc::new(Shared { buffers, db, commit_lock, commits, is_growing }) }
     }
 
     /// Writes a key. Readers see it immediately.
@@ -108,15 +117,18 @@ impl Backend {
         self.buffers_mut().active.put_record(key, value);
     }
 
-    pub(crate) fn delete_records(&self, keys: &[RecordKey]) {
+    /// Deletes records, between which others with `retained_bytes` remain.
+    pub(crate) fn delete_records(&self, keys: &[RecordKey], retained_bytes: usize) {
         let mut buffers = self.buffers_mut();
+        buffers.active.retained_bytes += if keys.is_empty() { 0 } else { retained_bytes };
         keys.iter().for_each(|key| buffers.active.delete_record(*key));
     }
 
     /// Returns the number and size of the writes since the last [`seal`](Self::seal).
     pub fn pending(&self) -> PendingWrites {
         let buffers = self.buffers();
-        PendingWrites { ops: buffers.active.ops, bytes: buffers.active.bytes }
+        let WriteBuffer { ops, bytes, retained_bytes, .. } = buffers.active;
+        PendingWrites { ops, bytes, blocks_compaction: retained_bytes >= MAX_RETAINED_BYTES }
     }
 
     /// Seals the active buffer, so that it can be committed. Returns false, and does nothing, if
@@ -137,7 +149,13 @@ impl Backend {
         let Some(sealed) = self.buffers().sealed.clone() else { return Ok(None) };
         let mut tx = self.shared.db.write();
         sealed.write_to(&mut tx)?;
+        let size_before = self.shared.db.size();
         let stats = tx.commit()?;
+        if !sealed.deleted_records().is_empty() {
+            self.shared.is_growing.store(false, Ordering::Relaxed);
+        } else if sealed.has_records() && stats.size_bytes > size_before {
+            self.shared.is_growing.store(true, Ordering::Relaxed);
+        }
         let done = self.buffers_mut().sealed.take();
         self.shared.commits.fetch_add(1, Ordering::AcqRel);
         // Freeing thousands of values takes a while, so it happens without the lock.
@@ -148,6 +166,18 @@ impl Backend {
     /// Returns the number of sealed buffers committed since the db file was opened.
     pub fn commits(&self) -> u64 {
         self.shared.commits.load(Ordering::Acquire)
+    }
+
+    /// Returns the bytes of the db file that new records cannot use. These include the free pages
+    /// if the file has grown in spite of them: readers hold them, or they are too scattered.
+    pub fn occupied_bytes(&self) -> u64 {
+        let Shared { db, is_growing, .. } = &*self.shared;
+        if is_growing.load(Ordering::Relaxed) { db.size() } else { db.size_in_use() }
+    }
+
+    /// Begins to fill the pages that compactions have left partly empty.
+    pub fn repack(&self) -> bolt::Repack {
+        self.shared.db.repack(KEY_BUCKET, RECORD_PAGE_FILL_PERCENT)
     }
 
     /// Returns true if both refer to the same opened backend.

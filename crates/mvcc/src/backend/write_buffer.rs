@@ -11,7 +11,7 @@ use crate::record::RecordKey;
 
 /// Records are appended in ascending order, so full pages are rarely split again and can be filled
 /// up.
-const RECORD_PAGE_FILL_PERCENT: u8 = 90;
+pub(super) const RECORD_PAGE_FILL_PERCENT: u8 = 90;
 
 /// A buffered put or delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +30,8 @@ pub(super) struct WriteBuffer {
     buckets: [BTreeMap<Bytes, BufferedWrite<Bytes>>; Bucket::ALL.len()],
     pub(super) ops: usize,
     pub(super) bytes: usize,
+    /// The size of the records between the deleted ones, which the commit may have to copy.
+    pub(super) retained_bytes: usize,
 }
 
 impl WriteBuffer {
@@ -64,6 +66,10 @@ impl WriteBuffer {
 
     pub(super) fn is_empty(&self) -> bool {
         self.ops == 0
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.records.is_empty()
     }
 
     pub(super) fn record(&self, key: RecordKey) -> Option<BufferedWrite<&Bytes>> {

@@ -254,9 +254,10 @@ impl RaftLoop {
     /// `--force-new-cluster` and `etcdctl backup` drop all entries after the one that they find.
     pub(super) fn seal_if_due(&mut self) -> Result<(), Fatal> {
         let now = self.now;
-        let pending = self.parts.state.views().backend.pending().ops;
+        let pending = self.parts.state.views().backend.pending();
         let due = now >= self.next_seal
-            || pending >= self.options.batch_limit
+            || pending.blocks_compaction
+            || pending.ops >= self.options.batch_limit
             || self.outgoing_snapshots.needs_commit();
         if due && self.unwritten_hard_state.is_some() {
             self.write_log(&[], false)?;
