@@ -3,9 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft::{
-    AppendTicket, Body, Entry, LogIndex, Message, ProgressState, Storage as _, StorageAppend,
-};
+use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 use wal::{EntryRef, MustSync};
 
 use super::{RaftLoop, storage_failure};
@@ -211,28 +209,9 @@ impl RaftLoop {
         self.compact_log_to(LogIndex(keep_from))
     }
 
-    fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
+    pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
         self.create_raft_snapshot()?;
         self.parts.raft.storage_mut().compact(index).map_err(storage_failure)
-    }
-
-    /// Drops the entries that a member has lost, if it rejects one that it has acknowledged, so
-    /// that it gets a snapshot. Its remaining data cannot be trusted: a member that was restored
-    /// from a backup has a log that seems to match, and would apply old entries a second time.
-    pub(super) fn compact_if_log_lost(&mut self, message: &Message<Payload>) -> Result<(), Fatal> {
-        let Body::AppendResp { index, reject: Some(_) } = message.body else { return Ok(()) };
-        let status = self.parts.raft.status();
-        let is_lost = message.term == status.hard_state.term
-            && status.progress.iter().any(|(id, member)| {
-                *id == message.from
-                    && member.state() == ProgressState::Probe
-                    && member.matched() == index
-            });
-        let index = index.min(LogIndex(self.parts.state.applied().index));
-        if is_lost && index >= self.parts.raft.storage().first_index() {
-            self.compact_log_to(index)?;
-        }
-        Ok(())
     }
 
     /// Tells raft that a snapshot at the applied index can be sent to members that are too far

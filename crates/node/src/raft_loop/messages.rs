@@ -63,6 +63,9 @@ impl RaftLoop {
         if matches!(message.body, Body::Snapshot { .. }) {
             return;
         }
+        if self.refuse_unconfirmed_append(&message) {
+            return;
+        }
         // Raft would answer a removed member as if it still belonged to the cluster.
         let views = self.parts.state.views();
         if views.members.is_removed(state::MemberId(message.from.get())) {

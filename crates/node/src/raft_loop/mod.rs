@@ -4,7 +4,7 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `propose`, `log`, `apply`, `read_index`, `messages`,
-//! `failover`, `leases`, `install_snapshot`, `v2`.
+//! `failover`, `leases`, `install_snapshot`, `lost_log`, `v2`.
 
 mod apply;
 mod failover;
@@ -12,6 +12,7 @@ mod heartbeats;
 mod install_snapshot;
 mod leases;
 mod log;
+mod lost_log;
 mod messages;
 mod propose;
 mod read_index;
@@ -41,6 +42,7 @@ use heartbeats::HeartbeatTimes;
 pub(crate) use install_snapshot::ReceivedSnapshot;
 use leases::LeaseSchedule;
 use log::PendingAppends;
+use lost_log::LeaderCheck;
 use messages::OutgoingSnapshots;
 use propose::MemberChangeProposal;
 pub(crate) use propose::no_space_alarm_request;
@@ -164,6 +166,7 @@ pub(crate) struct RaftLoop {
     fast_campaign: Option<FastCampaign>,
     election_grace_until: Duration,
     heartbeats: HeartbeatTimes,
+    leader_check: LeaderCheck,
     outgoing_snapshots: OutgoingSnapshots,
     received_snapshot: Option<ReceivedSnapshot>,
     /// The time at which a removed member stops.
@@ -215,6 +218,7 @@ impl RaftLoop {
             fast_campaign: None,
             election_grace_until: now,
             heartbeats: HeartbeatTimes::default(),
+            leader_check: LeaderCheck::default(),
             outgoing_snapshots: OutgoingSnapshots::default(),
             received_snapshot: None,
             stop_at: None,
@@ -346,17 +350,6 @@ impl RaftLoop {
         }
         self.ready = ready;
         Ok(())
-    }
-
-    /// Logs once that this member has lost a part of its log. All other errors of raft stop it.
-    fn report_lost_log(&self) {
-        let log_lost = &self.context.member_status.log_lost;
-        if let Some(fatal) = self.parts.raft.fatal()
-            && !log_lost.is_set()
-        {
-            log_lost.set(true);
-            self.context.member_log().raft_log_lost(fatal);
-        }
     }
 
     fn soft_state_changed(&mut self, soft_state: SoftState) -> Result<(), Fatal> {

@@ -265,6 +265,34 @@ fn without_pre_vote_a_restarted_member_waits_a_whole_election_timeout() {
 }
 
 #[test]
+fn a_member_that_lost_its_log_and_its_vote_does_not_help_a_deposed_leader() {
+    let [mut copy, mut cluster] = [(); 2].map(|()| three_members());
+    let old = cluster.leader().unwrap();
+    put_repeatedly(&mut cluster, old, 2);
+    cluster.run_until("equal revisions", TestCluster::has_same_revision);
+    (cluster.members[old].is_paused, cluster.members[old].is_isolated) = (true, true);
+    let clock = std::mem::take(&mut cluster.members[old].clock);
+    cluster.run_until("another leader", |cluster| cluster.leader().is_some());
+    let new = cluster.leader().unwrap();
+    put_repeatedly(&mut cluster, new, 1);
+    cluster.members[new].is_isolated = true;
+
+    let follower = 3 - old - new;
+    copy.kill(follower);
+    cluster.kill(follower);
+    cluster.members[follower].disk = copy.members[follower].disk.clone();
+    cluster.start(follower);
+    let member = &mut cluster.members[old];
+    (member.is_paused, member.is_isolated, member.clock) = (false, false, clock);
+    cluster.run_until("the loss to be noticed", |cluster| {
+        cluster.members[follower].stepped.as_ref().unwrap().raft().fatal.is_some()
+    });
+    let put = cluster.put(old, "second history");
+    (0..300).for_each(|_| cluster.step());
+    assert_eq!(cluster.outcomes.get(&put), None);
+}
+
+#[test]
 fn a_member_with_the_data_of_another_history_gets_that_of_the_leader() {
     // Both clusters have the same ids, and their logs the same indexes and terms.
     let [mut other, mut cluster] = ["other", "k"].map(|key| {

@@ -98,7 +98,7 @@ fn every_member_keeps_the_last_acknowledged_writes_of_both_apis() {
         force(&mut cluster, survivor, 32);
         let member = cluster.member(survivor);
         assert_eq!(member.cluster_id(), cluster_id);
-        assert_eq!(member.views().v2_tree.reader().files("/1").into_iter().count(), 1);
+        assert_eq!(member.views().v2_tree.reader().files("/1").len(), 1);
     }
 }
 

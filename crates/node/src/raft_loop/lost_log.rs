@@ -1,0 +1,71 @@
+//! Members that have lost a part of their log, where etcd would stop.
+//!
+//! The guarantee: such a member helps no deposed leader to commit, and gets the leader's data. It
+//! may have lost a vote too, so it takes entries only after a quorum of the other members has
+//! confirmed the leader.
+
+use raft::{Body, LogIndex, Message, ProgressState, Storage as _};
+
+use super::RaftLoop;
+use super::read_index::round_context;
+use crate::Fatal;
+use crate::wire::Payload;
+
+/// The confirmation of the leader that a member needs after it has lost a part of its log.
+#[derive(Debug, Default)]
+pub(super) struct LeaderCheck {
+    round: Option<u64>,
+    is_confirmed: bool,
+}
+
+impl LeaderCheck {
+    pub(super) fn round_confirmed(&mut self, number: u64) {
+        self.is_confirmed |= self.round == Some(number);
+    }
+}
+
+impl RaftLoop {
+    /// Logs once that this member has lost a part of its log. All other errors of raft stop it.
+    pub(super) fn report_lost_log(&self) {
+        let log_lost = &self.context.member_status.log_lost;
+        if let Some(fatal) = self.parts.raft.fatal()
+            && !log_lost.is_set()
+        {
+            log_lost.set(true);
+            self.context.member_log().raft_log_lost(fatal);
+        }
+    }
+
+    /// Returns whether a message is an append that this member must drop. It then asks the leader
+    /// for a confirmation; raft repeats the append.
+    pub(super) fn refuse_unconfirmed_append(&mut self, message: &Message<Payload>) -> bool {
+        let is_refused = self.parts.raft.fatal().is_some()
+            && !self.leader_check.is_confirmed
+            && matches!(message.body, Body::Append { .. });
+        if is_refused {
+            let round =
+                self.leader_check.round.get_or_insert_with(|| self.context.request_ids.next());
+            let _ = self.parts.raft.read_index(round_context(*round));
+        }
+        is_refused
+    }
+
+    /// Drops the entries that a member has lost, if it rejects one that it has acknowledged, so
+    /// that it gets a snapshot. Its remaining data cannot be trusted: a member that was restored
+    /// from a backup has a log that seems to match, and would apply old entries a second time.
+    pub(super) fn compact_if_log_lost(&mut self, message: &Message<Payload>) -> Result<(), Fatal> {
+        let Body::AppendResp { index, reject: Some(_) } = message.body else { return Ok(()) };
+        let status = self.parts.raft.status();
+        let is_lost = message.term == status.hard_state.term
+            && status.progress.iter().any(|(id, member)| {
+                *id == message.from
+                    && member.state() == ProgressState::Probe
+                    && member.matched() == index
+            });
+        let index = index.min(LogIndex(self.parts.state.applied().index));
+        if is_lost && index >= self.parts.raft.storage().first_index() {
+            self.compact_log_to(index)?;
+        }
+        Ok(())
+    }
+}
