@@ -210,6 +210,11 @@ impl ConnectionPool {
         send_request(sender, request).await
     }
 
+    /// Closes the idle connections, so that the next request gets a new one.
+    pub(crate) fn close_idle(&self) {
+        self.idle.lock().expect("no thread panics with this lock").clear();
+    }
+
     fn take_idle(&self, url: &str) -> Option<SendRequest<Body>> {
         let mut idle = self.idle.lock().expect("no thread panics with this lock");
         idle.retain(|(_, sender)| !sender.is_closed());

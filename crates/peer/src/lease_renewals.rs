@@ -29,6 +29,8 @@ const MAX_BATCHES: usize = 32;
 const MAX_QUEUED_RENEWALS: usize = 16 * 1024;
 /// Time for which a member that does not know batches gets none. It may be replaced by pintle.
 const BATCH_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Time after which a request is repeated; half of the shortest TTL with default options.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
 /// A renewal whose caller waits for the TTL.
 struct QueuedRenewal {
@@ -113,8 +115,7 @@ impl RenewalSender {
             return Ok(Vec::new());
         }
         let body = encode_numbers(batch.iter().map(|renewal| renewal.lease));
-        let request = || peer_request(&self.shared, BATCH_PATH, BATCH_CONTENT_TYPE, body.clone());
-        match self.shared.request(self.member, request).await.map_err(peer_error) {
+        match self.request(BATCH_PATH, BATCH_CONTENT_TYPE, body).await {
             Ok(response) => decode_numbers(&response)
                 .filter(|ttls| ttls.len() == batch.len())
                 .ok_or_else(|| malformed_response(&"wrong number of TTLs")),
@@ -144,10 +145,32 @@ impl RenewalSender {
 
     async fn request_single(&self, lease: i64) -> Result<i64, PeerError> {
         let body = Bytes::from(LeaseKeepAliveRequest { id: lease }.encode_to_vec());
-        let request = || peer_request(&self.shared, "/leases", PROTOBUF, body.clone());
-        let response = self.shared.request(self.member, request).await.map_err(peer_error)?;
+        let response = self.request("/leases", PROTOBUF, body).await?;
         let response = LeaseKeepAliveResponse::decode(response);
         response.map(|response| response.ttl).map_err(|error| malformed_response(&error))
+    }
+
+    /// Sends a request, and a second one on a new connection if the response is late: a firewall
+    /// may have dropped the pooled connections without notice. Returns the first response.
+    async fn request(
+        &self,
+        path: &'static str,
+        content_type: &'static str,
+        body: Bytes,
+    ) -> Result<Bytes, PeerError> {
+        let request = || peer_request(&self.shared, path, content_type, body.clone());
+        let repeated = async {
+            tokio::time::sleep(REPEAT_AFTER).await;
+            if let Some(peer) = self.shared.peer(self.member) {
+                peer.pool.close_idle();
+            }
+            Box::pin(self.shared.request(self.member, request)).await
+        };
+        let response = tokio::select! {
+            response = self.shared.request(self.member, request) => response,
+            response = repeated => response,
+        };
+        response.map_err(peer_error)
     }
 }
 

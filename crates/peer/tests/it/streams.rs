@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use crate::fake_member::FakeMember;
 use crate::http_api::peer_headers;
 use crate::member::{
-    CONNECTION_TIMEOUT, Member, Settings, TEST_TIMEOUT, TOKEN, bind_free_port, sleep_briefly,
-    wait_until,
+    CONNECTION_TIMEOUT, Member, Settings, TEST_TIMEOUT, TOKEN, bind_free_port, runtime,
+    sleep_briefly, wait_until,
 };
 
 /// A member in a cluster with two fake members.
@@ -394,4 +394,17 @@ fn a_member_stops_if_one_other_has_removed_it_even_if_its_leader_has_not() {
     forced.close_stream("message");
     wait_until("the member to stop", || failure.borrow().is_some());
     assert!(matches!(failure.borrow().as_deref(), Some(node::Fatal::Removed)));
+}
+
+#[test]
+fn a_renewal_without_a_response_is_repeated_on_a_new_connection() {
+    let cluster = FakeCluster::new();
+    let (leader, request) = (&cluster.fakes[0], "POST /pintle/leases");
+    leader.set_response(request, "");
+    let renewal = cluster.member.transport().renew_lease(cluster.ids[0], 7);
+    let renewal = std::thread::spawn(|| runtime().block_on(renewal));
+    wait_until("a second request", || leader.requests(request).len() == 2);
+    assert_eq!(leader.requests(request)[1].body, 7_i64.to_be_bytes());
+    drop(cluster);
+    assert!(renewal.join().expect("the thread does not panic").is_err());
 }
