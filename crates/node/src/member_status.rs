@@ -56,6 +56,11 @@ impl MemberStatus {
         self.sync_micros.set((self.sync_micros.read() * 7 + micros) / 8);
     }
 
+    /// Returns the average duration of recent syncs of the log.
+    pub(crate) fn sync_duration(&self) -> Duration {
+        Duration::from_micros(self.sync_micros.read())
+    }
+
     /// Returns whether syncs of the log are short enough for a step to wait for them.
     pub(crate) fn has_fast_syncs(&self) -> bool {
         self.sync_micros.read() < FAST_SYNC_MICROS

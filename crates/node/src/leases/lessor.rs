@@ -50,9 +50,9 @@ impl SharedLessor {
 #[derive(Debug)]
 pub(crate) struct Lessor {
     pub(crate) expiry: LeaseExpiry,
-    /// Leases whose revoke is in the log but not applied. A follower with a faster disk may have
+    /// Leases whose revoke is committed but not applied. A follower with a faster disk may have
     /// acknowledged it already, so their renewals wait.
-    pub(crate) proposed_revokes: BTreeSet<LeaseId>,
+    pub(crate) committed_revokes: BTreeSet<LeaseId>,
     /// Whether this member is the only voter, which needs no confirmation.
     pub(crate) is_sole_voter: bool,
     /// Whether this member is transferring its leadership.
@@ -77,7 +77,7 @@ impl Lessor {
                 checkpoint_interval: takes_checkpoints.then_some(options.lease_checkpoint_interval),
                 ..LeaseExpiryOptions::default()
             }),
-            proposed_revokes: BTreeSet::new(),
+            committed_revokes: BTreeSet::new(),
             is_sole_voter: false,
             is_transferring: false,
             election_timeout: options.tick * options.election_ticks,
@@ -103,7 +103,7 @@ impl Lessor {
     /// Removes all deadlines and confirmations.
     pub(crate) fn demote(&mut self) {
         self.expiry.demote();
-        self.proposed_revokes.clear();
+        self.committed_revokes.clear();
         self.rounds.clear();
         (self.confirmed, self.needed_after) = (None, None);
     }
@@ -153,7 +153,7 @@ impl Lessor {
     fn move_deadline(&mut self, now: Duration, id: LeaseId) -> Renewal {
         // The revoke may be rejected.
         let renewal = self.expiry.renew(now.max(self.overlap_end), id);
-        if self.proposed_revokes.contains(&id) { Renewal::Expired } else { renewal }
+        if self.committed_revokes.contains(&id) { Renewal::Expired } else { renewal }
     }
 
     fn confirmed_recently(&mut self, arrived: Duration) -> Poll<()> {

@@ -112,7 +112,7 @@ impl RaftLoop {
         }
         self.handle_effect(applied.effect);
         if let Some(revoke) = &request.lease_revoke {
-            self.context.lessor.lock().proposed_revokes.remove(&state::LeaseId(revoke.id));
+            self.context.lessor.lock().committed_revokes.remove(&state::LeaseId(revoke.id));
             self.context.lessor.changed.notify_waiters();
         }
         if applied.needs_no_space_alarm {

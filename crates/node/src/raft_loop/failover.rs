@@ -7,7 +7,8 @@
 //!
 //! Three rules keep votes from being split repeatedly:
 //!
-//! - A member that has voted gives that election time to finish before it starts another one.
+//! - A member that has voted gives that election a whole election timeout, which slow disks may
+//!   need, unless it sees that the votes are split.
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
 
@@ -25,9 +26,6 @@ const MAX_JITTER: Duration = Duration::from_millis(40);
 const RETRY_INTERVAL: Duration = Duration::from_millis(30);
 /// Attempts before this member waits for the election timeout after all.
 const MAX_ATTEMPTS: u32 = 5;
-/// Time that an election gets after this member has voted: two round trips, and the fsyncs of the
-/// vote and of the new leader's first entry.
-const ELECTION_GRACE_PERIOD: Duration = Duration::from_millis(150);
 /// Number of times that a member gives up its own pre-vote for another member's. Without a limit, a
 /// member that cannot win would keep the others from trying.
 const MAX_YIELDS: u32 = 2;
@@ -38,12 +36,6 @@ pub(super) struct FastCampaign {
     at: Duration,
     attempts: u32,
     yields: u32,
-}
-
-impl FastCampaign {
-    pub(super) fn at(&self) -> Duration {
-        self.at
-    }
 }
 
 impl RaftLoop {
@@ -83,9 +75,14 @@ impl RaftLoop {
         }
     }
 
+    /// Returns the time of the scheduled campaign.
+    pub(super) fn campaign_at(&self) -> Option<Duration> {
+        Some(self.fast_campaign.as_ref()?.at.max(self.election_grace_until))
+    }
+
     pub(super) fn campaign_if_due(&mut self) {
-        let due = self.fast_campaign.as_mut().filter(|fast_campaign| fast_campaign.at <= self.now);
-        let Some(fast_campaign) = due else { return };
+        let is_due = self.campaign_at().is_some_and(|at| at <= self.now);
+        let Some(fast_campaign) = self.fast_campaign.as_mut().filter(|_| is_due) else { return };
         fast_campaign.attempts += 1;
         if fast_campaign.attempts > MAX_ATTEMPTS || self.leader().is_some() {
             self.fast_campaign = None;
@@ -97,9 +94,16 @@ impl RaftLoop {
         self.schedule_campaign(1);
     }
 
-    /// Gives the election that this member has just started time to finish.
-    pub(super) fn on_candidate(&mut self) {
-        self.election_grace_until = self.now + ELECTION_GRACE_PERIOD;
+    /// Gives the election in which this member has just voted, maybe for itself, time to finish.
+    pub(super) fn on_voted(&mut self) {
+        self.election_grace_until = self.now + self.options.election_timeout;
+    }
+
+    /// Schedules another election, after the time in which the remaining votes should arrive.
+    fn on_split_vote(&mut self) {
+        let syncs = self.context.member_status.sync_duration() * 2;
+        let end = self.now + RETRY_INTERVAL * 2 + syncs;
+        self.election_grace_until = self.election_grace_until.min(end);
         self.schedule_campaign(2);
     }
 
@@ -110,26 +114,22 @@ impl RaftLoop {
         self.leader().is_none() && self.now < self.election_grace_until
     }
 
-    /// Schedules this member's own campaign after a vote or pre-vote request of another member.
-    pub(super) fn on_vote_request(&mut self, from: NodeId, vote_request: VoteRequest) {
+    /// Schedules this member's own campaign after a message of another member.
+    pub(super) fn on_vote_message(&mut self, from: NodeId, vote_message: VoteMessage) {
         if self.leader().is_some() {
             return;
         }
         let status = self.parts.raft.status();
         let role = status.soft_state.role;
-        match vote_request {
-            // The winner is heard from after one fsync and one round trip.
-            VoteRequest::Vote if status.hard_state.vote == Some(from) => {
-                self.election_grace_until = self.now + ELECTION_GRACE_PERIOD;
-                self.schedule_campaign(3);
-            }
-            VoteRequest::Vote => {}
+        match vote_message {
+            VoteMessage::Vote if status.hard_state.vote == Some(from) => self.on_voted(),
+            VoteMessage::Vote | VoteMessage::Rejection => self.on_split_vote(),
             // Rejected, as this member has the longer log: it must be a candidate itself.
-            VoteRequest::PreVote(last) if !self.parts.raft.is_up_to_date(last) => {
+            VoteMessage::PreVote(last) if !self.parts.raft.is_up_to_date(last) => {
                 self.schedule_campaign(0);
             }
-            VoteRequest::PreVote(_) if role == StateRole::Follower => self.schedule_campaign(2),
-            VoteRequest::PreVote(_) => self.yield_to(from),
+            VoteMessage::PreVote(_) if role == StateRole::Follower => self.schedule_campaign(2),
+            VoteMessage::PreVote(_) => self.yield_to(from),
         }
     }
 
@@ -157,19 +157,22 @@ impl RaftLoop {
     }
 }
 
-/// A request of another member for a vote or a pre-vote.
+/// A message of another member in an election.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum VoteRequest {
+pub(super) enum VoteMessage {
     Vote,
     /// A pre-vote, with the last entry of the sender's log.
     PreVote(EntryId),
+    /// The refusal to vote for this member.
+    Rejection,
 }
 
-impl VoteRequest {
+impl VoteMessage {
     pub(super) fn of<P>(body: &Body<P>) -> Option<Self> {
         match body {
             Body::Vote { .. } => Some(Self::Vote),
             Body::PreVote { last } => Some(Self::PreVote(*last)),
+            Body::VoteResp { reject: true, .. } => Some(Self::Rejection),
             _ => None,
         }
     }

@@ -1,5 +1,6 @@
 //! The work of the raft loop for leases: confirmations of the leader, expiry and checkpoints.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use proto::Message as _;
@@ -24,7 +25,7 @@ const LEASE_BATCH: usize = 1000;
 /// The first byte of an encoded request to revoke a lease: field 9, with a length.
 const REVOKE_TAG: u8 = (9 << 3) | 2;
 
-/// The times at which work for leases is due.
+/// The times and log indexes at which work for leases is due.
 #[derive(Debug)]
 pub(super) struct LeaseSchedule {
     next_check: Duration,
@@ -34,12 +35,20 @@ pub(super) struct LeaseSchedule {
     checkpoint_index: Option<u64>,
     /// The time of the next search for stored checkpoints; `None` if there are none.
     next_cleanup: Option<Duration>,
+    /// Log index and lease of the revokes of this leader that are not committed yet.
+    proposed_revokes: VecDeque<(u64, LeaseId)>,
 }
 
 impl LeaseSchedule {
     pub(super) fn new(now: Duration) -> Self {
         let next_check = now + LEASE_CHECK_INTERVAL;
-        Self { next_check, confirmed: now, checkpoint_index: None, next_cleanup: Some(now) }
+        Self {
+            next_check,
+            confirmed: now,
+            checkpoint_index: None,
+            next_cleanup: Some(now),
+            proposed_revokes: VecDeque::new(),
+        }
     }
 
     /// Records that the state may have new checkpoints.
@@ -78,7 +87,7 @@ impl RaftLoop {
     }
 
     /// Records the revokes among the new entries of a leader.
-    pub(super) fn record_proposed_revokes(&self, entries: &[Entry<Payload>]) {
+    pub(super) fn record_proposed_revokes(&mut self, entries: &[Entry<Payload>]) {
         for entry in entries {
             if let EntryBody::Normal(Payload { encoded, .. }) = &entry.body
                 && encoded.starts_with(&[REVOKE_TAG])
@@ -86,8 +95,23 @@ impl RaftLoop {
                 && let Ok(request) = InternalRaftRequest::decode(encoded.clone())
                 && let Some(revoke) = request.lease_revoke
             {
-                self.context.lessor.lock().proposed_revokes.insert(LeaseId(revoke.id));
+                self.leases.proposed_revokes.push_back((entry.id.index.0, LeaseId(revoke.id)));
             }
+        }
+    }
+
+    /// Tells the lessor of committed revokes and of a transfer, before other members hear of them.
+    pub(super) fn update_lessor(&mut self) {
+        if !self.leads() {
+            return;
+        }
+        let status = self.parts.raft.status();
+        let is_committed = |(index, _): &mut (u64, LeaseId)| *index <= status.hard_state.commit.0;
+        while let Some((_, id)) = self.leases.proposed_revokes.pop_front_if(is_committed) {
+            self.context.lessor.lock().committed_revokes.insert(id);
+        }
+        if status.transferee.is_some() {
+            self.context.lessor.lock().is_transferring = true;
         }
     }
 

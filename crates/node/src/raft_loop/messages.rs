@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft::{Body, Message, NodeId, SnapshotStatus, StepError};
 
 use super::RaftLoop;
-use super::failover::VoteRequest;
+use super::failover::VoteMessage;
 use crate::queue::PeerEvent;
 use crate::snapshot::{SnapshotInfo, SnapshotMessage};
 use crate::wire::{self, Payload};
@@ -75,8 +75,8 @@ impl RaftLoop {
             return self.hold_forwarded(message);
         }
         let (from, name) = (message.from, message.body.name());
-        let vote_request = VoteRequest::of(&message.body);
-        if matches!(vote_request, Some(VoteRequest::PreVote(_))) && self.is_election_pending() {
+        let vote_message = VoteMessage::of(&message.body);
+        if matches!(vote_message, Some(VoteMessage::PreVote(_))) && self.is_election_pending() {
             return;
         }
         match self.parts.raft.step(message) {
@@ -86,8 +86,8 @@ impl RaftLoop {
                 tracing::debug!(%from, message = name, %error, "message was not taken");
             }
         }
-        if let Some(vote_request) = vote_request {
-            self.on_vote_request(from, vote_request);
+        if let Some(vote_message) = vote_message {
+            self.on_vote_message(from, vote_message);
         }
     }
 

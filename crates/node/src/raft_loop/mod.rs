@@ -324,9 +324,7 @@ impl RaftLoop {
         for read in ready.read_states.drain(..) {
             self.round_confirmed(read.index.0, &read.context.encoded);
         }
-        if self.parts.raft.status().transferee.is_some() {
-            self.context.lessor.lock().is_transferring = true;
-        }
+        self.update_lessor();
         // A leader sends its messages before it appends the entries itself.
         self.send(&mut ready.messages);
         let conf_change = ready
@@ -360,6 +358,7 @@ impl RaftLoop {
             metrics::LEADER_CHANGES.inc();
             self.context.member_log().leader_elected(leader, term);
             self.fast_campaign = None;
+            self.election_grace_until = self.now;
         }
         if leader == 0 && before != 0 {
             self.context.member_log().leader_lost(before, term);
@@ -381,7 +380,7 @@ impl RaftLoop {
         }
         match soft_state.role {
             StateRole::PreCandidate => self.schedule_campaign(1),
-            StateRole::Candidate => self.on_candidate(),
+            StateRole::Candidate => self.on_voted(),
             // A leader that steps down may be the one with the longest log.
             StateRole::Follower if self.fast_campaign.is_none() => self.schedule_campaign(1),
             StateRole::Follower | StateRole::Leader => {}
@@ -468,8 +467,7 @@ impl RaftLoop {
 
     /// Returns the time of the next step that is due without input.
     pub(crate) fn wake_at(&self) -> Duration {
-        let also =
-            [self.fast_campaign.as_ref().map(FastCampaign::at), self.give_up_at, self.stop_at];
+        let also = [self.campaign_at(), self.give_up_at, self.stop_at];
         also.into_iter().flatten().fold(self.next_tick, Duration::min)
     }
 

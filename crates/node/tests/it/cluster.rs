@@ -264,6 +264,29 @@ fn watch_of(key: &'static str) -> mvcc::WatchCreate {
 }
 
 #[test]
+fn a_slow_election_is_not_overtaken_by_another_one() {
+    let mut cluster = TestCluster::new(3);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    let old = cluster.leader().expect("there is a leader");
+    let new = (old + 1) % 3;
+    let term =
+        |it: &TestCluster| it.members[new].stepped.as_ref().unwrap().raft().hard_state.term.0;
+    let (before, id) = (term(&cluster), cluster.member(new).member_id());
+    cluster.member(old).transfer(id);
+    cluster.run_until("a candidate", |cluster| term(cluster) > before);
+    // First the voters wait for their disks, then the candidate.
+    for is_candidate_slow in [false, true] {
+        for (number, member) in cluster.members.iter_mut().enumerate() {
+            member.is_paused = (number == new) == is_candidate_slow;
+        }
+        (0..40).for_each(|_| cluster.step());
+    }
+    cluster.members[new].is_paused = false;
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    assert_eq!((cluster.leader(), term(&cluster)), (Some(new), before + 1));
+}
+
+#[test]
 fn puts_succeed_on_every_member() {
     let mut cluster = TestCluster::new(3);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());

@@ -128,14 +128,22 @@ fn renewals_are_answered_at_once_and_write_no_entries() {
 }
 
 #[test]
-fn a_lease_is_not_renewed_once_its_revoke_is_in_the_log_of_the_leader() {
+fn a_leader_with_a_slow_disk_renews_a_lease_until_its_revoke_is_committed() {
     let mut cluster = cluster_with_lease(3, "3.7.0", 60);
     advance(&mut cluster, Duration::from_secs(1));
     let leader = cluster.leader().expect("there is a leader");
     let lease_revoke = Some(LeaseRevokeRequest { id: LEASE.0 });
     cluster.member(leader).propose(InternalRaftRequest { lease_revoke, ..Default::default() });
-    cluster.step();
-    assert_eq!(stored_remaining_ttls(&cluster).len(), 3, "all members still have the lease");
+    cluster.member(leader).sync_inline(false);
+    cluster.members[leader].is_paused = true;
+    for expected in [Poll::Ready(Ok(Some(60))), Poll::Pending] {
+        let now = cluster.members[leader].clock.now();
+        cluster.member(leader).step(now).expect("the step succeeds");
+        assert!(cluster.member(leader).views().leases.lease(LEASE).is_some());
+        assert_eq!(cluster.member(leader).renew_lease(LEASE.0).poll(), expected);
+        advance(&mut cluster, STEP * 2);
+    }
+    cluster.members[leader].is_paused = false;
     assert_eq!(renew(&mut cluster).0, None);
 }
 
