@@ -50,6 +50,8 @@ impl LocalClient {
     }
 
     pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
+        #[cfg(test)]
+        test_reads::begin().await;
         let handler = |services, caller, bytes| {
             let reply = kv::range(services, caller, bytes);
             Box::pin(async { reply.await?.into_message() }) as _
@@ -141,4 +143,32 @@ fn without_code(status: Status) -> Status {
 
 fn client_error(failure: node::Error) -> Status {
     without_code(failure.into())
+}
+
+/// Pauses in reads. In a cluster, a call can be cancelled while its read waits for a quorum; the
+/// sole voter of a test would answer at once.
+#[cfg(test)]
+pub(super) mod test_reads {
+    use std::cell::Cell;
+    use std::pin::Pin;
+    use std::task::Poll;
+
+    thread_local! {
+        static HAS_BEGUN: Cell<bool> = const { Cell::new(false) };
+    }
+
+    pub(super) async fn begin() {
+        HAS_BEGUN.set(true);
+        tokio::task::yield_now().await;
+    }
+
+    /// Runs a call until it begins its next read. Returns its result if it ends before that.
+    pub(crate) async fn run_to_next<F: Future>(mut call: Pin<&mut F>) -> Option<F::Output> {
+        HAS_BEGUN.set(false);
+        std::future::poll_fn(|cx| match call.as_mut().poll(cx) {
+            Poll::Pending if HAS_BEGUN.get() => Poll::Ready(None),
+            polled => polled.map(Some),
+        })
+        .await
+    }
 }

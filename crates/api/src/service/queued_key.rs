@@ -198,7 +198,70 @@ async fn delete_key(client: LocalClient, key: Bytes, create_revision: i64) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use proto::v3electionpb::CampaignRequest;
+    use proto::v3lockpb::LockRequest;
+
     use super::*;
+    use crate::auth::TestMember;
+    use crate::rpc::Caller;
+    use crate::service::local_client::test_reads;
+    use crate::service::{Services, election, encode, lock};
+
+    /// Cancels a call in each of its reads, after the key before its own has been deleted.
+    async fn cancel_in_each_read<Call: Future<Output = Result<Bytes, Status>>>(
+        start: impl Fn(Arc<Services>, Bytes, i64) -> Call,
+    ) {
+        let member = TestMember::new().await;
+        let client = LocalClient::new(Arc::clone(&member.services), Caller::default());
+        let write = async |op| {
+            let request = TxnRequest { success: vec![op], ..TxnRequest::default() };
+            client.txn(&request).await.expect("a single member has a quorum");
+        };
+        let runtime = tokio::runtime::Handle::current().metrics();
+        let older = Bytes::from("name/older");
+        for reads in 1.. {
+            let lease = client.lease_or_new(0).await.expect("a lease is granted");
+            let own_key = get_key(&queue_key(&queue_prefix(b"name"), lease));
+            let has_key = async || client.range(&own_key).await.expect("readable").count == 1;
+            write(put_op(&older, Bytes::new(), 0)).await;
+            let mut call = Box::pin(start(Arc::clone(&member.services), "name".into(), lease));
+            for _ in 0..reads {
+                let reply = test_reads::run_to_next(call.as_mut()).await;
+                assert!(has_key().await);
+                if let Some(reply) = reply {
+                    reply.expect("the call wins");
+                    assert_eq!(reads, 3, "it reads the older keys and its own, then ends");
+                    return member.stop();
+                }
+                write(delete_op(&older)).await;
+            }
+            let tasks = runtime.num_alive_tasks();
+            drop(call);
+            while runtime.num_alive_tasks() > tasks {
+                tokio::task::yield_now().await;
+            }
+            assert!(!has_key().await, "the key is left in read {reads}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_campaign_that_is_cancelled_as_it_wins_leaves_no_key() {
+        cancel_in_each_read(|services, name, lease| {
+            let request = CampaignRequest { name, lease, value: Bytes::new() };
+            election::campaign(services, Caller::default(), encode(&request))
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_lock_that_is_cancelled_as_it_wins_leaves_no_key() {
+        cancel_in_each_read(|services, name, lease| {
+            lock::lock(services, Caller::default(), encode(&LockRequest { name, lease }))
+        })
+        .await;
+    }
 
     #[test]
     fn a_key_is_the_name_and_the_lease_id_in_hexadecimal() {
