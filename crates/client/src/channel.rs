@@ -49,7 +49,7 @@ pub enum RetryPolicy {
     /// The call changes nothing, so it is retried if the connection was lost or the server is
     /// unavailable.
     Repeatable,
-    /// The call is retried only if it was not sent.
+    /// The call is retried only if it was not sent, or if a learner has refused it.
     NonRepeatable,
 }
 
@@ -162,6 +162,9 @@ impl Channel {
             attempt += 1;
             let endpoint_count = self.inner.subchannels().len();
             let max_attempts = match &error {
+                // Concurrent calls share the rotation, so one call may meet a learner repeatedly.
+                _ if endpoint_count > 1 && error.is_from_learner() => MAX_ATTEMPTS,
+                _ if retry_policy == RetryPolicy::NonRepeatable => 0,
                 Error::Lost(_) => MAX_ATTEMPTS,
                 Error::Status { code: Error::UNAVAILABLE, message } if message == NO_LEADER => {
                     endpoint_count
@@ -169,7 +172,7 @@ impl Channel {
                 Error::Status { code: Error::UNAVAILABLE, .. } => MAX_ATTEMPTS,
                 _ => 0,
             };
-            if retry_policy == RetryPolicy::NonRepeatable || attempt >= max_attempts {
+            if attempt >= max_attempts {
                 return Err(error);
             }
             if attempt % endpoint_count.max(1) == 0 {

@@ -132,7 +132,8 @@ impl Client {
         Ok(Watch::new(call, keepalive, connection))
     }
 
-    /// Makes a unary call. It is repeated with a new token if the server asks for one.
+    /// Makes a unary call. It is repeated with a new token if the server asks for one, and at the
+    /// next endpoint if a learner refuses it.
     pub async fn unary<Reply: Message + Default>(
         &mut self,
         path: &str,
@@ -143,6 +144,7 @@ impl Client {
                 Err(error) if self.options.user.is_some() && error.needs_new_token() => {
                     self.connection = None;
                 }
+                Err(error) if self.endpoints.len() > 1 && error.is_from_learner() => {}
                 result => return result,
             }
         }

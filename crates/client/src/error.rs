@@ -87,6 +87,12 @@ impl Error {
         matches!(self, Error::Status { code, .. } if !RETRYABLE.contains(code))
     }
 
+    /// Returns true if a learner has refused the call without executing it.
+    pub fn is_from_learner(&self) -> bool {
+        const MESSAGE: &str = "etcdserver: rpc not supported for learner";
+        matches!(self, Error::Status { message, .. } if message == MESSAGE)
+    }
+
     /// Returns true if the call was not executed, and may succeed after a new authentication.
     pub fn needs_new_token(&self) -> bool {
         const MESSAGES: [&str; 3] = [
@@ -113,6 +119,7 @@ impl Error {
         match self {
             Error::Status { code, .. } => {
                 matches!(*code, Error::UNAUTHENTICATED | Error::UNAVAILABLE)
+                    || self.is_from_learner()
             }
             Error::Lost(_) | Error::Timeout | Error::Unreachable { .. } => true,
             Error::Authentication(_) | Error::Endpoint { .. } | Error::Canceled(_) => false,

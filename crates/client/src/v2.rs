@@ -96,6 +96,25 @@ impl V2Client {
         V2Client { response_timeout, ..self }
     }
 
+    /// Returns a client for each of the endpoints.
+    pub fn per_endpoint(&self) -> Vec<V2Client> {
+        let client = |endpoint: &Endpoint| V2Client {
+            endpoints: vec![endpoint.clone()],
+            tls: self.tls.clone(),
+            proxy: self.proxy.clone(),
+            authorization: self.authorization.clone(),
+            response_timeout: self.response_timeout,
+            next_endpoint: AtomicUsize::new(0),
+            idle: Mutex::default(),
+        };
+        self.endpoints.iter().map(client).collect()
+    }
+
+    /// Returns the index of the endpoint that has answered last.
+    pub fn current_endpoint(&self) -> usize {
+        self.next_endpoint.load(Ordering::Relaxed)
+    }
+
     /// Adds endpoints that are used when none of the others can be reached. Invalid ones, and those
     /// that the client already has, are ignored.
     pub fn add_endpoints(&mut self, endpoints: &[String]) {

@@ -40,7 +40,7 @@ pub(super) struct Response {
 }
 
 /// An HTTP proxy.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Proxy {
     endpoint: Endpoint,
     authorization: Option<HeaderValue>,
