@@ -82,7 +82,7 @@ impl Client {
         Client { deadline: Some(deadline), ..self }
     }
 
-    /// Returns a client whose calls with several messages fail if there is no leader.
+    /// Returns a client whose calls are refused by a member without a leader.
     pub(crate) fn requiring_leader(self) -> Client {
         Client { requires_leader: true, ..self }
     }
@@ -133,7 +133,8 @@ impl Client {
         self.limit(async {
             let mut retries = 0;
             let reply = loop {
-                let metadata = self.metadata().await?;
+                let require_leader = self.requires_leader;
+                let metadata = Metadata { require_leader, ..self.metadata().await? };
                 match self.channel.unary(path, &metadata, &request, retry_policy).await {
                     Err(error) if retries < MAX_LOGIN_RETRIES && self.login.can_resolve(&error) => {
                         retries += 1;

@@ -33,6 +33,7 @@ mod position_key;
 mod program;
 mod quoted;
 mod settings;
+mod source_processes;
 mod srv_endpoints;
 mod streams;
 #[cfg(test)]

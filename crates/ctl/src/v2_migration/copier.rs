@@ -199,6 +199,7 @@ impl Copier {
             if !resync || position.directory != stored.directory {
                 position.check_source(&stored, target.records())?;
                 position.index = stored.index;
+                position.processes = stored.processes;
             }
             position.diverged = stored.diverged || resync;
         }
@@ -211,11 +212,13 @@ impl Copier {
     pub(super) async fn follow(&mut self) -> Result<Infallible, Failure> {
         let mut has_gap = false;
         loop {
+            let processes = self.source.processes.read().await;
             let tree = self.source.read().await?;
             // The source may forget these changes while the files are compared and copied.
             let changes = Changes::read(&self.source, tree.index);
             let is_first = self.position.index.is_none();
             self.check_history(&tree, has_gap).await?;
+            self.store_processes(processes).await?;
             self.copy_tree(&tree).await?;
             if is_first || has_gap {
                 self.report(&format!("copied {}", count(tree.files.len())));
@@ -258,7 +261,9 @@ impl Copier {
             reason = match never_removed {
                 Some(paths) if paths.is_empty() => None,
                 Some(paths) => Some(format!("no event has deleted {}", examples(&paths))),
-                None => evidence.doubt(was_connected),
+                None => evidence.doubt(
+                    was_connected || self.source.processes.has_any(&self.position.processes).await,
+                ),
             };
         }
         let Some(reason) = reason else { return Ok(()) };
@@ -283,6 +288,12 @@ impl Copier {
             self.commit_position().await?;
         }
         Ok(())
+    }
+
+    /// Stores the processes that were read before a tree whose history was checked.
+    async fn store_processes(&mut self, processes: Vec<String>) -> Result<(), Failure> {
+        self.position.processes = processes;
+        self.commit_position().await
     }
 
     async fn commit_position(&mut self) -> Result<(), Failure> {

@@ -48,19 +48,23 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns a reason not to delete the vanished copies, for which there are no events any more.
-    /// With `was_connected`, clients may have replaced all files.
-    pub(super) fn doubt(&self, was_connected: bool) -> Option<String> {
+    /// `has_kept_running` is true if a member of the source has run since the position was stored.
+    pub(super) fn doubt(&self, has_kept_running: bool) -> Option<String> {
         let Evidence { tree, copies, position, .. } = self;
         let covered = position.index.unwrap_or(0);
         let mut files = tree.files.iter();
         let skipped = files.find(|(path, it)| it.index <= covered && !copies.contains_key(*path));
-        let has_old_file = self.own_copies().any(|(path, _)| tree.files.contains_key(path));
         if position.diverged {
             Some("an earlier run has found that".to_owned())
         } else if let Some((path, _)) = skipped {
             Some(format!("the copied index {covered} did not have {path}"))
-        } else if tree.files.is_empty() || !(has_old_file || was_connected) {
+        } else if tree.files.is_empty() {
             Some(format!("it has none of the copied keys: {}", examples(&self.vanished())))
+        } else if !has_kept_running {
+            let paths = examples(&self.vanished());
+            Some(format!(
+                "it lacks {paths}, the events are gone, and all members may have restarted"
+            ))
         } else {
             None
         }
@@ -89,7 +93,7 @@ mod tests {
             ("same index", 20, &[("/a", 5)], true, false),
             ("skipped write", 20, &[("/a", 7)], true, false),
             ("skipped file", 20, &[("/a", 5), ("/c", 8)], false, false),
-            ("only new files", 20, &[("/c", 12)], false, false),
+            ("only new files", 20, &[("/c", 12)], false, true),
             ("empty", 20, &[], false, false),
         ] {
             let file = |index| SourceFile { value: String::new(), index, ttl: None };
@@ -98,7 +102,8 @@ mod tests {
             let different = differs.then(|| "/a".to_owned()).into_iter().collect();
             let evidence =
                 Evidence { tree: &tree, copies: &copies, different, position: &position };
-            let reason = evidence.contradiction().or_else(|| evidence.doubt(false));
+            let reason = evidence.contradiction().or_else(|| evidence.doubt(true));
+            assert!(evidence.doubt(false).is_some(), "{case}");
             assert_eq!(reason.is_none(), is_accepted, "{case}: {reason:?}");
         }
     }

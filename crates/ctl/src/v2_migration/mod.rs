@@ -31,6 +31,7 @@ mod target;
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use client::{Client, Options, V2Client, V2Error};
@@ -82,7 +83,7 @@ impl Failure {
             // Internal errors, such as a timeout or an election.
             Failure::Source(V2Error::Api { code, .. }) => (300..400).contains(code),
             Failure::Target(client::Error::Status { .. }) => {
-                matches!(self, Failure::Target(error) if !error.is_permanent())
+                matches!(self, Failure::Target(error) if !error.is_permanent() || error.is_from_learner())
             }
             Failure::Target(error) => matches!(
                 error,
@@ -99,6 +100,8 @@ pub(crate) struct Migration {
     source: Arc<Source>,
     target: Options,
     target_prefix: String,
+    /// The number of clients that were created for the target.
+    attempts: AtomicUsize,
     /// Copy all keys of the source at the start, whatever its history is.
     resync: bool,
 }
@@ -112,11 +115,21 @@ impl Migration {
         resync: bool,
     ) -> Migration {
         let source = Arc::new(Source::new(source, directory));
-        Migration { source, target, target_prefix: target_prefix.to_owned(), resync }
+        Migration {
+            source,
+            target,
+            target_prefix: target_prefix.to_owned(),
+            attempts: AtomicUsize::new(0),
+            resync,
+        }
     }
 
     fn target(&self) -> Result<Target, Failure> {
-        Ok(Target::new(Client::new(self.target.clone())?, &self.target_prefix))
+        // Each attempt begins at another endpoint: a member may accept connections but not answer.
+        let mut options = self.target.clone();
+        let first = self.attempts.fetch_add(1, Ordering::Relaxed) % options.endpoints.len().max(1);
+        options.endpoints.rotate_left(first);
+        Ok(Target::new(Client::new(options)?, &self.target_prefix))
     }
 
     async fn open(&self, resync: bool) -> Result<Copier, Failure> {

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Failure;
+use crate::source_processes::SourceProcesses;
 
 /// Upper limit of changes that are read before they are applied.
 const MAX_CHANGES_AHEAD: usize = 50_000;
@@ -22,6 +23,8 @@ const MAX_CHANGES_AHEAD: usize = 50_000;
 const MAX_POLLS: usize = 16;
 /// Pause after a request for events that the server has ended without one.
 const EMPTY_POLL_PAUSE: Duration = Duration::from_millis(100);
+/// The time without events after which the member must show that it still has a quorum.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const KEY_NOT_FOUND: u32 = 100;
 const NOT_A_DIRECTORY: u32 = 104;
 const UNAUTHORIZED: u32 = 110;
@@ -36,6 +39,7 @@ const PAST_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct Source {
     client: V2Client,
+    pub(super) processes: SourceProcesses,
     /// The path of the directory; empty for the root.
     directory: String,
 }
@@ -97,7 +101,7 @@ impl Source {
     pub(super) fn new(client: V2Client, directory: &str) -> Source {
         let elements = directory.split('/').filter(|element| !element.is_empty());
         let directory = elements.map(|element| format!("/{element}")).collect();
-        Source { client, directory }
+        Source { processes: SourceProcesses::new(&client), client, directory }
     }
 
     /// Returns the path of the directory.
@@ -291,18 +295,35 @@ impl Source {
         Ok(Some((event, store_index)))
     }
 
+    /// Waits until an endpoint fails. The watch of a frozen or cut-off member just stays silent.
+    async fn wait_for_failure(&self, endpoint: usize) -> V2Error {
+        while self.client.current_endpoint() == endpoint {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            // The reply for a missing key is short.
+            if let Err(error) = self.get("/_pintle-probe", false).await {
+                return error;
+            }
+        }
+        V2Error::Unreachable("a member has stopped answering".to_owned())
+    }
+
     /// Sends all changes after an index. Returns the error that ends this.
     async fn read_changes(&self, after: u64, sender: &mpsc::Sender<SourceChange>) -> V2Error {
         let numbered_poll = |index| async move { (index, self.poll(index).await) };
         let mut next = after + 1;
         let mut last_poll = after;
+        let endpoint = self.client.current_endpoint();
         let mut polls = FuturesOrdered::new();
         loop {
             if polls.is_empty() {
                 last_poll = next;
                 polls.push_back(numbered_poll(next));
             }
-            let (event, store_index) = match polls.next().await {
+            let reply = tokio::select! {
+                reply = polls.next() => reply,
+                error = self.wait_for_failure(endpoint) => return error,
+            };
+            let (event, store_index) = match reply {
                 Some((index, _)) if index < next => continue,
                 Some((_, Ok(Some(found)))) => found,
                 Some((_, Err(error))) => return error,

@@ -26,7 +26,7 @@ use super::Failure;
 use crate::key_range::key_after;
 use crate::position_key::{Commit, PositionKey, delete, has_revision, put};
 
-/// The version of the position. Version 0 lacks `version` and `diverged`.
+/// The version of the position. Version 0 lacks `version`, `diverged` and `processes`.
 const VERSION: u32 = 1;
 /// Keys per request if only names are read.
 const KEYS_PER_PAGE: i64 = 10_000;
@@ -59,6 +59,9 @@ pub(super) struct Position {
     /// The last run has stopped because the source had another history.
     #[serde(default)]
     pub(super) diverged: bool,
+    /// The start times of members of the source that had the copied history.
+    #[serde(default)]
+    pub(super) processes: Vec<String>,
 }
 
 impl Position {
@@ -71,6 +74,7 @@ impl Position {
             index: None,
             finished: false,
             diverged: false,
+            processes: Vec::new(),
         }
     }
 

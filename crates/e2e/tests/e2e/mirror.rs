@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use e2e::{
-    Client, CommandOutput, Member, RunningCommand, Server, TempDir, all_keys, member_flags,
-    wait_until,
+    Client, Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, all_keys,
+    member_flags, wait_until,
 };
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
-    LeaseTimeToLiveRequest, PutRequest, RequestOp, TxnRequest,
+    LeaseTimeToLiveRequest, PutRequest, RequestOp, StatusRequest, TxnRequest,
 };
 use proto::mvccpb::KeyValue;
 
@@ -301,6 +301,45 @@ fn a_compaction_does_not_hide_a_restore_or_a_wipe() {
         clusters.drain(&["--prefix=a/"], 1, "wiped, restored or replaced");
         clusters.wait_for_names(&["a/1", "a/2"]);
     }
+}
+
+#[test]
+fn a_new_history_with_the_same_first_keys_deletes_nothing() {
+    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    put_each(&clusters.from, &["a", "b"]);
+    clusters.drain(&[], 0, "");
+    clusters.replace_source(None, &["a", "c", "c", "c"]);
+    compact(&clusters.from);
+    clusters.drain(&[], 1, r#"it lacks the key "b""#);
+    clusters.wait_for_names(&["a", "b"]);
+    clusters.drain(&["--resync"], 0, "");
+    clusters.wait_for_names(&["a", "c"]);
+}
+
+#[test]
+fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
+    let Some(pintle) = Server::pintle() else { return };
+    let flags = ["--strict-reconfig-check=false"];
+    let mut cluster = Cluster::start("mirror", &[&pintle; 3], &flags).unwrap();
+    let learner = cluster.add_member(&pintle, true).unwrap();
+    let endpoints = [learner, 0, 1, 2].map(|index| cluster.member(index).endpoint()).join(",");
+    let mut command = Command::new(&pintle.path);
+    command.args(["ctl", "--endpoints", &endpoints, "make-mirror"]);
+    command.args(["--prefix=a/", "--dest-prefix=b/", &endpoints]);
+    let mirror = RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap();
+    let is_copied = |name: &str| {
+        cluster.call(0, &put(&format!("a/{name}"), "1", 0)).ok()?;
+        let keys = cluster.call(0, &all_keys(0)).ok()?.kvs;
+        keys.into_iter().find(|kv| kv.key == format!("b/{name}"))
+    };
+    assert!(wait_until(TIMEOUT, || is_copied("1")).is_some(), "{}", mirror.stderr());
+    cluster.isolate(2);
+    let has_no_leader = || cluster.call(2, &StatusRequest {}).ok().filter(|it| it.leader == 0);
+    wait_until(TIMEOUT, has_no_leader).expect("the member is cut off");
+    assert!(wait_until(TIMEOUT * 4, || is_copied("2")).is_some(), "{}", mirror.stderr());
+    mirror.interrupt().unwrap();
+    command.arg("--drain");
+    expect(RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap(), 0, "");
 }
 
 #[test]

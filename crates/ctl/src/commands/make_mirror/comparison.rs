@@ -70,8 +70,8 @@ pub(super) struct Comparison {
     deleted: KeyCount,
     /// A key is missing, and no lease explains that.
     has_skipped_key: bool,
-    /// The source still has a key that existed at the position.
-    pub(super) has_old_key: bool,
+    /// A member of the source has been running since the position was stored.
+    pub(super) has_kept_running: bool,
     /// The revision of the source has grown faster than its log.
     pub(super) has_shorter_log: bool,
 }
@@ -87,8 +87,6 @@ impl Comparison {
             return;
         };
         let is_own = position.written.contains(copy.mod_revision);
-        let is_old = |key: &KeyValue| key.create_revision <= position.revision;
-        self.has_old_key |= is_own && pair.key.as_ref().is_some_and(is_old);
         let count = match &pair.key {
             Some(key) if key.value == copy.value && (is_own || key.lease == copy.lease) => return,
             Some(key) if !is_own && (key.mod_revision < position.start || pair.is_pending) => {
@@ -125,8 +123,10 @@ impl Comparison {
             Some("its raft index is too low for its revision".to_owned())
         } else if self.has_skipped_key {
             Some(format!("its revision {revision} has more than the copied one: {missing}"))
-        } else if deleted.count > 0 && !self.has_old_key {
-            Some(format!("it has no key of revision {revision} left, and lacks {deleted}"))
+        } else if deleted.count > 0 && !self.has_kept_running {
+            Some(format!(
+                "it lacks {deleted}, the events are compacted, and all members may have restarted"
+            ))
         } else {
             None
         }
@@ -191,14 +191,15 @@ mod tests {
     }
 
     #[test]
-    fn a_compacted_source_is_accepted_if_it_has_an_old_key() {
+    fn a_compacted_source_deletes_copies_only_if_it_has_kept_running() {
         for seed in 0..2000 {
             let (mut random, mut history) = (Random::new(seed), Vec::new());
             extend(&mut history, 21, &mut random);
             let (mut comparison, mut position) = compare(&history[10], &history[20], 20);
-            if history[20].values().any(|key| key.create_revision <= 10) {
-                assert_eq!(comparison.divergence(&position), None, "seed {seed}");
-            }
+            let has_all = history[10].keys().all(|name| history[20].contains_key(name));
+            assert_eq!(comparison.divergence(&position).is_none(), has_all, "seed {seed}");
+            comparison.has_kept_running = true;
+            assert_eq!(comparison.divergence(&position), None, "seed {seed}");
             let (empty, _) = compare(&history[10], &Keys::new(), 20);
             assert_eq!(empty.divergence(&position).is_none(), history[10].is_empty());
             (position.diverged, comparison.has_shorter_log) = (seed % 2 == 0, seed % 2 == 1);

@@ -47,7 +47,7 @@ impl Failure {
             | Failure::RevisionLost
             | Failure::PositionLost => true,
             Failure::Source(error) | Failure::Target(error) => match error {
-                CallError::Status { .. } => !error.is_permanent(),
+                CallError::Status { .. } => !error.is_permanent() || error.is_from_learner(),
                 CallError::Lost(_) | CallError::Timeout | CallError::Unreachable { .. } => true,
                 _ => false,
             },

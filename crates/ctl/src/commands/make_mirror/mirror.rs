@@ -55,6 +55,8 @@ pub(super) struct Mirror<'a> {
     is_open: bool,
     /// The copies were compared with the source, and nothing has put that in doubt since then.
     is_checked: bool,
+    /// No call to the source has failed since the copies were compared.
+    was_connected: bool,
     has_ordered_progress: bool,
     has_split: bool,
     /// The last transient error that was printed.
@@ -85,6 +87,7 @@ impl<'a> Mirror<'a> {
             end: None,
             is_open: false,
             is_checked: false,
+            was_connected: false,
             has_ordered_progress: false,
             has_split: false,
             reported: String::new(),
@@ -106,11 +109,12 @@ impl<'a> Mirror<'a> {
     /// Runs until a connection to the source breaks. Reads and watches would continue on the next
     /// one by themselves, but that may lead to another history.
     async fn run_while_connected(&mut self) -> Result<(), Failure> {
-        self.is_checked = false;
+        (self.is_checked, self.was_connected) = (false, false);
         let connection = self.source.connect().await?;
         let attempts = async {
             while let Err(error) = self.attempt().await {
                 self.is_checked &= matches!(error, Failure::Target(_));
+                self.was_connected &= matches!(error, Failure::Target(_) | Failure::Compacted);
                 self.wait_to_retry(error).await?;
             }
             Ok(())
@@ -159,7 +163,7 @@ impl<'a> Mirror<'a> {
             }
         }
         self.store_history().await?;
-        (self.is_checked, self.goal.resync) = (true, false);
+        (self.is_checked, self.was_connected, self.goal.resync) = (true, true, false);
         if self.position.next_key.is_some() {
             self.copy(has_copies).await?;
         }
@@ -235,7 +239,7 @@ impl<'a> Mirror<'a> {
     /// Stores the position with the facts that identify the source's history after a compaction.
     async fn store_history(&mut self) -> Result<(), Failure> {
         self.position.log = self.source.read_log_position().await?;
-        self.position.old_key = self.source.read_other_key().await?;
+        self.position.processes = self.source.processes.read().await;
         self.next_store = Instant::now() + STORE_INTERVAL;
         self.store_position().await
     }
@@ -379,9 +383,7 @@ impl<'a> Mirror<'a> {
         if self.position.revision >= self.position.start && self.newest < self.position.revision {
             return Err(Failure::RevisionLost);
         }
-        let has_first_other_key =
-            self.position.old_key.is_none() && self.source.read_other_key().await?.is_some();
-        if has_first_other_key || Instant::now() >= self.next_store {
+        if Instant::now() >= self.next_store {
             self.store_history().await?;
         }
         Ok(())

@@ -7,7 +7,8 @@
 //!
 //! Guarantee: before a mirror continues, and before `--drain` succeeds, the copies equal the source
 //! at the copied revision; if the source contradicts them, the mirror stops and changes none
-//! without `--resync`. If that revision is compacted, `comparison` decides by the evidence left.
+//! without `--resync`. If that revision is compacted, a copy without a lease is deleted only if a
+//! member of the source has kept running.
 //!
 //! Invariants:
 //!

@@ -1,11 +1,10 @@
 //! The stored state of a mirror.
 
-use proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use super::revisions::Revisions;
 
-/// The version of the format. Version 0 lacks `version`, `log`, `old_key` and `diverged`.
+/// The version of the format. Version 0 lacks `version`, `log`, `processes` and `diverged`.
 pub(super) const VERSION: u32 = 1;
 
 /// The progress of a copy. It is stored in a key of the target, with the writes that it
@@ -29,10 +28,9 @@ pub(super) struct Position {
     pub(super) written: Revisions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) log: Option<LogPosition>,
-    /// A key of the source outside of the prefix. It tells a cluster whose copied keys were all
-    /// deleted from one that was wiped.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) old_key: Option<KeyId>,
+    /// The start times of members of the source that had the copied history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) processes: Vec<String>,
     /// The last run has stopped because the source had another history.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) diverged: bool,
@@ -51,16 +49,6 @@ impl LogPosition {
     pub(super) fn can_precede(self, later: LogPosition) -> bool {
         let revisions = u64::try_from(later.revision.saturating_sub(self.revision)).unwrap_or(0);
         revisions <= later.index.saturating_sub(self.index)
-    }
-}
-
-/// The checksum of a key's name, and the revision of its creation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KeyId(u32, i64);
-
-impl KeyId {
-    pub(super) fn of(kv: &KeyValue) -> KeyId {
-        KeyId(crc32c::crc32c(&kv.key), kv.create_revision)
     }
 }
 

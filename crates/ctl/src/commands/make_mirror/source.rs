@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{Error as CallError, V2Client, V2Options};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
@@ -13,15 +13,16 @@ use proto::etcdserverpb::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
-use super::position::{KeyId, LogPosition};
+use super::position::LogPosition;
 use crate::commands::watch::watcher::Watcher;
-use crate::key_range::{NO_END, key_after, with_prefix};
+use crate::key_range::with_prefix;
+use crate::source_processes::SourceProcesses;
 use crate::{Client, Context, Error, Stream};
 
 /// The gRPC status code for a revision that is compacted, or that does not exist yet.
 const OUT_OF_RANGE: u32 = 11;
-/// Keys per request without values.
-const NAMES_PER_PAGE: i64 = 1000;
+/// The pause before a stream is opened at the next endpoint.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval of messages that keep proxies from closing an idle stream.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of requests for a status with an index that fits its revision, and the pause between.
@@ -37,26 +38,50 @@ pub(super) struct Source {
     range_end: Bytes,
     /// The time limit for finding out whether the cluster can be reached.
     timeout: Duration,
-    /// False if there can be no keys outside of the prefix, or the user may not read them.
-    reads_other_keys: bool,
+    pub(super) processes: SourceProcesses,
 }
 
 impl Source {
     pub(super) async fn new(context: &mut Context, prefix: &str) -> Result<Source, Error> {
-        let client = context.client_without_timeout().await?;
+        // A member that is cut off then refuses calls, and the next one is asked.
+        let client = context.client_without_timeout().await?.requiring_leader();
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());
         let timeout = context.flags().duration("command-timeout").to_std();
-        Ok(Source { client, first_key, range_end, timeout, reads_other_keys: !prefix.is_empty() })
+        let options = V2Options { tls: context.http_tls(true).await?, user: None, proxy: None };
+        let http = V2Client::new(context.endpoints().await?, options);
+        let http = http.map_err(|error| Error::bad_connection(error.to_string()))?;
+        let processes = SourceProcesses::new(&http.with_response_timeout(timeout));
+        Ok(Source { client, first_key, range_end, timeout, processes })
     }
 
     fn client_with_deadline(&self) -> Client {
         self.client.clone().with_deadline(Instant::now() + self.timeout)
     }
 
-    /// Opens a watch stream without watchers, for [`wait_for_disconnect`].
+    /// Opens a watch stream at a voter that has a leader, for [`wait_for_disconnect`].
     pub(super) async fn connect(&self) -> Result<Stream, Failure> {
-        let client = self.client_with_deadline();
-        client.stream("/etcdserverpb.Watch/Watch").await.map_err(Failure::Source)
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            match self.open_stream().await {
+                Err(error)
+                    if Instant::now() < deadline
+                        && (error.is_from_learner() || !error.is_permanent()) =>
+                {
+                    sleep(CONNECT_INTERVAL).await;
+                }
+                result => return result.map_err(Failure::Source),
+            }
+        }
+    }
+
+    /// Opens a stream, and waits until the member has answered the request for a watcher.
+    async fn open_stream(&self) -> Result<Stream, CallError> {
+        let mut stream = self.client_with_deadline().stream("/etcdserverpb.Watch/Watch").await?;
+        let request = WatchCreateRequest { key: self.first_key.clone(), ..Default::default() };
+        stream.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) })?;
+        let response = timeout(self.timeout, stream.next::<WatchResponse>()).await;
+        response.unwrap_or(Err(CallError::Timeout))?;
+        Ok(stream)
     }
 
     /// Reads the ID and the current revision of the cluster.
@@ -77,45 +102,6 @@ impl Source {
     ) -> Result<RangeResponse, Failure> {
         let range_end = self.range_end.clone();
         self.read(RangeRequest { key, range_end, revision, limit, ..Default::default() }).await
-    }
-
-    /// Returns the first key outside of the prefix, if the user may read it.
-    pub(super) async fn read_other_key(&mut self) -> Result<Option<KeyId>, Failure> {
-        for (key, end) in [(NO_END, self.first_key.clone()), (self.range_end.clone(), NO_END)] {
-            if let Some(kv) = self.read_other_names(key, end, 1).await?.kvs.first() {
-                return Ok(Some(KeyId::of(kv)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns true if a key of [`Source::read_other_key`] still exists.
-    pub(super) async fn has_key(&mut self, id: KeyId) -> Result<bool, Failure> {
-        let mut key = NO_END;
-        loop {
-            let page = self.read_other_names(key, NO_END, NAMES_PER_PAGE).await?;
-            let is_found = page.kvs.iter().any(|kv| KeyId::of(kv) == id);
-            match page.kvs.last() {
-                Some(last) if page.more && !is_found => key = key_after(&last.key),
-                _ => return Ok(is_found),
-            }
-        }
-    }
-
-    async fn read_other_names(
-        &mut self,
-        key: Bytes,
-        range_end: Bytes,
-        limit: i64,
-    ) -> Result<RangeResponse, Failure> {
-        let request = RangeRequest { key, range_end, limit, keys_only: true, ..Default::default() };
-        if self.reads_other_keys {
-            match self.read(request).await {
-                Err(error) if !error.is_transient() => self.reads_other_keys = false,
-                result => return result,
-            }
-        }
-        Ok(RangeResponse::default())
     }
 
     /// Returns the status of a member; `None` if the user may not read it.
@@ -166,7 +152,7 @@ impl Source {
             progress_notify: true,
             ..Default::default()
         };
-        Watcher::new(self.client.clone(), request)
+        Watcher::new(self.client.clone(), request).trying_other_members()
     }
 
     /// Returns true if the reply to a request for the progress of a watch comes after all events

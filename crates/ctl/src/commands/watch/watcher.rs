@@ -22,11 +22,17 @@ pub(in crate::commands) struct Watcher {
     /// The request, with the revision to continue at.
     request: WatchCreateRequest,
     stream: Option<Stream>,
+    tries_other_members: bool,
 }
 
 impl Watcher {
     pub(in crate::commands) fn new(client: Client, request: WatchCreateRequest) -> Watcher {
-        Watcher { client, request, stream: None }
+        Watcher { client, request, stream: None, tries_other_members: false }
+    }
+
+    /// Returns a watch that also continues if its member is a learner or has no leader.
+    pub(in crate::commands) fn trying_other_members(self) -> Watcher {
+        Watcher { tries_other_members: true, ..self }
     }
 
     /// Returns the next response with events, progress or the end of the watch. Dropping the future
@@ -43,7 +49,7 @@ impl Watcher {
                     self.advance(&response);
                     return response;
                 }
-                Err(error) if may_retry(&error) => {
+                Err(error) if may_retry(&error, self.tries_other_members) => {
                     self.stream = None;
                     sleep(RETRY_DELAY).await;
                 }
@@ -91,11 +97,13 @@ fn revision(response: &WatchResponse) -> i64 {
 }
 
 /// Returns true if the watch can continue on another connection.
-fn may_retry(error: &CallError) -> bool {
+fn may_retry(error: &CallError, tries_other_members: bool) -> bool {
     match error {
-        CallError::Status { code: UNAVAILABLE, message } => message != NO_LEADER,
+        CallError::Status { code: UNAVAILABLE, message } => {
+            tries_other_members || message != NO_LEADER
+        }
         CallError::Status { code: INTERNAL, .. } | CallError::Lost(_) => true,
-        _ => false,
+        _ => tries_other_members && error.is_from_learner(),
     }
 }
 

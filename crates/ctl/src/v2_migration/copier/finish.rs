@@ -19,10 +19,12 @@ impl Copier {
         quiet_time: Duration,
         skips_hidden: bool,
     ) -> Result<Comparison, Failure> {
+        let processes = self.source.processes.read().await;
         let first = self.source.read().await?;
         // The source may forget these changes during the comparison.
         let changes = Changes::read(&self.source, first.index);
         self.check_history(&first, false).await?;
+        self.store_processes(processes).await?;
         self.copy_tree(&first).await?;
         let comparison = self.compare(&first).await?;
         if !comparison.is_equal() {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use e2e::{
-    CertificateAuthority, Client, CommandOutput, Member, RunningCommand, Server, TempDir, in_path,
-    wait_until,
+    CertificateAuthority, Client, Cluster, CommandOutput, Member, RunningCommand, Server, TempDir,
+    in_path, wait_until,
 };
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, LeaseTimeToLiveRequest,
@@ -305,6 +305,46 @@ fn compares_all_keys_if_the_source_has_dropped_events() {
             "{stderr}"
         );
     });
+}
+
+#[test]
+fn a_restarted_source_deletes_nothing_without_an_event() {
+    let Some(pintle) = Server::pintle() else { return };
+    let temp_dir = TempDir::new("v2-migration");
+    let flags = [&FLAGS[..], &["--unsafe-no-fsync"]].concat();
+    let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
+    let (v2, v3) = (Connection::new(member.address()), Client::connect(&member).unwrap());
+    let mut migration = Migration { pintle, temp_dir, member, v2, v3 };
+    migration.set("/a", "1");
+    migration.set("/b", "1");
+    let command = migration.start(&[]);
+    migration.wait_for("", &map(&[("/a", "1"), ("/b", "1")]));
+    drop(command);
+    migration.delete("/b");
+    for _ in 0..1001 {
+        migration.set("/a", "2");
+    }
+    migration.member.restart(&migration.pintle).unwrap();
+    expect(migration.start(&["--finish"]), 1, "it lacks /b, the events are gone");
+    assert_eq!(migration.finish(&["--resync"]).code, 0);
+}
+
+#[test]
+fn a_copy_leaves_a_member_that_is_cut_off() {
+    let Some(pintle) = Server::pintle() else { return };
+    let cluster = Cluster::start("v2-migration", &[&pintle; 3], &["--enable-v2"]).unwrap();
+    let endpoints = [0, 1, 2].map(|index| cluster.member(index).endpoint()).join(",");
+    let mut command = Command::new(&pintle.path);
+    command.args(["v2-migration", "start", "--endpoints", &endpoints]);
+    let copy = RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap();
+    wait_until(TIMEOUT, || copy.stderr().find("following changes")).expect("it starts");
+    cluster.isolate(0);
+    let put = HttpRequest::new("/v2/keys/a?value=1", "").method("PUT");
+    let mut v2 = Connection::new(cluster.member(1).address());
+    wait_until(TIMEOUT, || (v2.send(&put).status < 300).then_some(())).expect("there is a quorum");
+    let get = RangeRequest { key: "/a".into(), ..RangeRequest::default() };
+    let copied = wait_until(TIMEOUT * 4, || cluster.call(1, &get).ok()?.kvs.pop());
+    assert!(copied.is_some(), "{}", copy.stderr());
 }
 
 #[test]

@@ -108,9 +108,8 @@ impl Mirror<'_> {
             if let Some(log) = self.position.log {
                 comparison.has_shorter_log = self.source.has_shorter_log(log).await?;
             }
-            if let Some(key) = self.position.old_key.filter(|_| !comparison.has_old_key) {
-                comparison.has_old_key = self.source.has_key(key).await?;
-            }
+            comparison.has_kept_running =
+                self.was_connected || self.source.processes.has_any(&self.position.processes).await;
         }
         if let Some(reason) = comparison.divergence(&self.position) {
             return Err(self.store_divergence(reason).await);
