@@ -296,11 +296,23 @@ impl Inner {
         }
     }
 
+    /// Returns true if an endpoint must answer before it gets calls: the kernel also accepts
+    /// connections for a frozen server. A silent one is used only if there is no other.
+    fn needs_settings(&self, subchannel: &Subchannel) -> bool {
+        let all = self.subchannels().clone();
+        let is_first = matches!(*subchannel.state(), SubchannelState::Connecting { failures: 0 });
+        let is_ready = |it: &Arc<Subchannel>| matches!(*it.state(), SubchannelState::Ready(_));
+        all.len() > 1 && (is_first || all.iter().any(is_ready))
+    }
+
     async fn connect(inner: Arc<Self>, subchannel: Arc<Subchannel>) {
         let Self { options, .. } = &*inner;
-        let connected =
-            timeout(options.dial_timeout, Connection::connect(&subchannel.endpoint, &options.tls))
-                .await;
+        let needs_settings = inner.needs_settings(&subchannel);
+        let connected = timeout(
+            options.dial_timeout,
+            Connection::connect_with(&subchannel.endpoint, &options.tls, needs_settings),
+        )
+        .await;
         let connected = connected.unwrap_or_else(|_| {
             let endpoint = subchannel.endpoint.to_string();
             Err(Error::Unreachable { endpoint, reason: "i/o timeout".to_owned() })

@@ -50,9 +50,18 @@ impl Drop for Connection {
 
 impl Connection {
     pub(crate) async fn connect(endpoint: &Endpoint, tls: &Tls) -> Result<Connection, Error> {
+        Connection::connect_with(endpoint, tls, false).await
+    }
+
+    /// Connects. With `needs_settings`, waits for the server's settings even without TLS.
+    pub(crate) async fn connect_with(
+        endpoint: &Endpoint,
+        tls: &Tls,
+        needs_settings: bool,
+    ) -> Result<Connection, Error> {
         let stream = open_stream(endpoint, tls).await?;
         let is_secure = endpoint.is_secure(tls.by_default);
-        let handshake = http2_handshake(stream, is_secure).await;
+        let handshake = http2_handshake(stream, is_secure || needs_settings).await;
         let (sender, driver, pings) = handshake.map_err(|error| unreachable(endpoint, &error))?;
         let authority = endpoint.authority();
         let scheme = if is_secure { "https" } else { "http" };
@@ -202,16 +211,16 @@ async fn send_pings(
 
 type Http2Connection = (SendRequest<Bytes>, JoinHandle<()>, Option<PingPong>);
 
-/// Starts HTTP/2. Over TLS, waits for the server's settings, because a server may refuse the
+/// Starts HTTP/2. Over TLS, the server's settings are needed, because a server may refuse the
 /// client's certificate after the TLS handshake. Without TLS, some servers send none before the
 /// first call.
-async fn http2_handshake(socket: Stream, is_secure: bool) -> Result<Http2Connection, String> {
+async fn http2_handshake(socket: Stream, needs_settings: bool) -> Result<Http2Connection, String> {
     let mut builder = h2::client::Builder::new();
     builder
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .enable_push(false);
-    if is_secure {
+    if needs_settings {
         // The server's settings replace this.
         builder.initial_max_send_streams(0);
     }

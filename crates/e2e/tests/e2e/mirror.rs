@@ -317,6 +317,15 @@ fn a_new_history_with_the_same_first_keys_deletes_nothing() {
 }
 
 #[test]
+fn an_endpoint_that_accepts_connections_but_never_answers_is_skipped() {
+    let Some(clusters) = Clusters::of_pintle() else { return };
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    put_each(&clusters.from, &["a"]);
+    clusters.drain(&[&format!("--endpoints={}", frozen.local_addr().unwrap())], 0, "");
+    clusters.wait_for_names(&["a"]);
+}
+
+#[test]
 fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
     let Some(pintle) = Server::pintle() else { return };
     let flags = ["--strict-reconfig-check=false"];
