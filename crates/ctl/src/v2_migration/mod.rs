@@ -82,8 +82,8 @@ impl Failure {
             Failure::Source(V2Error::Unreachable(_)) | Failure::PositionLost => true,
             // Internal errors, such as a timeout or an election.
             Failure::Source(V2Error::Api { code, .. }) => (300..400).contains(code),
-            Failure::Target(client::Error::Status { .. }) => {
-                matches!(self, Failure::Target(error) if !error.is_permanent() || error.is_from_learner())
+            Failure::Target(error @ client::Error::Status { .. }) => {
+                !error.is_permanent() || error.is_from_learner()
             }
             Failure::Target(error) => matches!(
                 error,
