@@ -70,11 +70,21 @@ pub(crate) fn apply(
     cluster_version: Option<Version>,
     now: UnixTime,
 ) -> Applied {
+    let is_write = matches!(request.method(), "PUT" | "POST" | "DELETE");
     if cluster_version.is_some_and(|version| version >= SNAPSHOTS_WITHOUT_INDEX)
         && !store.has_common_index()
-        && matches!(request.method(), "PUT" | "POST" | "DELETE")
+        && is_write
     {
         store.continue_from(log_index * 2);
+    }
+    let is_utf8 = |bytes| str::from_utf8(bytes).is_ok();
+    if is_write && !(is_utf8(request.path()) && is_utf8(request.prev_value())) {
+        tracing::warn!(
+            index = log_index,
+            path = request.path().escape_ascii().to_string(),
+            "applying a v2 write whose key or prevValue is not UTF-8; the result may differ from \
+             that of etcd, so compare the v2 keys of the members and make the client send UTF-8"
+        );
     }
     store.apply(request, now)
 }
