@@ -123,11 +123,12 @@ fn acknowledged_writes_survive_a_full_disk() {
     let Some(pintle) = Server::pintle() else { return };
     for mib in [100, 190] {
         let temp_dir = TempDir::new("full");
-        let Some(mount) = Mount::new(&temp_dir.join("disk"), mib) else {
+        // Only the data directory: on a full disk, the output of the member would be cut off.
+        let Some(mount) = Mount::new(&temp_dir.join("data"), mib) else {
             eprintln!("skipped: tmpfs cannot be mounted here");
             return;
         };
-        let mut member = Member::start(&pintle, &mount.0, &FLAGS).unwrap();
+        let mut member = Member::start(&pintle, temp_dir.path(), &FLAGS).unwrap();
         let acknowledged = fill(&member);
         assert_failure_is_logged(&mut member);
         member.kill().unwrap();
