@@ -228,7 +228,10 @@ impl Writer {
                 self.record(revision, after);
                 true
             }
-            Err(Status { code: 14 | 4 | 1, .. }) => {
+            // etcd 3.4 has no code for this error while it stops.
+            Err(Status { code, message })
+                if matches!(code, 14 | 4 | 1) || message == "raft: stopped" =>
+            {
                 self.unconfirmed = Some(after);
                 false
             }
