@@ -7,7 +7,6 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server, streams};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    MoveLeaderRequest,
 };
 
 use super::only_cluster_lock;
@@ -31,7 +30,7 @@ fn leases_last_as_acknowledged_whether_pintle_or_etcd_leads() {
     }
     grant_all(&cluster);
     for leader in [NEAR, ETCD, FAR] {
-        move_leader(&cluster, leader);
+        cluster.move_leader(leader).unwrap();
         renew_all(&cluster);
     }
     // These renewals are forwarded to a leader that never responds.
@@ -40,22 +39,12 @@ fn leases_last_as_acknowledged_whether_pintle_or_etcd_leads() {
     cluster.resume(FAR).unwrap();
 
     // A leader that stops half-way through the TTL leaves nothing that shortens etcd's renewals.
-    move_leader(&cluster, FAR);
+    cluster.move_leader(FAR).unwrap();
     assert_all_exist_until(&cluster, renew_all(&cluster) + TTL / 2);
     cluster.stop(FAR).unwrap();
-    move_leader(&cluster, ETCD);
+    cluster.move_leader(ETCD).unwrap();
     assert_all_exist_until(&cluster, renew_all(&cluster) + TTL);
     e2e::wait_until(TTL * 10, || (count(&cluster) == 0).then_some(())).expect("the leases expire");
-}
-
-fn move_leader(cluster: &Cluster, to: usize) {
-    let moved = e2e::wait_until(Duration::from_secs(60), || {
-        let leader = cluster.leader()?;
-        let target_id = cluster.status(to)?.header?.member_id;
-        (leader == to || cluster.call(leader, &MoveLeaderRequest { target_id }).is_ok())
-            .then_some(())
-    });
-    moved.expect("the leadership is transferred");
 }
 
 fn grant_all(cluster: &Cluster) {
