@@ -1,29 +1,48 @@
 //! Free TCP ports on loopback.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
 
-/// The first port and the number of ports to choose from. They are below the ports that the kernel
-/// gives to outgoing connections, so that no connection takes a port before its server does.
-const FIRST_PORT: u32 = 10_000;
-const PORT_COUNT: u32 = 20_000;
+/// The blocks of ports to choose from. They are below the ports that the kernel gives to outgoing
+/// connections, so that no connection takes a port before its server does.
+const FIRST_PORT: u16 = 10_000;
+const BLOCK_SIZE: u16 = 50;
+const BLOCK_COUNT: u16 = 400;
 
-/// Returns a port on which nobody listens, and which this process has not returned before.
+/// Returns a port on which nobody listens. No test, in this or another process, gets it again
+/// before this process has ended, so a stopped server finds its port free when it restarts.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Test processes that run at the same time start at different ports.
-    let start = std::process::id().wrapping_mul(97);
-    for _ in 0..PORT_COUNT {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = FIRST_PORT + start.wrapping_add(step) % PORT_COUNT;
-        let port = u16::try_from(port).expect("the last port is below 65536");
-        if can_listen(port) {
-            return port;
+    static BLOCKS: Mutex<Vec<Block>> = Mutex::new(Vec::new());
+    let mut blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        match blocks.last_mut().and_then(|block| block.unused.find(|port| can_listen(*port))) {
+            Some(port) => return port,
+            None => blocks.push(Block::reserve()),
         }
     }
-    panic!("no free port on loopback");
+}
+
+/// Ports that belong to one process, for as long as it has bound the first of them.
+struct Block {
+    _reservation: UdpSocket,
+    unused: Range<u16>,
+}
+
+impl Block {
+    fn reserve() -> Self {
+        // Starting at different blocks, processes rarely get ports that were in use a moment ago.
+        let start = std::process::id() as usize % usize::from(BLOCK_COUNT);
+        let mut numbers = (0..BLOCK_COUNT).cycle().skip(start).take(BLOCK_COUNT.into());
+        let reserved = numbers.find_map(|number| {
+            let first = FIRST_PORT + number * BLOCK_SIZE;
+            let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?;
+            Some(Self { _reservation: socket, unused: first + 1..first + BLOCK_SIZE })
+        });
+        reserved.expect("loopback has free ports")
+    }
 }
 
 /// Binds a socket to the port, but does not listen. If another thread starts a process meanwhile,
@@ -43,6 +62,12 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn a_block_is_reserved_only_once() {
+        let blocks = [Block::reserve(), Block::reserve()];
+        assert_ne!(blocks[0].unused, blocks[1].unused);
+    }
 
     #[test]
     fn a_port_is_free_until_somebody_listens() {
