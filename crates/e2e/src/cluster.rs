@@ -20,6 +20,7 @@ use crate::links::Links;
 use crate::member::{Member, peer_scheme};
 use crate::rpc::Rpc;
 use crate::server::Server;
+use crate::slots::ClusterSlot;
 
 /// Time limit for anything on which the members have to agree, such as an election.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -40,6 +41,7 @@ pub struct Cluster {
     network: Network,
     flags: Vec<String>,
     runtime: Runtime,
+    _slot: ClusterSlot,
     // The last field, so that it is removed after the members have stopped.
     temp_dir: TempDir,
 }
@@ -200,6 +202,7 @@ impl Cluster {
             network,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             runtime: builder.worker_threads(1).enable_all().build()?,
+            _slot: ClusterSlot::take()?,
             temp_dir: TempDir::new(name),
         };
         let mut link_addresses: Vec<_> =

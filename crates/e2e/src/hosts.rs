@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The test runs a second time inside new namespaces, where it may change the network and which the
-//! kernel removes at its end. On machines that cannot create such namespaces, the test is skipped.
+//! kernel removes at its end.
 //!
 //! Unlike `links`, which hold data back, this drops packets, including TCP's acknowledgements.
 
@@ -18,7 +18,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use testkit::{TempDir, print_skipped};
+use testkit::{TempDir, require};
 
 use crate::command;
 use crate::server::Server;
@@ -44,7 +44,7 @@ const CAPABILITY_CHECK: &str = "set -e
 /// Runs a test a second time, inside new namespaces. `test` is the full name of the test.
 ///
 /// Returns true in the inner run, in which the test must go on. Returns false in the outer run,
-/// after the inner one has passed, or if the machine does not support such namespaces.
+/// after the inner one has passed.
 pub fn rerun_in_namespaces(test: &str, server: &Server) -> bool {
     if let Some(started) = std::env::var_os(INNER_RUN) {
         std::fs::write(started, "").expect("the outer run has created the directory");
@@ -52,19 +52,15 @@ pub fn rerun_in_namespaces(test: &str, server: &Server) -> bool {
     }
     let dir = TempDir::new("hosts");
     let check = command::run(unshare("sh").args(["-c", CAPABILITY_CHECK]), "", dir.path());
-    let problem = match check {
-        Ok(output) if output.code == 0 => None,
-        Ok(output) => Some(output.stderr),
-        Err(error) => Some(format!("{error:#}")),
-    };
-    if let Some(problem) = problem {
-        print_skipped(&format!("cannot create network namespaces: {problem}"));
-        return false;
+    let is_supported = check.as_ref().is_ok_and(|output| output.code == 0);
+    if !is_supported {
+        eprintln!("{check:?}");
     }
+    require("network namespaces", is_supported);
     let started = dir.join("started");
     let test_binary = std::env::current_exe().expect("the path of the test binary is known");
     let mut inner = unshare(test_binary);
-    inner.args([test, "--exact", "--nocapture"]);
+    inner.args([test, "--exact", "--include-ignored", "--nocapture"]);
     inner.env(INNER_RUN, &started).env("PINTLE_BIN", &server.path);
     let status = inner.status().expect("unshare is installed, since the check has passed");
     assert!(started.exists(), "there is no test {test}");

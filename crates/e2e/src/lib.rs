@@ -15,7 +15,7 @@
 //! * Everything listens on loopback only (or inside network namespaces), on its own ports, and has
 //!   a directory of its own.
 //! * A process is killed when the value that started it is dropped.
-//! * If a program is not installed, the test prints `skipped: ...` and passes.
+//! * A test that needs another program than pintle is marked with `#[ignore]`: see `testkit`.
 //! * All single members have the same name and the same advertised peer URL. So two servers that
 //!   have processed the same requests have the same ids, and their replies can be compared.
 //!
@@ -59,6 +59,7 @@ mod requests;
 mod rpc;
 mod seeds;
 mod server;
+mod slots;
 mod time;
 
 pub use certificates::CertificateAuthority;
@@ -73,8 +74,8 @@ pub use proxy::Proxy;
 pub use requests::{NormalizedReply, Request, RequestGenerator, RequestMix};
 pub use rpc::{Client, Rpc, all_keys, streams};
 pub use seeds::{round_seeds, rounds, seed};
-pub use server::{Server, in_path};
+pub use server::{Server, xtask};
 pub use testkit::{
-    TempDir, etcd_binary, free_port, kubernetes_binary, without_examples, workspace_root,
+    TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_examples, workspace_root,
 };
 pub use time::{now, sleep, wait_until};

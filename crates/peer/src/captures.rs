@@ -15,9 +15,8 @@ use crate::snapshot_receiver::decode_snapshot_message;
 struct Captures(TempDir);
 
 impl Captures {
-    /// Unpacks the captures. Returns `None` if there are none.
-    fn unpack() -> Option<Self> {
-        unpack_fixture(ETCD_DATA, &["./cap"]).map(Self)
+    fn unpack() -> Self {
+        Self(unpack_fixture(ETCD_DATA, &["./cap"]))
     }
 
     /// Returns request and response of each capture whose request starts with `start`.
@@ -83,7 +82,7 @@ fn parse_id(text: &str) -> u64 {
 
 #[test]
 fn streams_of_etcd_are_decoded_and_encoded_to_the_same_bytes() {
-    let Some(captures) = Captures::unpack() else { return };
+    let captures = Captures::unpack();
     let (mut appends, mut compact_appends, mut others) = (0, 0, 0);
     for (request, response) in captures.exchanges("GET /raft/stream/") {
         if !response.start_line.starts_with("HTTP/1.1 200 ") {
@@ -126,7 +125,7 @@ fn streams_of_etcd_are_decoded_and_encoded_to_the_same_bytes() {
 
 #[test]
 fn requests_of_etcd_are_accepted() {
-    let Some(captures) = Captures::unpack() else { return };
+    let captures = Captures::unpack();
     let all = captures.exchanges("");
     let raft = all.iter().filter(|(request, _)| request.start_line.contains(" /raft"));
     let with_headers = raft.filter(|(request, _)| !request.start_line.contains("/raft/probing"));

@@ -1,31 +1,22 @@
 //! Archives with data directories and replies that real etcd servers left.
+//! `fixtures/README.md` describes them.
 
-use std::path::PathBuf;
 use std::process::Command;
 
-use crate::{TempDir, print_skipped, workspace_root};
+use crate::{TempDir, workspace_root};
 
 /// The archive with data of single members of etcd 3.4 to 3.7: `VERSION-SCENARIO/member`, with
 /// their requests and replies in files beside it, and captured peer traffic in `cap`.
 pub const ETCD_DATA: &str = "etcd-data.tar.gz";
 
-/// Unpacks an archive into a new temporary directory, or returns `None` if there is no such
-/// archive. `tar_args` select the files to unpack, for example `./cap` or `--exclude=*.db`.
-pub fn unpack_fixture(archive: &str, tar_args: &[&str]) -> Option<TempDir> {
-    let directory = match std::env::var_os("PINTLE_FIXTURES") {
-        Some(directory) => PathBuf::from(directory),
-        None => workspace_root().join("../shared/fixtures"),
-    };
-    let archive = directory.join(archive);
-    if !archive.exists() {
-        let archive = archive.display();
-        print_skipped(&format!("no {archive} (set PINTLE_FIXTURES to its directory)"));
-        return None;
-    }
+/// Unpacks an archive into a new temporary directory. `tar_args` select the files to unpack, for
+/// example `./cap` or `--exclude=*.db`.
+pub fn unpack_fixture(archive: &str, tar_args: &[&str]) -> TempDir {
+    let archive = workspace_root().join("crates/testkit/fixtures").join(archive);
     let unpacked = TempDir::new("fixture");
     let mut tar = Command::new("tar");
     tar.arg("-xf").arg(&archive).arg("-C").arg(unpacked.path()).args(tar_args);
     let status = tar.status().expect("tar is installed");
     assert!(status.success(), "unpacking {tar_args:?} of {}: {status}", archive.display());
-    Some(unpacked)
+    unpacked
 }

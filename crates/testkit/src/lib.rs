@@ -1,28 +1,30 @@
 //! Shared support for tests: binaries of etcd, fixtures, free ports and temporary directories.
 //!
-//! Other crates use it as a dev-dependency only (`cargo xtask tidy` checks this). Binaries and
-//! fixtures are optional: if one is missing, the functions print `skipped: ...` and return `None`,
-//! and the test returns early.
+//! Other crates use it as a dev-dependency only (`cargo xtask tidy` checks this).
+//!
+//! A test that needs something besides the clone, such as etcd or root, is marked with
+//! `#[ignore = "needs etcd"]` and asks for it with [`require`] or a function that calls it. It never
+//! returns early, so it cannot pass without having run.
 //!
 //! | variable | meaning | default |
 //! |---|---|---|
 //! | `PINTLE_PEERS` | directory of etcd 3.7.1, etcdctl, etcdutl, bbolt | `target/peers/bin-3.7.1` |
 //! | `PINTLE_KUBERNETES` | directory of kube-apiserver | `target/peers/kubernetes-1.37.2` |
-//! | `PINTLE_FIXTURES` | directory of archives with data of etcd servers | `../shared/fixtures` |
 //!
 //! It knows no other crate of the workspace.
 
 mod binaries;
 mod fixtures;
 mod ports;
+mod prerequisites;
 mod temp_dir;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-pub use binaries::{etcd_binary, kubernetes_binary};
+pub use binaries::{etcd_binary, in_path, kubernetes_binary};
 pub use fixtures::{ETCD_DATA, unpack_fixture};
 pub use ports::free_port;
+pub use prerequisites::{require, required};
 pub use temp_dir::TempDir;
 
 /// Returns the root directory of the workspace.
@@ -37,10 +39,4 @@ pub fn without_examples(help: &str) -> String {
     };
     let (_, after) = examples.split_once("\n\n").unwrap_or_default();
     format!("{before}\n\n{after}")
-}
-
-/// Prints that a test is skipped, also if the test passes and its output is captured.
-pub fn print_skipped(reason: &str) {
-    // If stderr is closed, nobody reads the message.
-    let _ = writeln!(std::io::stderr(), "skipped: {reason}");
 }

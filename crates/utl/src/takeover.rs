@@ -141,7 +141,7 @@ mod tests {
         let db = format!("{name}/member/snap/db");
         // Without the rest of the archive, which takes long to unpack.
         let files = ["--occurrence=1", &segment, &db];
-        let Some(dir) = unpack_fixture("takeover.tar.xz", &files) else { return };
+        let dir = unpack_fixture("takeover.tar.gz", &files);
         // The end of the segment is zeros, which take long to read.
         let segment = File::options().write(true).open(dir.join(&segment));
         segment.expect("the log exists").set_len(1 << 20).expect("the disk works");

@@ -15,8 +15,8 @@ use testkit::{ETCD_DATA, TempDir, etcd_binary, unpack_fixture};
 use crate::common::{Keys, Model, Workload, assert_consistent, contents};
 
 /// Unpacks the db files that real members wrote.
-fn unpack_db_files() -> Option<(TempDir, Vec<PathBuf>)> {
-    let dir = unpack_fixture(ETCD_DATA, &["--wildcards", "*.snapshot.db", "*/snap/db"])?;
+fn unpack_db_files() -> (TempDir, Vec<PathBuf>) {
+    let dir = unpack_fixture(ETCD_DATA, &["--wildcards", "*.snapshot.db", "*/snap/db"]);
     let mut files = Vec::new();
     for entry in fs::read_dir(dir.path()).unwrap() {
         let path = entry.unwrap().path();
@@ -24,7 +24,7 @@ fn unpack_db_files() -> Option<(TempDir, Vec<PathBuf>)> {
     }
     files.sort();
     assert!(files.len() >= 6, "{files:?}");
-    Some((dir, files))
+    (dir, files)
 }
 
 /// Computes the hash that `etcdutl snapshot status` prints: over every bucket name, key and value.
@@ -74,24 +74,31 @@ fn open_image(path: &Path) -> ReadTx {
 }
 
 #[test]
-fn files_of_real_members_have_the_hash_that_etcdutl_prints() {
-    let Some((_dir, files)) = unpack_db_files() else { return };
-    let etcdutl = etcd_binary("etcdutl");
+fn files_of_real_members_are_consistent() {
+    let (_dir, files) = unpack_db_files();
     for path in files {
         let tx = open_image(&path);
         assert_eq!(tx.check(), [], "{}", path.display());
         assert_eq!(tx.check_shape(), [], "{}", path.display());
         assert!(contents(&tx)[b"key".as_slice()].len() > 100);
-        if let Some(etcdutl) = &etcdutl {
-            assert_status_agrees(etcdutl, &path, &tx);
-        }
     }
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn files_of_real_members_have_the_hash_that_etcdutl_prints() {
+    let etcdutl = etcd_binary("etcdutl");
+    let (_dir, files) = unpack_db_files();
+    for path in files {
+        assert_status_agrees(&etcdutl, &path, &open_image(&path));
+    }
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn files_of_real_members_can_be_written_to() {
-    let Some((_dir, files)) = unpack_db_files() else { return };
     let bbolt = etcd_binary("bbolt");
+    let (_dir, files) = unpack_db_files();
     for (seed, path) in files.into_iter().enumerate() {
         let db = open(&path, 4096);
         let mut model = contents(&db.read());
@@ -111,19 +118,16 @@ fn files_of_real_members_can_be_written_to() {
         assert_eq!(contents(&db.read()), model);
         assert_eq!(db.check(), []);
         drop(db);
-        if let Some(bbolt) = &bbolt {
-            assert_bbolt_accepts(bbolt, &path);
-        }
+        assert_bbolt_accepts(&bbolt, &path);
         assert_eq!(contents(&open(&path, 4096).read()), model);
     }
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn bbolt_and_etcdutl_accept_our_files() {
     let dir = TempDir::new("accept");
-    let (Some(bbolt), Some(etcdutl)) = (etcd_binary("bbolt"), etcd_binary("etcdutl")) else {
-        return;
-    };
+    let (bbolt, etcdutl) = (etcd_binary("bbolt"), etcd_binary("etcdutl"));
     for (seed, page_size) in [4096, 8192, 16384, 4096, 1024, 65536].into_iter().enumerate() {
         let path = dir.join(&format!("db{seed}"));
         let db = open(&path, page_size);
@@ -181,9 +185,10 @@ fn write_image(tx: &ReadTx, path: &Path) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_file_with_nested_buckets_and_a_freelist_can_be_read_and_written() {
     let dir = TempDir::new("bench");
-    let Some(bbolt) = etcd_binary("bbolt") else { return };
+    let bbolt = etcd_binary("bbolt");
     let path = dir.join("db");
     // bbolt's benchmark writes nested buckets and a stored freelist, which etcd never does.
     let mut bench = Command::new(&bbolt);

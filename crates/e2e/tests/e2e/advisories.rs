@@ -59,26 +59,26 @@ struct AuthMember {
 
 impl AuthMember {
     /// Starts the member and the proxy with `root` as the only user.
-    fn start(flags: &[&str]) -> Option<Self> {
-        let server = Self::start_without_auth(flags)?;
+    fn start(flags: &[&str]) -> Self {
+        let server = Self::start_without_auth(flags);
         server.enable_auth();
-        Some(server)
+        server
     }
 
-    fn start_without_auth(flags: &[&str]) -> Option<Self> {
-        let pintle = Server::pintle()?;
+    fn start_without_auth(flags: &[&str]) -> Self {
+        let pintle = Server::pintle();
         let temp_dir = TempDir::new("advisories");
         let flags = [&["--unsafe-no-fsync", "--bcrypt-cost=4"], flags].concat();
         let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
         let proxy = Proxy::grpc(&pintle, &member.endpoint(), &[]).unwrap();
-        Some(Self {
+        Self {
             client: Client::connect(&member).unwrap(),
             proxied: Client::connect_to(proxy.address()).unwrap(),
             tokens: RefCell::default(),
             member,
             _proxy: proxy,
             _temp_dir: temp_dir,
-        })
+        }
     }
 
     fn enable_auth(&self) {

@@ -15,7 +15,7 @@ fn put(key: &'static str, lease: i64) -> PutRequest {
 
 #[test]
 fn calls_are_logged_with_their_keys_and_outcome() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("audit");
     let path = temp_dir.path().join("audit.log");
     let flags = [
@@ -57,7 +57,7 @@ fn wait_for_lines(path: &Path, count: usize) -> (String, Vec<Value>) {
 
 #[test]
 fn requests_of_the_v2_api_are_logged() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("audit");
     let path = temp_dir.path().join("audit.log");
     let flags = [
@@ -98,7 +98,7 @@ fn requests_of_the_v2_api_are_logged() {
 
 #[test]
 fn a_member_does_not_start_without_a_writable_audit_log() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("audit");
     // A directory cannot be opened as a log file.
     let flags = [format!("--experimental-audit-log={}", temp_dir.path().display())];

@@ -12,8 +12,6 @@ use proto::etcdserverpb::{
     MoveLeaderRequest, PutRequest, RangeRequest, StatusRequest,
 };
 
-use crate::cluster::cluster_lock;
-
 const FLAGS: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4"];
 
 /// Adds `root` and `u`, each with its name as password; `u` may read and write `a..c`.
@@ -64,8 +62,9 @@ fn call_as<R: e2e::Rpc>(client: &Client, token: &str, request: &R) -> Result<R::
 
 /// pintle and etcd use each other's users and roles, also after a crash.
 #[test]
+#[ignore = "needs etcd"]
 fn users_and_roles_survive_a_switch_of_programs() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("auth-handover");
     let mut member = Member::start(&etcd, temp_dir.path(), &FLAGS).unwrap();
     let client = Client::connect(&member).unwrap();
@@ -109,9 +108,9 @@ fn password(round: usize) -> String {
 /// In clusters of pintle, and of pintle and etcd, all members accept a token that one of them
 /// issued, and still do after that member has died.
 #[test]
+#[ignore = "needs etcd"]
 fn a_token_is_valid_at_every_member() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for servers in [[&pintle; 3], [&pintle, &etcd, &pintle]] {
         let mut cluster = Cluster::start("auth", &servers, &FLAGS).unwrap();
         cluster.wait_for_leader().unwrap();
@@ -166,9 +165,9 @@ fn forward_promotion(cluster: &Cluster, at: usize, learner: u64, token: Option<&
 /// A follower forwards a promotion with the client's token, and the leader checks its permission:
 /// access to a peer URL alone does not allow changes of the membership.
 #[test]
+#[ignore = "needs etcd"]
 fn a_follower_forwards_the_token_with_a_promotion() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let flags = [&FLAGS[..], &["--strict-reconfig-check=false", "--max-learners=3"]].concat();
     let mut cluster = Cluster::start("auth-promote", &[&pintle, &etcd, &pintle], &flags).unwrap();
     let ids: Vec<_> = (0..3).map(|at| cluster.id(at).unwrap()).collect();
@@ -218,8 +217,9 @@ fn a_follower_forwards_the_token_with_a_promotion() {
 
 /// Each use renews a token, in pintle and in etcd.
 #[test]
+#[ignore = "needs etcd"]
 fn an_unused_token_expires() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("auth-ttl");
         let flags = [&FLAGS[..], &["--auth-token-ttl=3"]].concat();
@@ -239,8 +239,9 @@ fn an_unused_token_expires() {
 
 /// pintle and etcd refuse to start with the same errors.
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_token_options_are_refused_at_startup() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for option in [
         "none",
         "simple,x",
@@ -276,8 +277,9 @@ fn server_name(server: &Server, pintle: &Server) -> &'static str {
 /// JWTs are not stored, and contain the auth revision. Each server accepts those that the other has
 /// signed.
 #[test]
+#[ignore = "needs etcd"]
 fn jwts_survive_a_restart_but_no_change_of_the_auth_revision() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let keys = e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures");
     for (number, (method, private, public)) in [
         ("HS256", "ed.pem", None),

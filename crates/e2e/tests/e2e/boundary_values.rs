@@ -24,7 +24,7 @@ const FLAGS: [&str; 4] = [
 
 /// Sends the requests to pintle and etcd, and compares the replies.
 fn compare(flags: &[&str], requests: &[Request]) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dirs = [TempDir::new("boundary-pintle"), TempDir::new("boundary-etcd")];
     let flags = [&FLAGS, flags].concat();
     let start =
@@ -72,6 +72,7 @@ fn three_keys() -> Vec<Request> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn ranges_with_extreme_numbers_get_the_same_reply() {
     let mut requests = three_keys();
     requests.push(compaction(4));
@@ -103,6 +104,7 @@ fn ranges_with_extreme_numbers_get_the_same_reply() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn compares_with_extreme_numbers_get_the_same_reply() {
     let mut requests = three_keys();
     for n in NUMBERS {
@@ -133,6 +135,7 @@ fn compares_with_extreme_numbers_get_the_same_reply() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn leases_and_compactions_with_extreme_numbers_get_the_same_reply() {
     let mut requests = three_keys();
     for n in NUMBERS {
@@ -197,6 +200,7 @@ fn alarm(action: AlarmAction, member_id: u64, alarm: AlarmType) -> Request {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn requests_under_alarms_get_the_same_reply() {
     use AlarmAction::{Activate, Deactivate, Get};
     use AlarmType::{Corrupt, None, Nospace};
@@ -218,6 +222,7 @@ fn requests_under_alarms_get_the_same_reply() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn requests_above_the_quota_get_the_same_reply() {
     let get = || alarm(AlarmAction::Get, 0, AlarmType::None);
     let mut requests = vec![Request::LeaseGrant(LeaseGrantRequest { ttl: 1000, id: 2 }), get()];

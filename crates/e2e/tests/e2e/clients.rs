@@ -13,11 +13,13 @@ use e2e::{CommandOutput, Member, RunningCommand, Server, TempDir};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn go_client_prints_the_same() {
     compare_output("go", |folder| Command::new(folder.join("goclient")));
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn python_client_prints_the_same() {
     compare_output("python", |folder| {
         let mut command = Command::new(folder.join("python/bin/python"));
@@ -27,6 +29,7 @@ fn python_client_prints_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn node_client_prints_the_same() {
     compare_output("node", |folder| {
         let mut command = Command::new("node");
@@ -36,6 +39,7 @@ fn node_client_prints_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn more_calls_of_the_node_client_print_the_same() {
     compare_output("node", |folder| {
         let mut command = Command::new("node");
@@ -45,6 +49,7 @@ fn more_calls_of_the_node_client_print_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn python_gateway_requests_print_the_same() {
     compare_output("python", |folder| {
         let mut command = Command::new(folder.join("python/bin/python"));
@@ -54,6 +59,7 @@ fn python_gateway_requests_print_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn node_gateway_requests_print_the_same() {
     compare_output("node", |folder| {
         let mut command = Command::new("node");
@@ -63,27 +69,25 @@ fn node_gateway_requests_print_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn rust_client_prints_the_same() {
     compare_output("rust", |folder| Command::new(folder.join("rust/debug/rustclient")));
 }
 
-/// Returns the folder of the installed clients. Returns `None`, and prints the reason, if this one
-/// is missing.
-pub(crate) fn find_client(name: &str) -> Option<PathBuf> {
+/// Returns the folder of the installed clients. The test needs this one.
+pub(crate) fn find_client(name: &str) -> PathBuf {
     let folder = match std::env::var_os("PINTLE_CLIENTS") {
         Some(folder) => PathBuf::from(folder),
         None => e2e::workspace_root().join("target/clients"),
     };
     let is_installed = folder.join(format!("{name}.done")).exists();
-    if !is_installed {
-        eprintln!("skipped: the client {name} is missing; clients/install.sh installs it");
-    }
-    is_installed.then_some(folder)
+    testkit::require(&format!("the client {name}"), is_installed);
+    folder
 }
 
 fn compare_output(name: &str, command: impl Fn(PathBuf) -> Command) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let Some(folder) = find_client(name) else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let folder = find_client(name);
     let expected = run_with_retries(&etcd, &mut command(folder.clone()));
     assert_eq!(expected.code, 0, "{name} and etcd: {expected:?}");
     let actual = run_with_retries(&pintle, &mut command(folder));

@@ -40,7 +40,7 @@ pub(crate) fn compare_servers_except(
     flags: &[&str],
     test: impl AsyncFn(&mut Session) + Sync,
 ) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (actual, expected) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| run_session(&etcd, flags, &test));
         let actual = run_session(&pintle, flags, &test);

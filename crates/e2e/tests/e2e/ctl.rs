@@ -36,6 +36,7 @@ macro_rules! scripts {
     ($($name:ident: $formats:expr;)*) => {
         $(
             #[test]
+            #[ignore = "needs etcd"]
             fn $name() {
                 compare(include_str!(concat!("scripts/", stringify!($name), ".txt")), &$formats);
             }
@@ -66,8 +67,8 @@ scripts! {
 
 /// Runs a script with both programs in these formats.
 fn compare(text: &str, formats: &[&str]) {
-    let Some(server) = Server::pintle() else { return };
-    let Some(etcdctl) = e2e::etcd_binary("etcdctl") else { return };
+    let server = Server::pintle();
+    let etcdctl = e2e::etcd_binary("etcdctl");
     let script = Script::parse(text);
     let etcdctl = [etcdctl.as_path()];
     let pintle_ctl = [server.path.as_path(), Path::new("ctl")];

@@ -56,7 +56,7 @@ impl Drop for LimitedServer {
 
 #[test]
 fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     for command in [&[][..], &["gateway", "start"], &["grpc-proxy", "start"]] {
         let temp_dir = TempDir::new("descriptors");
         let limits = "ulimit -Sn 300; ulimit -Hn 900";
@@ -68,7 +68,7 @@ fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
 
 #[test]
 fn the_limit_of_client_connections_is_logged_once() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("descriptors");
     // pintle reserves 150 of them for files.
     let server = LimitedServer::start(&pintle, temp_dir.path(), "ulimit -n 160", &[]);

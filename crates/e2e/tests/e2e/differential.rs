@@ -18,8 +18,9 @@ const FLAGS: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "needs etcd"]
 fn replies_are_the_same() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for seed in e2e::round_seeds("differential", 6) {
         let (ours, theirs) = compare(&pintle, &etcd, seed, RequestMix { auth: false, reads: true });
         compare_files(&ours, &theirs, seed);
@@ -29,8 +30,9 @@ fn replies_are_the_same() {
 
 /// Password hashes have random salts, so the files are not compared.
 #[test]
+#[ignore = "needs etcd"]
 fn auth_replies_are_the_same() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for seed in e2e::round_seeds("differential-auth", 3) {
         compare(&pintle, &etcd, seed, RequestMix { auth: true, reads: true });
     }
@@ -105,11 +107,10 @@ fn compare_files(ours: &TestServer, theirs: &TestServer, seed: u64) {
 
 /// Compares the log entries as `etcd-dump-logs` shows them.
 fn compare_logs(mut ours: TestServer, mut theirs: TestServer, seed: u64) {
-    let logs = [&mut ours, &mut theirs].map(|server| {
+    let [actual, expected] = [&mut ours, &mut theirs].map(|server| {
         server.member.stop().unwrap();
         log_entries(&server.member.data_dir(), server.temp_dir.path())
     });
-    let [Some(actual), Some(expected)] = logs else { return };
     for (number, (actual, expected)) in actual.iter().zip(&expected).enumerate() {
         assert_eq!(actual, expected, "seed {seed}: entry {number} of the log");
     }

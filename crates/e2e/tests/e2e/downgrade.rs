@@ -12,8 +12,9 @@ const CANCEL: i32 = 2;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_downgrade_is_enabled_and_canceled_like_in_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     // In parallel, since both spend most of the time waiting.
     let (ours, theirs) = std::thread::scope(|scope| {
         let theirs = scope.spawn(|| run_downgrade(&etcd));

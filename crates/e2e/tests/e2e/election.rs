@@ -62,6 +62,7 @@ async fn record_observed(session: &mut Session, observer: &mut Call) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_leader_proclaims_and_resigns() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2]).await;
@@ -88,6 +89,7 @@ fn a_leader_proclaims_and_resigns() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn requests_without_a_leader_or_lease_are_refused() {
     compare_servers(&[], async |session| {
         session.record_call(ProclaimRequest::default()).await;
@@ -103,6 +105,7 @@ fn requests_without_a_leader_or_lease_are_refused() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_campaign_without_a_lease_gets_one() {
     compare_servers(&[], async |session| {
         let reply =
@@ -117,6 +120,7 @@ fn a_campaign_without_a_lease_gets_one() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn candidates_become_leader_in_order() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2, 3, 4]).await;
@@ -138,6 +142,7 @@ fn candidates_become_leader_in_order() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_observer_gets_each_leader() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2]).await;
@@ -168,7 +173,7 @@ fn an_observer_gets_each_leader() {
 /// lead.
 #[test]
 fn a_candidate_with_a_revoked_lease_does_not_become_leader() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("election");
     let member = Member::start(&pintle, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
     let client = Client::connect(&member).unwrap();

@@ -8,12 +8,10 @@ use e2e::CommandOutput;
 
 /// Asserts that `bbolt check` and `etcd-dump-logs` accept the files.
 pub(crate) fn check_with_etcd_tools(data: &Path, folder: &Path, done: &str) {
-    if let Some(bbolt) = e2e::etcd_binary("bbolt") {
-        let mut command = Command::new(bbolt);
-        let outcome = e2e::run(command.arg("check").arg(data.join("member/snap/db")), "", folder);
-        let CommandOutput { code, stdout, stderr } = outcome.unwrap();
-        assert!(code == 0 && stdout.contains("OK"), "bbolt, {done}:\n{stdout}{stderr}");
-    }
+    let mut command = Command::new(e2e::etcd_binary("bbolt"));
+    let outcome = e2e::run(command.arg("check").arg(data.join("member/snap/db")), "", folder);
+    let CommandOutput { code, stdout, stderr } = outcome.unwrap();
+    assert!(code == 0 && stdout.contains("OK"), "bbolt, {done}:\n{stdout}{stderr}");
     if let Some(dump) = dump_logs(data, folder, done) {
         assert!(dump.contains("count is :"), "etcd-dump-logs, {done}:\n{dump}");
     }
@@ -21,11 +19,11 @@ pub(crate) fn check_with_etcd_tools(data: &Path, folder: &Path, done: &str) {
 
 /// Returns the log entries as `etcd-dump-logs` shows them: term, index, type and request, without
 /// request IDs, which differ between servers.
-pub(crate) fn log_entries(data: &Path, folder: &Path) -> Option<Vec<String>> {
-    let dump = dump_logs(data, folder, "comparing logs")?;
+pub(crate) fn log_entries(data: &Path, folder: &Path) -> Vec<String> {
+    let dump = dump_logs(data, folder, "comparing logs").expect("the member was stopped cleanly");
     let (_, entries) = dump.split_once("type\tdata\n").expect("a dump has a heading");
     let (entries, _) = entries.split_once("\nEntry types").expect("a dump has an end");
-    Some(entries.lines().map(without_request_id).collect())
+    entries.lines().map(without_request_id).collect()
 }
 
 fn without_request_id(line: &str) -> String {
@@ -39,7 +37,7 @@ fn without_request_id(line: &str) -> String {
 
 /// Returns the output of `etcd-dump-logs`, which starts at the newest snapshot in the log.
 fn dump_logs(data: &Path, folder: &Path, done: &str) -> Option<String> {
-    let dump_logs = e2e::etcd_binary("etcd-dump-logs")?;
+    let dump_logs = e2e::etcd_binary("etcd-dump-logs");
     let dump = |start: Option<&OsStr>| {
         let mut command = Command::new(&dump_logs);
         if let Some(name) = start {

@@ -48,8 +48,9 @@ impl GatewayMember {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn replies_are_the_same() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for seed in e2e::round_seeds("gateway", 2) {
         compare(&pintle, &etcd, seed);
     }
@@ -74,8 +75,9 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn other_paths_methods_and_headers_get_the_same_answer() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (mut ours, mut theirs) = (GatewayMember::start(&pintle), GatewayMember::start(&etcd));
     let range = || HttpRequest::new("/v3/kv/range", r#"{"key":"Zm9v"}"#);
     let mut posts = vec![
@@ -135,8 +137,9 @@ fn other_paths_methods_and_headers_get_the_same_answer() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_gateway_can_be_disabled() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let answers = [&pintle, &etcd].map(|server| {
         let temp_dir = TempDir::new("gateway");
         let flags = ["--enable-grpc-gateway=false", "--unsafe-no-fsync"];

@@ -9,8 +9,9 @@ use crate::etcd_tools::check_with_etcd_tools;
 use crate::writers::Writers;
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_and_pintle_take_turns_on_one_directory() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let seed = e2e::seed("handover");
     let temp_dir = TempDir::new("handover");
     let flags = ["--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=300"];

@@ -17,13 +17,14 @@ const READS: u64 = 2000;
 
 #[test]
 fn header_revisions_of_pintle_match_the_data() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     check_revisions_under_writes(&pintle);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn header_revisions_of_etcd_match_the_data() {
-    let Some(etcd) = Server::etcd() else { return };
+    let etcd = Server::etcd();
     check_revisions_under_writes(&etcd);
 }
 

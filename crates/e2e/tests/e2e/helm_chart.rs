@@ -10,8 +10,6 @@ use chart::Chart;
 use pods::Pods;
 use serde_json::Value;
 
-use crate::cluster::cluster_lock;
-
 /// Arguments that turn on TLS; authentication is on by default. Passwords are hashed quickly, and
 /// the cluster accepts a new member even if the others have not been connected for 5 seconds.
 const SECURE: [&str; 4] = [
@@ -22,8 +20,9 @@ const SECURE: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "needs Helm"]
 fn helm_finds_no_mistakes_in_the_chart() {
-    let Some(chart) = Chart::find("helm-lint") else { return };
+    let chart = Chart::find("helm-lint");
     let output = chart.helm(&["lint", "--strict", "--quiet", &chart.path()]);
     assert_eq!(output.code, 0, "{output:?}");
     let all =
@@ -32,8 +31,9 @@ fn helm_finds_no_mistakes_in_the_chart() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn three_members_with_authentication_are_the_default() {
-    let Some(chart) = Chart::find("helm-default") else { return };
+    let chart = Chart::find("helm-default");
     let objects = chart.render(&[]);
     let kinds: Vec<_> = objects.iter().map(|object| object["kind"].as_str().unwrap()).collect();
     for kind in ["StatefulSet", "PodDisruptionBudget", "NetworkPolicy", "Secret", "ServiceAccount"]
@@ -52,8 +52,9 @@ fn three_members_with_authentication_are_the_default() {
 
 /// A values file for Bitnami's chart works as it is. What it sets in vain is listed.
 #[test]
+#[ignore = "needs Helm"]
 fn values_for_bitnamis_chart_are_accepted() {
-    let Some(chart) = Chart::find("helm-bitnami") else { return };
+    let chart = Chart::find("helm-bitnami");
     let file = format!("--values={}", chart.values("bitnami.yaml"));
     let objects = chart.render(&[&file]);
     let pods = find(&objects, "StatefulSet", "etcd");
@@ -91,8 +92,9 @@ fn values_for_bitnamis_chart_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn contradictory_values_are_named() {
-    let Some(chart) = Chart::find("helm-contradictions") else { return };
+    let chart = Chart::find("helm-contradictions");
     let cases = [
         ("auth.client.existingSecret=a", "auth.client.secureTransport is false"),
         ("auth.rbac.rootPassword=a,auth.rbac.existingSecret=b", "auth.rbac.existingSecret: choose"),
@@ -126,9 +128,9 @@ fn contradictory_values_are_named() {
 
 /// Pods are started in the order in which Kubernetes would start them, with the same commands.
 #[test]
+#[ignore = "needs Helm"]
 fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
-    let Some(mut pods) = Pods::install("helm-pods", &SECURE) else { return };
-    let _lock = cluster_lock();
+    let mut pods = Pods::install("helm-pods", &SECURE);
     for at in 0..3 {
         pods.start(at);
     }
@@ -173,11 +175,9 @@ fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn pods_that_lost_their_volumes_form_no_second_cluster() {
-    let Some(mut pods) = Pods::install("helm-lost", &["--set=auth.rbac.create=false"]) else {
-        return;
-    };
-    let _lock = cluster_lock();
+    let mut pods = Pods::install("helm-lost", &["--set=auth.rbac.create=false"]);
     (0..3).for_each(|at| pods.start(at));
     pods.wait_for_members(3);
     assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);
@@ -195,8 +195,9 @@ fn pods_that_lost_their_volumes_form_no_second_cluster() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn clients_need_a_certificate_if_a_ca_is_named() {
-    let Some(chart) = Chart::find("helm-client-ca") else { return };
+    let chart = Chart::find("helm-client-ca");
     let tls = "--set=auth.client.secureTransport=true,auth.client.existingSecret=tls";
     for ca in ["", "ca.crt"] {
         let text = chart.template(&[tls, &format!("--set=auth.client.caFilename={ca}")]).stdout;
@@ -209,11 +210,12 @@ fn clients_need_a_certificate_if_a_ca_is_named() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn snapshots_are_saved_deleted_and_restored() {
     const VALUES: &str = "--set=replicaCount=1,auth.rbac.create=false,\
                           disasterRecovery.enabled=true,\
                           disasterRecovery.cronjob.snapshotHistoryLimit=2";
-    let Some(mut pods) = Pods::install("helm-snapshots", &[VALUES]) else { return };
+    let mut pods = Pods::install("helm-snapshots", &[VALUES]);
     pods.start(0);
     pods.wait_for_members(1);
     assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);

@@ -44,8 +44,9 @@ const TO_PEER_URL: &[(&str, &str, &str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "needs etcd"]
 fn http_answers_are_the_same() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let answers = |server: &Server| {
         let temp_dir = TempDir::new("http");
         let member = Member::start(server, temp_dir.path(), &FLAGS).unwrap();
@@ -65,8 +66,9 @@ fn http_answers_are_the_same() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_does_not_start_on_an_address_in_use() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("http");
     let running = Member::start(&pintle, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
     for (peer, client) in [

@@ -27,7 +27,7 @@ const START: &str = "set -e
 
 #[test]
 fn the_parts_of_an_image_belong_together_and_a_second_build_gives_the_same() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let dir = TempDir::new("image-parts");
     let (first, second) = (dir.join("first"), dir.join("second"));
     build(&pintle, &first);
@@ -79,6 +79,7 @@ fn check_blob(image: &Path, entry: &Value) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_small_image_runs_like_that_of_etcd() {
     let Some((_dir, images)) = prepare("the_small_image_runs_like_that_of_etcd") else { return };
     let image = images.unpack("", "/var/lib/etcd");
@@ -101,6 +102,7 @@ fn the_small_image_runs_like_that_of_etcd() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_image_with_a_shell_replaces_bitnamis() {
     let test = "the_image_with_a_shell_replaces_bitnamis";
     let Some((_dir, images)) = prepare(test) else { return };
@@ -145,6 +147,7 @@ fn the_image_with_a_shell_replaces_bitnamis() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_member_that_has_lost_its_volume_joins_again() {
     let test = "a_member_that_has_lost_its_volume_joins_again";
     let Some((_dir, images)) = prepare(test) else { return };
@@ -204,21 +207,16 @@ struct Image {
 }
 
 /// Runs the test again in namespaces of its own, in which it builds the images. Returns `None` in
-/// the outer run, or if the machine lacks something.
+/// the outer run.
 fn prepare(test: &str) -> Option<(TempDir, Images)> {
-    let pintle = Server::pintle()?;
-    if !rustix::process::geteuid().is_root() {
-        testkit::print_skipped("containers with another user need root");
-        return None;
-    }
-    build_task();
+    let pintle = Server::pintle();
+    testkit::require("root", rustix::process::geteuid().is_root());
+    // The namespaces have no network for a build.
+    e2e::xtask();
     if !e2e::rerun_in_namespaces(&format!("image::{test}"), &pintle) {
         return None;
     }
-    // All tests have the process id 1 there, so only the name distinguishes their directories. A
-    // failed run leaves its directory.
     let dir = TempDir::new(test);
-    std::fs::remove_dir_all(dir.path()).unwrap();
     shell("ip link set lo up", &[]);
     build(&pintle, dir.path());
     let images = Images { dir: dir.path().to_owned() };
@@ -231,21 +229,10 @@ fn build(pintle: &Server, output: &Path) {
     // Without debug information, a tenth of the file remains.
     let program = output.join("pintle");
     shell("strip -o \"$2\" \"$1\" || cp \"$1\" \"$2\"", &[&pintle.path, &program]);
-    let mut command = Command::new(build_task());
+    let mut command = Command::new(e2e::xtask());
     command.args(["dist", "image", "--program"]).arg(program).arg("--output").arg(output);
     let result = e2e::run(&mut command, "", output).unwrap();
     assert_eq!(result.code, 0, "{}", result.stderr);
-}
-
-/// Builds the program that builds images, and returns its path.
-fn build_task() -> PathBuf {
-    let test = std::env::current_exe().unwrap();
-    let target = test.ancestors().nth(3).expect("tests are in <target>/<profile>/deps");
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "--quiet", "-p", "xtask", "--target-dir"]).arg(target);
-    assert!(command.status().unwrap().success());
-    target.join("debug/xtask")
 }
 
 impl Images {

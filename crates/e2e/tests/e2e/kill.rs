@@ -2,6 +2,8 @@
 //!
 //! Long run: `PINTLE_ROUNDS=500 cargo test --release -p e2e kill -- --nocapture`.
 
+use std::path::Path;
+
 use e2e::{Member, Server, TempDir};
 
 use crate::etcd_tools::check_with_etcd_tools;
@@ -9,9 +11,21 @@ use crate::writers::Writers;
 
 #[test]
 fn every_acknowledged_write_survives_kill_9() {
-    let Some(pintle) = Server::pintle() else { return };
-    let seed = e2e::seed("kill");
-    let temp_dir = TempDir::new("kill");
+    kill_repeatedly("kill", |_, _, _| {});
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_tools_of_etcd_accept_the_files_after_kill_9() {
+    kill_repeatedly("kill-tools", check_with_etcd_tools);
+}
+
+/// Kills a member during writes, calls `check_files` with its data directory, a directory for
+/// output and the name of the round, and restarts it.
+fn kill_repeatedly(name: &str, check_files: fn(&Path, &Path, &str)) {
+    let pintle = Server::pintle();
+    let seed = e2e::seed(name);
+    let temp_dir = TempDir::new(name);
     // A low snapshot count, so that crashes also happen during snapshots.
     let flags = ["--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=300"];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -19,16 +33,12 @@ fn every_acknowledged_write_survives_kill_9() {
     writers.grant_leases(&member);
     for round in 1..=e2e::rounds(8) {
         writers.write_until(&mut member, |member| member.kill().unwrap());
-        check_with_etcd_tools(
-            &member.data_dir(),
-            temp_dir.path(),
-            &format!("killed in round {round}"),
-        );
+        check_files(&member.data_dir(), temp_dir.path(), &format!("killed in round {round}"));
         member.restart(&pintle).unwrap();
         writers.verify(&member);
         if round % 3 == 0 {
             writers.compact(&member);
         }
     }
-    eprintln!("kill: all {} acknowledged writes survived", writers.acknowledged());
+    eprintln!("{name}: all {} acknowledged writes survived", writers.acknowledged());
 }

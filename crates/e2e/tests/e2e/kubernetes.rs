@@ -10,16 +10,14 @@ use std::time::Duration;
 
 use e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server};
 
-use crate::cluster::cluster_lock;
-
 /// Time limit of the client, and of each of its milestones.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "needs kube-apiserver"]
 fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
-    let Some(server) = Server::pintle() else { return };
-    let Some(programs) = Programs::find() else { return };
-    let _lock = cluster_lock();
+    let server = Server::pintle();
+    let programs = Programs::find();
     let folder = e2e::TempDir::new("kubernetes-certs");
     let authority = CertificateAuthority::new(folder.path()).unwrap();
     authority.issue("server", 10).unwrap();
@@ -115,9 +113,9 @@ struct KubeApiserver {
 }
 
 impl Programs {
-    fn find() -> Option<Self> {
-        let apiserver = e2e::kubernetes_binary("kube-apiserver")?;
-        Some(Self { apiserver, client: e2e::kubernetes_binary("kubeclient")? })
+    fn find() -> Self {
+        let apiserver = e2e::kubernetes_binary("kube-apiserver");
+        Self { apiserver, client: e2e::kubernetes_binary("kubeclient") }
     }
 
     /// Starts kube-apiserver on a cluster with the usual flags, but with short intervals for work

@@ -62,6 +62,7 @@ impl KeepAlive {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_lease_expires_after_its_ttl() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -90,6 +91,7 @@ fn a_lease_expires_after_its_ttl() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_lease_lives_while_it_is_renewed() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -112,6 +114,7 @@ fn a_lease_lives_while_it_is_renewed() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_remaining_ttl_counts_down() {
     compare_servers(&[], async |session| {
         for (id, ttl) in [(1, 30), (2, 100), (3, 9_000_000_000)] {
@@ -135,6 +138,7 @@ fn the_remaining_ttl_counts_down() {
 
 /// A killed member does not know how long it was down. It starts the whole TTL again.
 #[test]
+#[ignore = "needs etcd"]
 fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
     compare_servers(&[], async |session| {
         let granted = e2e::now();
@@ -160,6 +164,7 @@ fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn an_expired_lease_does_not_return_after_a_restart() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -176,6 +181,7 @@ fn an_expired_lease_does_not_return_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lease_ids_and_ttls_are_checked_like_in_etcd() {
     compare_servers(&[], async |session| {
         let times = [1, 0, -1, i64::MIN, 9_000_000_000, 9_000_000_001, i64::MAX];
@@ -207,6 +213,7 @@ fn lease_ids_and_ttls_are_checked_like_in_etcd() {
 
 /// A lease must outlive an election.
 #[test]
+#[ignore = "needs etcd"]
 fn the_minimum_ttl_depends_on_the_election_timeout() {
     compare_servers(&["--heartbeat-interval=300", "--election-timeout=3000"], async |session| {
         for (id, ttl) in [(1, 1), (2, 5), (3, 6)] {
@@ -217,6 +224,7 @@ fn the_minimum_ttl_depends_on_the_election_timeout() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_put_without_the_lease_detaches_the_key() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -243,6 +251,7 @@ fn a_put_without_the_lease_detaches_the_key() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_thousand_leases_expire_together() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;

@@ -61,6 +61,7 @@ async fn record_lock(session: &mut Session, call: &mut Call) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_free_lock_is_acquired_at_once() {
     compare_servers(&[], async |session| {
         grant(session, &[0x10, 0xabc]).await;
@@ -80,6 +81,7 @@ fn a_free_lock_is_acquired_at_once() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn locks_with_an_unknown_lease_are_refused() {
     compare_servers(&[], async |session| {
         for lease in [1, -1, i64::MIN, i64::MAX] {
@@ -93,6 +95,7 @@ fn locks_with_an_unknown_lease_are_refused() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn waiting_clients_acquire_a_lock_in_order() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2, 3, 4]).await;
@@ -116,6 +119,7 @@ fn waiting_clients_acquire_a_lock_in_order() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn canceled_waiters_leave_the_queue() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2, 3, 4]).await;
@@ -139,6 +143,7 @@ fn canceled_waiters_leave_the_queue() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn waiting_for_a_lock_survives_a_compaction() {
     compare_servers(&[], async |session| {
         grant(session, &[1, 2]).await;
@@ -160,6 +165,7 @@ fn waiting_for_a_lock_survives_a_compaction() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_lock_without_a_lease_gets_one_of_a_minute() {
     compare_servers(&[], async |session| {
         let reply = with_timeout("a lock", session.grpc.call(&request("a", 0))).await.unwrap();
@@ -181,6 +187,7 @@ fn a_lock_without_a_lease_gets_one_of_a_minute() {
 /// The transaction in `docs/locks.md` refuses writes of clients that have lost the lock without
 /// noticing. It needs only the reply to `Lock`.
 #[test]
+#[ignore = "needs etcd"]
 fn the_revision_of_a_lock_fences_off_earlier_holders() {
     compare_servers(&[], async |session| {
         let text = std::fs::read_to_string(e2e::workspace_root().join("docs/locks.md")).unwrap();
@@ -193,8 +200,7 @@ fn the_revision_of_a_lock_fences_off_earlier_holders() {
                 .replace("KEY", &key)
                 .replace("REVISION+1", &(revision + 1).to_string())
                 .replace("VALUE", value);
-            let etcdctl =
-                e2e::etcd_binary("etcdctl").expect("etcdctl is installed together with etcd");
+            let etcdctl = e2e::etcd_binary("etcdctl");
             let mut command = std::process::Command::new(etcdctl);
             command
                 .arg("--endpoints")

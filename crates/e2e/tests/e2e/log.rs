@@ -16,8 +16,9 @@ const LOG_ALL_FLAGS: [&str; 3] =
     ["--unsafe-no-fsync", "--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
 
 #[test]
+#[ignore = "needs etcd"]
 fn slow_requests_are_logged_like_in_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let log_of = |server: &Server| {
         let temp_dir = TempDir::new("log");
         let member = Member::start(server, temp_dir.path(), &LOG_ALL_FLAGS).unwrap();
@@ -164,8 +165,9 @@ const LIFECYCLE_MESSAGES: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs etcd"]
 fn log_lines_from_start_to_stop_have_the_fields_of_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let first_lines = |server: &Server| {
         let temp_dir = TempDir::new("log");
         let flags = [
@@ -222,7 +224,7 @@ const EQUAL_FIELDS: &[&str] = &[
 
 #[test]
 fn the_slow_request_log_shows_the_time_of_each_step() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("log");
     let flags = ["--unsafe-no-fsync", "--experimental-slow-request-log-duration=1us"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();

@@ -10,7 +10,6 @@ use proto::etcdserverpb::{
     RangeRequest, RequestOp, TxnRequest,
 };
 
-use crate::cluster::cluster_lock;
 use crate::gateway::http::{Connection, HttpRequest};
 
 /// Families of etcd that pintle does not have, with the reason.
@@ -61,8 +60,9 @@ struct Family {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn metric_families_match_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (ours, theirs) = (metrics_after_requests(&pintle), metrics_after_requests(&etcd));
     for name in EQUAL_VALUES {
         let value = |metrics: &str| {
@@ -160,8 +160,9 @@ fn parse_labels(line: &str) -> Option<(&str, Vec<(&str, &str)>)> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn metrics_of_the_v2_api_match_etcd_3_4() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     let (ours, our_growth) = metrics_after_v2_requests(&pintle);
     let (theirs, their_growth) = metrics_after_v2_requests(&etcd);
     assert!(theirs.len() >= 5, "{theirs:?}");
@@ -239,7 +240,6 @@ fn rows(table: &str) -> impl Iterator<Item = Vec<&str>> {
 /// Returns the metrics of one of three members after reads, writes and a health check, while
 /// another member was down.
 fn metrics_of_a_cluster(pintle: &Server) -> String {
-    let _lock = cluster_lock();
     let mut cluster = Cluster::start("metrics", &[pintle, pintle, pintle], &ALL).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     let other = (leader + 1) % 3;
@@ -259,7 +259,7 @@ fn metrics_of_a_cluster(pintle: &Server) -> String {
 
 #[test]
 fn metrics_match_the_list_and_answer_dashboards_and_alerts() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let metrics = metrics_of_a_cluster(&pintle);
     let shown = families(&metrics);
     for row in rows(include_str!("metrics/families.txt")) {
@@ -305,8 +305,9 @@ fn scrape(member: &Member, header: &str) -> (String, Vec<u8>) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn metrics_are_compressed_on_request() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("metrics");
         let member = Member::start(server, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
@@ -326,8 +327,9 @@ fn metrics_are_compressed_on_request() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn go_metrics_are_available_with_their_flag() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let [ours, theirs] = [&pintle, &etcd].map(|server| {
         let temp_dir = TempDir::new("metrics");
         let flags: &[&str] = match server.name {

@@ -34,7 +34,7 @@ struct Clusters {
 
 /// Runs a test with pintle and with etcd on both sides.
 fn with_each_server(test: impl Fn(Clusters)) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         eprintln!("server: {}", server.name);
         test(Clusters::start(&pintle, server, &[]));
@@ -59,8 +59,9 @@ impl Clusters {
         RunningCommand::start(&mut command, "", self.temp_dir.path()).unwrap()
     }
 
-    fn of_pintle() -> Option<Clusters> {
-        Server::pintle().map(|pintle| Clusters::start(&pintle, &pintle, &[]))
+    fn of_pintle() -> Clusters {
+        let pintle = Server::pintle();
+        Clusters::start(&pintle, &pintle, &[])
     }
 
     /// Runs `--drain`, which must end with this code and message.
@@ -184,6 +185,7 @@ fn write_for_a_while(member: &Member) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_killed_mirror_continues_with_equal_keys() {
     with_each_server(|clusters| {
         let Clusters { from, to, .. } = &clusters;
@@ -240,7 +242,7 @@ fn a_killed_mirror_continues_with_equal_keys() {
 
 #[test]
 fn a_second_mirror_ends_with_an_error() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let clusters = Clusters::start(&pintle, &pintle, &[]);
     clusters.from.call(&put("a/1", "1", 0)).unwrap();
     let mut first = clusters.mirror(&["--prefix=a/", "--dest-prefix=b/"]);
@@ -260,7 +262,7 @@ fn a_second_mirror_ends_with_an_error() {
 
 #[test]
 fn v2_keys_can_be_the_source() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let clusters = Clusters::start(&pintle, &pintle, &["--enable-v2"]);
     let request = HttpRequest::new("/v2/keys/a/b?value=1", "").method("PUT");
     assert_eq!(Connection::new(clusters.source.address()).send(&request).status, 201);
@@ -272,7 +274,7 @@ fn v2_keys_can_be_the_source() {
 
 #[test]
 fn a_running_mirror_stops_at_a_source_with_another_history() {
-    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    let mut clusters = Clusters::of_pintle();
     put_each(&clusters.from, &["a", "b"]);
     // The flag covers only the source at the start.
     let mirror = clusters.mirror(&["--resync"]);
@@ -291,7 +293,7 @@ fn a_running_mirror_stops_at_a_source_with_another_history() {
 #[test]
 fn a_compaction_does_not_hide_a_restore_or_a_wipe() {
     for restore_flags in [Some("--bump-revision=1000 --mark-compacted"), None] {
-        let Some(mut clusters) = Clusters::of_pintle() else { return };
+        let mut clusters = Clusters::of_pintle();
         put_each(&clusters.from, &["other", "a/1"]);
         clusters.ctl(&clusters.source, "snapshot save backup");
         put_each(&clusters.from, &["a/2"]);
@@ -305,7 +307,7 @@ fn a_compaction_does_not_hide_a_restore_or_a_wipe() {
 
 #[test]
 fn a_new_history_with_the_same_first_keys_deletes_nothing() {
-    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    let mut clusters = Clusters::of_pintle();
     put_each(&clusters.from, &["a", "b"]);
     clusters.drain(&[], 0, "");
     clusters.replace_source(None, &["a", "c", "c", "c"]);
@@ -318,7 +320,7 @@ fn a_new_history_with_the_same_first_keys_deletes_nothing() {
 
 #[test]
 fn an_endpoint_that_accepts_connections_but_never_answers_is_skipped() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     put_each(&clusters.from, &["a"]);
     clusters.drain(&[&format!("--endpoints={}", frozen.local_addr().unwrap())], 0, "");
@@ -327,7 +329,7 @@ fn an_endpoint_that_accepts_connections_but_never_answers_is_skipped() {
 
 #[test]
 fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let flags = ["--strict-reconfig-check=false"];
     let mut cluster = Cluster::start("mirror", &[&pintle; 3], &flags).unwrap();
     let learner = cluster.add_member(&pintle, true).unwrap();
@@ -353,7 +355,7 @@ fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
 
 #[test]
 fn a_wiped_or_restored_destination_is_filled_again() {
-    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    let mut clusters = Clusters::of_pintle();
     put_each(&clusters.from, &["a", "b"]);
     let _mirror = clusters.mirror(&[]);
     clusters.wait_for_equality(&[]);
@@ -376,7 +378,7 @@ fn a_wiped_or_restored_destination_is_filled_again() {
 
 #[test]
 fn drain_compares_keys_and_leases() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let Clusters { from, to, .. } = &clusters;
     put_each(from, &["a", "b"]);
     clusters.drain(&[], 0, "");
@@ -395,7 +397,7 @@ fn drain_compares_keys_and_leases() {
 
 #[test]
 fn a_position_of_version_0_is_continued() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let Clusters { from, to, .. } = &clusters;
     put_each(from, &["a", "b", "c"]);
     delete(from, "b", "");
@@ -412,7 +414,7 @@ fn a_position_of_version_0_is_continued() {
 
 #[test]
 fn leases_are_renewed_while_the_source_is_silent() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let Clusters { from, to, .. } = &clusters;
     // The mirror takes over a short lease of the destination, whose renewals are soon visible.
     from.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();
@@ -434,7 +436,7 @@ fn leases_are_renewed_while_the_source_is_silent() {
 
 #[test]
 fn the_largest_value_is_copied_to_the_root_after_a_compaction() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let flags = ["--prefix=a/", "--no-dest-prefix"];
     put_each(&clusters.from, &["a/1"]);
     clusters.drain(&flags, 0, "");
@@ -447,7 +449,7 @@ fn the_largest_value_is_copied_to_the_root_after_a_compaction() {
 #[test]
 fn a_user_for_one_prefix_is_enough() {
     for access in ["readwrite", "write"] {
-        let Some(mut clusters) = Clusters::of_pintle() else { return };
+        let mut clusters = Clusters::of_pintle();
         let grant = format!("role grant-permission r --prefix {access} a/");
         let users = ["user add root:pw", "user add u:pw", "role add r", "user grant-role u r"];
         for line in users.into_iter().chain([&grant, "auth enable"]) {
@@ -467,7 +469,7 @@ fn a_user_for_one_prefix_is_enough() {
 
 #[test]
 fn copies_stay_known_while_others_write_to_other_prefixes() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let Clusters { from, to, .. } = &clusters;
     put_each(from, &["other"]);
     let mirror = clusters.mirror(&["--prefix=a/"]);
@@ -492,7 +494,7 @@ fn copies_stay_known_while_others_write_to_other_prefixes() {
 
 #[test]
 fn two_clusters_can_be_copied_to_one_prefix() {
-    let Some(mut clusters) = Clusters::of_pintle() else { return };
+    let mut clusters = Clusters::of_pintle();
     put_each(&clusters.from, &["a"]);
     let mirror = clusters.mirror(&[]);
     clusters.wait_for_names(&["a"]);
@@ -512,7 +514,7 @@ fn two_clusters_can_be_copied_to_one_prefix() {
 
 #[test]
 fn an_ended_lease_does_not_stop_a_mirror_within_one_cluster() {
-    let Some(clusters) = Clusters::of_pintle() else { return };
+    let clusters = Clusters::of_pintle();
     let Clusters { to, target, .. } = &clusters;
     let drain = format!("make-mirror --drain --prefix=a/ --dest-prefix=b/ {}", target.endpoint());
     to.call(&LeaseGrantRequest { id: 5, ttl: 600 }).unwrap();

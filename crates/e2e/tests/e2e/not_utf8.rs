@@ -18,8 +18,9 @@ fn bytes(bytes: &[u8]) -> &OsStr {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_data_directory_may_have_a_name_in_latin_1() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("latin-1");
     let folder = temp_dir.path().join(bytes(LATIN_1));
     let flags = ["--unsafe-no-fsync", "--auto-tls", "--enable-pprof"];
@@ -40,7 +41,7 @@ fn a_data_directory_may_have_a_name_in_latin_1() {
 
 #[test]
 fn paths_in_variables_and_flags_keep_their_bytes() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("latin-1");
     let work = temp_dir.join("work");
     std::fs::create_dir(&work).unwrap();
@@ -65,7 +66,7 @@ fn paths_in_variables_and_flags_keep_their_bytes() {
 
 #[test]
 fn other_options_are_refused_by_name() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("latin-1");
     let refusal = |change: &dyn Fn(&mut Command)| {
         let mut command = Command::new(&pintle.path);

@@ -18,8 +18,9 @@ const VALUES: usize = 40;
 const VALUE_BYTES: usize = 100 << 10;
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_start_defragments_a_db_above_the_threshold() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("options");
         let flags = ["--unsafe-no-fsync", "--bootstrap-defrag-threshold-megabytes=2"];
@@ -48,8 +49,9 @@ fn a_start_defragments_a_db_above_the_threshold() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_health_service_reports_defragmentation_with_the_feature_gate() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("options");
         let flags = ["--unsafe-no-fsync", "--feature-gates=StopGRPCServiceOnDefrag=true"];
@@ -80,7 +82,7 @@ fn the_health_service_reports_defragmentation_with_the_feature_gate() {
 
 #[test]
 fn periodic_corruption_checks_raise_no_alarm_on_a_healthy_member() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("options");
     let flags = ["--unsafe-no-fsync", "--corrupt-check-time=20ms", "--metrics=extensive"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -101,7 +103,7 @@ fn periodic_corruption_checks_raise_no_alarm_on_a_healthy_member() {
 
 #[test]
 fn the_v2_history_has_the_given_length() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let flags = ["--unsafe-no-fsync", "--enable-v2", "--experimental-v2-history=1100"];
     let mut cluster = Cluster::start("options", &[&pintle], &flags).unwrap();
     let mut connection = Connection::new(cluster.member(0).address());

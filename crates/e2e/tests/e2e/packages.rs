@@ -8,33 +8,22 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use e2e::{RunningCommand, Server, TempDir, free_port, workspace_root};
-use testkit::print_skipped;
+use testkit::require;
 
-/// Builds the packages once, from the program under test. Returns their directory.
-fn packages() -> Option<&'static Path> {
-    static BUILT: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let build = || {
-        let pintle = Server::pintle()?;
-        let mut nfpm = Command::new("go");
-        nfpm.args(["tool", "nfpm", "--version"]).stdout(Stdio::null());
-        nfpm.current_dir(workspace_root().join("packaging/linux"));
-        if !nfpm.status().is_ok_and(|status| status.success()) {
-            print_skipped("Go cannot run nfpm, which builds the packages");
-            return None;
-        }
-        let output = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
-        let _ = fs::remove_dir_all(&output);
-        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args(["xtask", "dist", "packages", "--program"]).arg(&pintle.path);
-        cargo.arg("--output").arg(&output).current_dir(workspace_root());
-        assert!(cargo.status().unwrap().success(), "cargo xtask dist");
-        Some(output)
-    };
-    BUILT.get_or_init(build).as_deref()
+/// Builds the packages from the program under test, in a new directory.
+fn packages() -> TempDir {
+    let mut nfpm = Command::new(e2e::in_path("go"));
+    nfpm.args(["tool", "nfpm", "--version"]).stdout(Stdio::null());
+    nfpm.current_dir(workspace_root().join("packaging/linux"));
+    require("nfpm", nfpm.status().is_ok_and(|status| status.success()));
+    let output = TempDir::new("packages");
+    let mut xtask = Command::new(e2e::xtask());
+    xtask.args(["dist", "packages", "--program"]).arg(Server::pintle().path);
+    run(xtask.arg("--output").arg(output.path()));
+    output
 }
 
 /// Returns the only file in a directory whose name has this beginning and end.
@@ -57,28 +46,27 @@ fn run(command: &mut Command) -> String {
 /// A copy of the Debian system, with the package of pintle in `/packages`.
 struct Debian {
     _directory: TempDir,
+    packages: TempDir,
     root: PathBuf,
 }
 
 impl Debian {
-    fn new(name: &str) -> Option<Self> {
-        let packages = packages()?;
+    fn new(name: &str) -> Self {
         let original = match std::env::var_os("PINTLE_DEBIAN_ROOT") {
             Some(directory) => PathBuf::from(directory),
             None => workspace_root().join("target/debian-root"),
         };
-        if !original.exists() || !rustix::process::geteuid().is_root() {
-            let original = original.display();
-            print_skipped(&format!("no {original}, or not root: see packaging/linux"));
-            return None;
-        }
+        require("root", rustix::process::geteuid().is_root());
+        require("a Debian system", original.exists());
+        let packages = packages();
         let directory = TempDir::new(name);
         let root = directory.join("root");
         // The dot makes `cp` follow a link to the directory.
         let files = original.join(".");
         run(Command::new("cp").args(["--archive", "--reflink=auto"]).arg(files).arg(&root));
-        fs::copy(find(packages, "pintle_", ".deb"), root.join("packages/pintle.deb")).unwrap();
-        Some(Self { _directory: directory, root })
+        fs::copy(find(packages.path(), "pintle_", ".deb"), root.join("packages/pintle.deb"))
+            .unwrap();
+        Self { _directory: directory, packages, root }
     }
 
     /// Adds a script to a command, for a shell in the system.
@@ -154,8 +142,9 @@ impl Debian {
 
 /// An operator installs pintle beside a running etcd, switches over, and removes both.
 #[test]
+#[ignore = "needs root"]
 fn the_package_continues_with_the_data_and_settings_of_debians_etcd() {
-    let Some(debian) = Debian::new("takeover-package") else { return };
+    let debian = Debian::new("takeover-package");
     debian.run("dpkg --install /packages/etcd-*.deb");
     let (client, peer) = (free_port(), free_port());
     let settings = format!(
@@ -200,8 +189,9 @@ fn the_package_continues_with_the_data_and_settings_of_debians_etcd() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_new_installation_is_enabled_and_reads_the_config_file() {
-    let Some(debian) = Debian::new("new-package") else { return };
+    let debian = Debian::new("new-package");
     let install = "cp /bin/sleep /tmp/etcd; /tmp/etcd 60 & dpkg --install /packages/pintle.deb";
     let output = debian.run(install);
     assert!(output.contains("not started: etcd runs as process"), "{output}");
@@ -235,13 +225,11 @@ fn a_new_installation_is_enabled_and_reads_the_config_file() {
 /// RPM installs into the Debian system and runs the scripts of the package there. It knows none of
 /// the system's packages, so it cannot check dependencies.
 #[test]
+#[ignore = "needs rpm"]
 fn the_rpm_can_be_installed_upgraded_and_removed() {
-    let Some(program) = e2e::in_path("rpm") else {
-        print_skipped("there is no rpm");
-        return;
-    };
-    let Some(debian) = Debian::new("rpm-package") else { return };
-    let package = find(packages().unwrap(), "pintle-", ".rpm").display().to_string();
+    let program = e2e::in_path("rpm");
+    let debian = Debian::new("rpm-package");
+    let package = find(debian.packages.path(), "pintle-", ".rpm").display().to_string();
     let rpm = |arguments: &[&str]| {
         let mut rpm = Command::new(&program);
         run(rpm.arg("--root").arg(&debian.root).args(["--nodeps", "--nosignature"]).args(arguments))
@@ -273,8 +261,10 @@ fn the_rpm_can_be_installed_upgraded_and_removed() {
 }
 
 #[test]
+#[ignore = "needs nfpm"]
 fn the_rpm_and_the_tarball_have_the_same_files() {
-    let Some(packages) = packages() else { return };
+    let directory = packages();
+    let packages = directory.path();
     run(Command::new("sha256sum").current_dir(packages).args(["--check", "SHA256SUMS"]));
     let tarball = run(Command::new("tar").arg("-tf").arg(find(packages, "pintle-", ".tar.gz")));
     let files = tarball.lines().filter_map(|line| line.split_once('/'));
@@ -284,7 +274,7 @@ fn the_rpm_and_the_tarball_have_the_same_files() {
         assert!(files.contains(&file), "{file} is not in {files:?}");
     }
 
-    let Some(rpm) = e2e::in_path("rpm") else { return };
+    let rpm = e2e::in_path("rpm");
     let query = |arguments: &[&str]| {
         let mut rpm = Command::new(&rpm);
         run(rpm

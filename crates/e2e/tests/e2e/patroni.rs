@@ -14,18 +14,20 @@ use serde_json::Value;
 const FLAGS: [&str; 3] = ["--heartbeat-interval=100", "--election-timeout=1000", "--bcrypt-cost=4"];
 
 #[test]
+#[ignore = "needs Patroni"]
 fn patroni_fails_over_and_back() {
     fail_over_and_back(Api::V3, &FLAGS);
 }
 
 #[test]
+#[ignore = "needs Patroni"]
 fn patroni_fails_over_and_back_with_the_v2_api() {
     fail_over_and_back(Api::V2, &[&FLAGS[..], &["--enable-v2"]].concat());
 }
 
 fn fail_over_and_back(api: Api, flags: &[&str]) {
-    let Some(pintle) = Server::pintle() else { return };
-    let Some(programs) = Programs::find() else { return };
+    let pintle = Server::pintle();
+    let programs = Programs::find();
     let mut cluster = Cluster::start("patroni", &[&pintle; 3], flags).unwrap();
     cluster.wait_for_leader().unwrap();
     let mut nodes = Nodes::start(programs, api, &cluster).unwrap();

@@ -54,8 +54,9 @@ const GRPC_PROXY_ARGUMENTS: [&[&str]; 24] = [
 ];
 
 #[test]
+#[ignore = "needs etcd"]
 fn proxy_commands_print_the_same_as_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let gateway = GATEWAY_ARGUMENTS.iter().map(|arguments| ("gateway", arguments));
     let all = gateway.chain(GRPC_PROXY_ARGUMENTS.iter().map(|arguments| ("grpc-proxy", arguments)));
     for (command, arguments) in all {
@@ -92,7 +93,7 @@ fn version(proxy: &Proxy) -> Option<String> {
 
 #[test]
 fn the_gateway_command_forwards_to_any_live_member() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dirs = [(); 2].map(|()| TempDir::new("proxies"));
     let mut members = temp_dirs
         .each_ref()

@@ -44,7 +44,7 @@ fn alarms(client: &Client) -> usize {
 
 #[test]
 fn a_nearly_full_quota_is_logged_and_the_alarm_stays_until_disarmed() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("quota");
     let member = Member::start(&pintle, temp_dir.path(), &[QUOTA, "--unsafe-no-fsync"]).unwrap();
     let client = Client::connect(&member).unwrap();
@@ -69,7 +69,7 @@ fn a_nearly_full_quota_is_logged_and_the_alarm_stays_until_disarmed() {
 
 #[test]
 fn the_alarm_is_disarmed_automatically_with_its_flag() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("quota");
     let flags = [QUOTA, "--unsafe-no-fsync", "--experimental-alarm-auto-disarm"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();

@@ -24,12 +24,12 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 type Blocks = Vec<(String, String)>;
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn the_recipes_print_what_their_pages_show() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     // Its installation has downloaded the libraries.
-    if find_client("go").is_none() || in_path("go").is_none() {
-        return;
-    }
+    find_client("go");
+    in_path("go");
     let temp_dir = TempDir::new("recipes");
     let dir = temp_dir.path();
     let member = Member::start(&pintle, dir, &[]).unwrap();

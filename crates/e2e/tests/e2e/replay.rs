@@ -27,8 +27,9 @@ const FLAGS: [&str; 4] =
     ["--heartbeat-interval=10", "--election-timeout=100", "--unsafe-no-fsync", "--bcrypt-cost=4"];
 
 #[test]
+#[ignore = "needs etcd"]
 fn replaying_the_log_of_etcd_gives_its_db() {
-    let Some(etcd) = Server::etcd() else { return };
+    let etcd = Server::etcd();
     for seed in e2e::round_seeds("replay", 5) {
         replay(&etcd, seed);
     }

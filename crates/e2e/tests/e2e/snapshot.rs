@@ -14,20 +14,23 @@ use proto::etcdserverpb::{
 const FLAGS: [&str; 2] = ["--heartbeat-interval=10", "--election-timeout=100"];
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_starts_from_a_snapshot_of_pintle() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     restore_from(&pintle, &etcd);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_starts_from_a_snapshot_of_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     restore_from(&etcd, &pintle);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_starts_from_its_own_snapshot() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     restore_from(&pintle, &pintle);
 }
 
@@ -38,10 +41,7 @@ struct Tools {
 
 /// Saves snapshots of several sizes under writes, and starts a member from each.
 fn restore_from(from: &Server, to: &Server) {
-    let (Some(etcdctl), Some(etcdutl)) = (e2e::etcd_binary("etcdctl"), e2e::etcd_binary("etcdutl"))
-    else {
-        return;
-    };
+    let (etcdctl, etcdutl) = (e2e::etcd_binary("etcdctl"), e2e::etcd_binary("etcdutl"));
     let tools = Tools { etcdctl, etcdutl };
     let temp_dir = TempDir::new("snapshot");
     let mut member = Member::start(from, temp_dir.path(), &FLAGS).unwrap();
@@ -98,11 +98,9 @@ impl Tools {
         let mut status = Command::new(&self.etcdutl);
         status.args(["snapshot", "status"]).arg(folder.join("saved.db"));
         expect_success(e2e::run(&mut status, "", folder));
-        if let Some(bbolt) = e2e::etcd_binary("bbolt") {
-            let mut check = Command::new(bbolt);
-            check.arg("check").arg(folder.join("saved.db"));
-            expect_success(e2e::run(&mut check, "", folder));
-        }
+        let mut check = Command::new(e2e::etcd_binary("bbolt"));
+        check.arg("check").arg(folder.join("saved.db"));
+        expect_success(e2e::run(&mut check, "", folder));
     }
 
     fn restore(&self, folder: &Path) {

@@ -17,7 +17,6 @@ use proto::etcdserverpb::{
     RangeRequest, RequestOp, TxnRequest, request_op,
 };
 
-use crate::cluster::cluster_lock;
 use crate::cluster::load::Load;
 
 /// Membership may change without a waiting time.
@@ -35,7 +34,7 @@ fn versions(default: &[u32]) -> Vec<(u32, Server)> {
             .collect(),
         None => default.to_vec(),
     };
-    minors.into_iter().filter_map(|minor| Some((minor, Server::etcd_3(minor)?))).collect()
+    minors.into_iter().map(|minor| (minor, Server::etcd_3(minor))).collect()
 }
 
 /// Starts a cluster of etcd, and waits until it has set its own cluster version.
@@ -49,9 +48,9 @@ fn start(name: &str, minor: u32, etcd: &Server, more: &[&str]) -> Cluster {
 /// Before that, the membership has changed, only some members have written snapshots, and some of
 /// them are killed instead of stopped.
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_takes_over_a_stopped_cluster() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2, 4]) {
         for seed in e2e::round_seeds("takeover of a stopped cluster", 1) {
             let mut random = Random::new(seed);
@@ -88,9 +87,9 @@ fn pintle_takes_over_a_stopped_cluster() {
 /// Members change one after the other on their data directories, and back while one etcd member is
 /// left.
 #[test]
+#[ignore = "needs etcd"]
 fn members_of_a_running_cluster_switch_to_pintle_and_back() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2, 4]) {
         for seed in e2e::round_seeds("takeover in place", 1) {
             let mut cluster = start("in-place", minor, &etcd, &[]);
@@ -141,9 +140,9 @@ fn return_to_etcd(cluster: &mut Cluster, minor: u32, etcd: &Server) {
 /// New pintle members replace old ones and become leader. Then an etcd member joins again, and gets
 /// a snapshot from pintle.
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_members_join_an_older_cluster() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     for (minor, etcd) in versions(&[4]) {
         for seed in e2e::round_seeds("takeover by new members", 1) {
             let mut cluster = start("come-and-go", minor, &etcd, &["--snapshot-count=50"]);
@@ -226,9 +225,9 @@ fn find_member(cluster: &Cluster, name: &str) -> usize {
 
 /// Requests that old etcd members do not know would stop them, or make their data differ.
 #[test]
+#[ignore = "needs etcd"]
 fn requests_unknown_to_older_members_are_refused() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2]) {
         let mut cluster = start("older-members", minor, &etcd, &[]);
         cluster.stop(0).unwrap();

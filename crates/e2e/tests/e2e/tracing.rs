@@ -134,8 +134,9 @@ fn spans_by_trace(collected: &[ResourceSpans]) -> BTreeMap<Vec<u8>, Vec<String>>
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn spans_match_etcd_and_join_the_trace_of_the_client() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let [ours, theirs] = [&pintle, &etcd].map(|server| {
         let temp_dir = TempDir::new("tracing");
         let collector = SpanCollector::start().unwrap();
@@ -176,7 +177,7 @@ fn spans_match_etcd_and_join_the_trace_of_the_client() {
 
 #[test]
 fn requests_succeed_without_a_collector() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("tracing");
     let address = format!("--distributed-tracing-address=127.0.0.1:{}", e2e::free_port());
     let flags = [

@@ -28,6 +28,7 @@ macro_rules! scripts {
     ($($name:ident: $formats:expr, $transports:expr;)*) => {
         $(
             #[test]
+            #[ignore = "needs etcd"]
             fn $name() {
                 let text = include_str!(concat!("scripts/", stringify!($name), ".txt"));
                 compare(stringify!($name), text, &$formats, &$transports);
@@ -62,17 +63,15 @@ scripts! {
     watch: ["simple", "json"], PLAIN;
 }
 
-/// Returns the available versions of etcdctl.
-pub(crate) fn clients() -> Vec<(&'static str, PathBuf)> {
-    let clients =
-        [("3.7.1", e2e::etcd_binary("etcdctl")), ("distribution's", e2e::in_path("etcdctl"))];
-    clients.into_iter().filter_map(|(version, path)| Some((version, path?))).collect()
+/// Returns two versions of etcdctl.
+pub(crate) fn clients() -> [(&'static str, PathBuf); 2] {
+    [("3.7.1", e2e::etcd_binary("etcdctl")), ("distribution's", e2e::in_path("etcdctl"))]
 }
 
 /// Runs a script against both servers: in all formats over plain connections, and in the first
 /// format over the others and with the older etcdctl, because neither depends on the format.
 fn compare(name: &str, text: &str, formats: &[&str], transports: &[Transport]) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let script = Script::parse(text);
     let client_transports: Vec<_> =
         transports.iter().map(|transport| ClientTransport::new(*transport)).collect();

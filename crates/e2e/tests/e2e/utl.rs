@@ -10,7 +10,6 @@ use std::process::Command;
 use e2e::{Client, CommandOutput, Member, Server, TempDir, free_port};
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeResponse};
 
-use crate::cluster::cluster_lock;
 use crate::gateway::http::{Connection, HttpRequest};
 
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
@@ -19,9 +18,10 @@ const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 const SNAPSHOT: &str = "saved.db";
 
 #[test]
+#[ignore = "needs etcd"]
 fn status_and_hash_of_snapshots_equal_those_of_etcdutl() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let Some(tools) = Tools::new(&pintle) else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let tools = Tools::new(&pintle);
     for from in [&pintle, &etcd] {
         let saved = Saved::new(&pintle, from);
         for format in ["simple", "fields", "json", "table", "protobuf", "other"] {
@@ -33,8 +33,9 @@ fn status_and_hash_of_snapshots_equal_those_of_etcdutl() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn both_servers_start_from_restored_snapshots() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for from in [&pintle, &etcd] {
         let saved = Saved::new(&pintle, from);
         for (to, amount) in [(&pintle, 0), (&pintle, 1000), (&etcd, 0), (&etcd, 1000)] {
@@ -58,9 +59,9 @@ fn both_servers_start_from_restored_snapshots() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn three_members_start_from_a_restored_snapshot() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let saved = Saved::new(&pintle, &pintle);
     for to in [&pintle, &etcd] {
         let urls = ["a", "b", "c"].map(|name| (name, format!("http://127.0.0.1:{}", free_port())));
@@ -95,9 +96,10 @@ fn three_members_start_from_a_restored_snapshot() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn errors_equal_those_of_etcdutl_and_leave_nothing_behind() {
-    let Some(pintle) = Server::pintle() else { return };
-    let Some(tools) = Tools::new(&pintle) else { return };
+    let pintle = Server::pintle();
+    let tools = Tools::new(&pintle);
     let saved = Saved::new(&pintle, &pintle);
     let content = std::fs::read(saved.dir.join(SNAPSHOT)).unwrap();
     let write = |name: &str, content: &[u8]| std::fs::write(saved.dir.join(name), content).unwrap();
@@ -146,7 +148,7 @@ fn errors_equal_those_of_etcdutl_and_leave_nothing_behind() {
 
 #[test]
 fn links_run_the_programs_and_replace_nothing() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("links");
     let (links, taken) = (temp_dir.join("links"), temp_dir.join("taken"));
     let install = |dir: &Path| {
@@ -242,8 +244,8 @@ struct Tools {
 }
 
 impl Tools {
-    fn new(pintle: &Server) -> Option<Self> {
-        Some(Self { pintle: pintle.path.clone(), etcdutl: e2e::etcd_binary("etcdutl")? })
+    fn new(pintle: &Server) -> Self {
+        Self { pintle: pintle.path.clone(), etcdutl: e2e::etcd_binary("etcdutl") }
     }
 
     /// Asserts that both tools print the same and end with the same exit code.

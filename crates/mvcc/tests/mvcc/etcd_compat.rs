@@ -12,7 +12,7 @@ use testkit::{ETCD_DATA, TempDir, etcd_binary, free_port, unpack_fixture};
 use crate::helpers::{all, fields, finish, flush, open_file};
 
 /// Unpacks db files of real etcd members and the responses that they gave.
-fn unpack_members() -> Option<TempDir> {
+fn unpack_members() -> TempDir {
     let names = ["./*.snapshot.db", "./*/snap/db", "./*.hashkv.txt", "./*.range.json"];
     unpack_fixture(ETCD_DATA, &[&["--wildcards"], &names[..]].concat())
 }
@@ -101,7 +101,7 @@ fn compare_history(reader: &Reader) {
 
 #[test]
 fn reads_and_hashes_etcd_db_files_like_etcd() {
-    let Some(dir) = unpack_members() else { return };
+    let dir = unpack_members();
     let names = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name());
     let names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
     let members: Vec<&str> =
@@ -130,8 +130,9 @@ fn etcdutl_hash(etcdutl: &Path, db: &Path, revision: i64) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcdutl_computes_the_same_hashes_of_our_db_files() {
-    let Some(etcdutl) = etcd_binary("etcdutl") else { return };
+    let etcdutl = etcd_binary("etcdutl");
     let dir = TempDir::new("etcdutl");
     let mut random = Random::new(7);
     for round in 0..6 {
@@ -177,8 +178,8 @@ struct Etcd {
 }
 
 impl Etcd {
-    fn start() -> Option<Self> {
-        let (etcd, etcdctl) = (etcd_binary("etcd")?, etcd_binary("etcdctl")?);
+    fn start() -> Self {
+        let (etcd, etcdctl) = (etcd_binary("etcd"), etcd_binary("etcdctl"));
         let dir = TempDir::new("etcd");
         let url = format!("http://127.0.0.1:{}", free_port());
         let peer_url = format!("http://127.0.0.1:{}", free_port());
@@ -194,7 +195,7 @@ impl Etcd {
         let etcd = Self { process, etcdctl, url, _dir: dir };
         let healthy = (0..50).any(|_| etcd.try_run(&["endpoint", "health"], "").is_some());
         assert!(healthy, "etcd did not become healthy");
-        Some(etcd)
+        etcd
     }
 
     fn try_run(&self, args: &[&str], input: &str) -> Option<String> {
@@ -248,8 +249,9 @@ fn apply_to_both(random: &mut Random, etcd: &Etcd, store: &mut mvcc::Store) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_running_etcd_returns_the_same_hashes_after_compactions() {
-    let Some(etcd) = Etcd::start() else { return };
+    let etcd = Etcd::start();
     let mut store = crate::helpers::empty_store();
     let mut random = Random::new(3);
     for _ in 0..5 {

@@ -9,7 +9,7 @@ use testkit::{ETCD_DATA, unpack_fixture};
 
 use crate::cluster::TestCluster;
 
-const CLUSTERS: &str = "takeover.tar.xz";
+const CLUSTERS: &str = "takeover.tar.gz";
 
 /// Copies a data directory to a simulated disk, without the zeros at the end of log segments.
 fn copy_to_sim_disk(from: &Path) -> SimDisk {
@@ -72,7 +72,7 @@ fn voter_names(cluster: &mut TestCluster) -> Vec<Vec<String>> {
 #[test]
 fn promoted_learners_vote_even_if_the_db_file_lists_them_as_learners() {
     for name in ["promoted-one", "promoted-two"] {
-        let Some(directory) = unpack_fixture(CLUSTERS, &[name]) else { return };
+        let directory = unpack_fixture(CLUSTERS, &[name]);
         for max_learners in [1, 2] {
             let mut cluster = start_members(&directory.join(name), &["a", "b", "c"], max_learners);
             assert_eq!(voter_names(&mut cluster), vec![["a", "b", "c"]; 3]);
@@ -92,7 +92,7 @@ fn promoted_learners_vote_even_if_the_db_file_lists_them_as_learners() {
 
 #[test]
 fn one_of_three_members_does_not_become_leader() {
-    let Some(directory) = unpack_fixture(CLUSTERS, &["promoted-two"]) else { return };
+    let directory = unpack_fixture(CLUSTERS, &["promoted-two"]);
     let mut cluster = start_members(&directory.join("promoted-two"), &["a"], 2);
     for _ in 0..1000 {
         cluster.step();
@@ -102,7 +102,7 @@ fn one_of_three_members_does_not_become_leader() {
 
 #[test]
 fn members_from_before_a_restore_are_removed() {
-    let Some(directory) = unpack_fixture(CLUSTERS, &["restored-by-3.4"]) else { return };
+    let directory = unpack_fixture(CLUSTERS, &["restored-by-3.4"]);
     let mut cluster = start_members(&directory.join("restored-by-3.4"), &["a"], 1);
     assert_eq!(voter_names(&mut cluster), [["a"]]);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
@@ -113,7 +113,7 @@ fn members_from_before_a_restore_are_removed() {
 #[test]
 fn snapshots_are_saved_in_a_data_dir_created_by_etcd_3_4() {
     let name = "./3.4.23-clean";
-    let Some(directory) = unpack_fixture(ETCD_DATA, &[name]) else { return };
+    let directory = unpack_fixture(ETCD_DATA, &[name]);
     let mut cluster = start_members(directory.path(), &[name], 1);
     let disk = cluster.members[0].disk.clone();
     let snapshots = move || -> Vec<String> {

@@ -11,14 +11,13 @@ pub(crate) struct Fixture {
 }
 
 impl Fixture {
-    /// Unpacks the fixture `name`, which has the form `VERSION-SCENARIO`. Returns
-    /// `None` if there are no fixtures.
-    pub(crate) fn unpack(name: &'static str) -> Option<Self> {
+    /// Unpacks the fixture `name`, which has the form `VERSION-SCENARIO`.
+    pub(crate) fn unpack(name: &'static str) -> Self {
         let mut files = vec![format!("./{name}")];
         files.extend(PARTS.map(|part| format!("./{name}.{part}")));
         let files: Vec<&str> = files.iter().map(String::as_str).collect();
-        let dir = unpack_fixture(ETCD_DATA, &files)?;
-        Some(Self { dir, name })
+        let dir = unpack_fixture(ETCD_DATA, &files);
+        Self { dir, name }
     }
 
     pub(crate) fn wal(&self) -> PathBuf {

@@ -39,7 +39,7 @@ fn replaying_the_log_of_a_killed_etcd_3_5_1_gives_its_db() {
 }
 
 fn replay(name: &'static str, version: Version) {
-    let Some(fixture) = Fixture::unpack(name) else { return };
+    let fixture = Fixture::unpack(name);
     let theirs = open_backend(&fixture.db());
     let last = number(&theirs, b"consistent_index");
 

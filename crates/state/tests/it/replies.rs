@@ -29,7 +29,7 @@ fn replies_equal_those_of_etcd_3_5_1() {
 }
 
 fn compare_replies(name: &'static str) {
-    let Some(fixture) = Fixture::unpack(name) else { return };
+    let fixture = Fixture::unpack(name);
     let entries = wal::read(&RealDisk, &fixture.wal(), wal::SnapshotId::default());
     let mut machine = Machine::open(&fixture.new_db(), Options::default());
     let requests = fixture.requests();

@@ -185,6 +185,7 @@ fn restores_migrates_and_defragments_a_member() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcdutl_reads_the_same_from_restored_files() {
     let dir = TempDir::new("utl");
     let (snapshot, data_dir) = (dir.join("s.db"), dir.join("new/data"));
@@ -200,7 +201,7 @@ fn etcdutl_reads_the_same_from_restored_files() {
     let hash = run(&format!("hashkv {}", db.display()));
     assert_eq!(hash, success("24119496, 1009, 1009\n"));
     let status = run(&format!("snapshot status {}", db.display()));
-    let Some(etcdutl) = testkit::etcd_binary("etcdutl") else { return };
+    let etcdutl = testkit::etcd_binary("etcdutl");
     for (command, ours) in [(&["snapshot", "status"][..], status), (&["hashkv"], hash)] {
         let theirs = Command::new(&etcdutl).args(command).arg(&db).output().expect("it runs");
         assert_eq!(String::from_utf8_lossy(&theirs.stdout), ours.output, "{command:?}");

@@ -10,7 +10,7 @@ use testkit::{ETCD_DATA, TempDir, unpack_fixture};
 use super::*;
 
 /// Unpacks the logs and snapshot files, without db files and captured traffic.
-fn unpack_logs() -> Option<TempDir> {
+fn unpack_logs() -> TempDir {
     unpack_fixture(
         ETCD_DATA,
         &["--exclude=*.tmp", "--exclude=db", "--exclude=*.db", "--exclude=cap"],
@@ -19,7 +19,7 @@ fn unpack_logs() -> Option<TempDir> {
 
 #[test]
 fn logs_of_real_servers_can_be_read_and_appended_to() {
-    let Some(root) = unpack_logs() else { return };
+    let root = unpack_logs();
     let mut checked = 0;
     for name in RealDisk.list(root.path()).unwrap() {
         if root.join(&name).join("member/wal").exists() {

@@ -83,12 +83,12 @@ fn calls_about_key_z() -> Vec<Call> {
     ]
 }
 
-fn start() -> Option<AuthMember> {
-    let server = AuthMember::start(&[])?;
+fn start() -> AuthMember {
+    let server = AuthMember::start(&[]);
     server.add_user("u", &[(Type::Readwrite, "a", "c")]);
     server.call_as_root(&LeaseGrantRequest { ttl: 600, id: 2 });
     server.call_as_root(&PutRequest { lease: 2, ..put("z", "secret") });
-    Some(server)
+    server
 }
 
 fn assert_nothing_changed(server: &AuthMember) {
@@ -105,7 +105,7 @@ fn assert_nothing_changed(server: &AuthMember) {
 /// CVE-2026-33413
 #[test]
 fn calls_without_a_valid_token_are_refused() {
-    let Some(server) = start() else { return };
+    let server = start();
     server.tokens.borrow_mut().insert("forged".to_owned(), "abcdefghijklmnop.1".to_owned());
     for entry_point in ENTRY_POINTS {
         for (path, request) in
@@ -127,7 +127,7 @@ fn calls_without_a_valid_token_are_refused() {
 /// CVE-2026-33413
 #[test]
 fn users_need_permission_for_each_call() {
-    let Some(server) = start() else { return };
+    let server = start();
     for entry_point in ENTRY_POINTS {
         for (calls, expected) in [
             (calls_for_any_user(), Ok(())),

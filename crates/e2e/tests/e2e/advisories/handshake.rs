@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(8);
 /// CVE-2026-73500
 #[test]
 fn unfinished_handshakes_do_not_block_other_clients() {
-    let Some(servers) = TlsServers::start(OPEN_FILES) else { return };
+    let servers = TlsServers::start(OPEN_FILES);
     let client = servers.client("client");
     let mut unfinished = Vec::new();
     for listener in &servers.listeners {

@@ -9,7 +9,7 @@ use super::{AuthMember, DENIED, ENTRY_POINTS, delete, get, nested_txns, put};
 /// CVE-2026-33343
 #[test]
 fn a_nested_txn_needs_permission_for_all_of_its_keys() {
-    let Some(server) = AuthMember::start(&[]) else { return };
+    let server = AuthMember::start(&[]);
     server.add_user("u", &[(Type::Readwrite, "a", "c")]);
     server.call_as_root(&put("z", "secret"));
     let compare = vec![Compare { key: "z".into(), ..Compare::default() }];

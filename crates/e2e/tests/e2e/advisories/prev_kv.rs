@@ -10,7 +10,7 @@ use super::{AuthMember, DENIED, ENTRY_POINTS, delete, nested_txns, put};
 /// CVE-2026-44283
 #[test]
 fn prev_kv_needs_read_permission() {
-    let Some(server) = AuthMember::start(&[]) else { return };
+    let server = AuthMember::start(&[]);
     server.add_user("u", &[(Type::Write, "w", "")]);
     server.call_as_root(&put("w", "secret"));
     let put = PutRequest { prev_kv: true, ..put("w", "mine") };
@@ -32,7 +32,7 @@ fn prev_kv_needs_read_permission() {
 /// CVE-2026-44283
 #[test]
 fn a_put_needs_permission_to_write_all_keys_of_its_lease() {
-    let Some(server) = AuthMember::start(&[]) else { return };
+    let server = AuthMember::start(&[]);
     server.add_user("u", &[(Type::Readwrite, "a", "c")]);
     for id in [1, 2] {
         server.call_as_root(&LeaseGrantRequest { ttl: 600, id });

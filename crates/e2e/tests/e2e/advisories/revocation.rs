@@ -6,7 +6,7 @@ use super::tls_listeners::TlsServers;
 /// GHSA-3wh4-j44w-pg92
 #[test]
 fn every_listener_refuses_revoked_certificates() {
-    let Some(servers) = TlsServers::start(1024) else { return };
+    let servers = TlsServers::start(1024);
     let (client, friend) = (servers.client("client"), servers.client("friend"));
     for (revoked, is_served) in [(&[][..], true), (&[11], false), (&[], true)] {
         servers.authority.revoke(revoked).unwrap();

@@ -52,8 +52,8 @@ pub(super) struct TlsServers {
 impl TlsServers {
     /// Starts the member and the proxy, each with this limit of open files. All listeners require a
     /// client certificate, and check the revocation list.
-    pub(super) fn start(open_files: u64) -> Option<Self> {
-        let pintle = Server::pintle()?;
+    pub(super) fn start(open_files: u64) -> Self {
+        let pintle = Server::pintle();
         let temp_dir = TempDir::new("tls-listeners");
         let authority = CertificateAuthority::new(&temp_dir.join("certs")).unwrap();
         for (name, serial) in [("server", 10), ("client", 11), ("friend", 12)] {
@@ -115,14 +115,14 @@ impl TlsServers {
         ]);
         let proxy = run(arguments, "started gRPC proxy");
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        Some(Self {
+        Self {
             listeners: vec![grpc, both, http, metrics, peer, proxied, proxied_metrics],
             authority,
             runtime: builder.worker_threads(1).enable_all().build().unwrap(),
             _proxy: proxy,
             _member: member,
             _temp_dir: temp_dir,
-        })
+        }
     }
 
     /// Returns a client with this certificate.

@@ -99,7 +99,7 @@ fn observe<'a>(
 /// GHSA-xg4h-6gfc-h4m8
 #[test]
 fn a_watch_needs_permission_to_read_all_of_its_keys() {
-    let Some(server) = AuthMember::start(&[]) else { return };
+    let server = AuthMember::start(&[]);
     server.add_user("u", &[(Type::Read, "b", "")]);
     server.call_as_root(&put("b/1", "secret"));
     for entry_point in ENTRY_POINTS {
@@ -126,7 +126,7 @@ type Revocation = fn(&AuthMember, String);
 /// GHSA-xg4h-6gfc-h4m8
 #[test]
 fn a_watch_ends_when_its_read_permission_is_revoked() {
-    let Some(server) = AuthMember::start(&[]) else { return };
+    let server = AuthMember::start(&[]);
     let revocations: [(&str, Revocation); 5] = [
         ("loses-permission", |server, role| {
             let (key, range_end) = ("a".into(), "c".into());
@@ -191,7 +191,7 @@ fn leader_value(leader: Option<LeaderResponse>) -> Option<String> {
 #[test]
 fn an_expired_token_starts_no_watch_and_cancels_none() {
     const TTL: Duration = Duration::from_secs(5);
-    let Some(server) = AuthMember::start(&["--auth-token-ttl=5"]) else { return };
+    let server = AuthMember::start(&["--auth-token-ttl=5"]);
     server.add_user("u", &[(Type::Read, "a", "c")]);
     let token = server.token("u").expect("the user has logged in");
     let mut watches = [&server.client, &server.proxied].map(|client| {
@@ -215,7 +215,7 @@ fn an_expired_token_starts_no_watch_and_cancels_none() {
 /// GHSA-xg4h-6gfc-h4m8
 #[test]
 fn a_watch_without_a_user_ends_when_auth_is_enabled() {
-    let Some(server) = AuthMember::start_without_auth(&[]) else { return };
+    let server = AuthMember::start_without_auth(&[]);
     server.client.call(&put("a/1", "leader")).unwrap();
     let mut watches = ENTRY_POINTS.map(|entry_point| {
         let mut watch = watch(&server, entry_point, ANONYMOUS, on_key("a"));

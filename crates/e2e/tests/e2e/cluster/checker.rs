@@ -4,12 +4,11 @@ use e2e::{Cluster, Server};
 use sim::Rule;
 
 use super::load::Load;
-use super::{FLAGS, cluster_lock, copy_directory};
+use super::{FLAGS, copy_directory};
 
 #[test]
 fn the_checker_detects_lost_writes() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("lost", &[&pintle; 3], &FLAGS).unwrap();
     let load = Load::start(&cluster, e2e::seed("cluster lost"));
     load.wait_for_writes(30);
@@ -37,8 +36,7 @@ fn the_checker_detects_lost_writes() {
 
 #[test]
 fn the_checker_detects_a_stale_read() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let cluster = Cluster::start("stale", &[&pintle; 3], &FLAGS).unwrap();
     let load = Load::start(&cluster, e2e::seed("cluster stale"));
     load.wait_for_writes(30);

@@ -11,7 +11,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, PutRequest, StatusRequest};
 use proto::mvccpb::KeyValue;
 
-use super::{FLAGS, cluster_lock};
+use super::FLAGS;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: i64 = 20;
@@ -91,9 +91,9 @@ fn id(cluster: &Cluster, at: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn periodic_checks_find_a_corrupt_follower() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for (corruption, follower, text) in [
         (Corruption::Value, &pintle, "same compact revision then hashes must match"),
         (
@@ -131,8 +131,7 @@ fn periodic_checks_find_a_corrupt_follower() {
 
 #[test]
 fn compaction_hash_checks_find_a_corrupt_follower() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let flags = ["--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=1s"];
     let (mut cluster, at) =
         cluster_with_corrupt_member("compact", &[&pintle; 3], &flags, Corruption::Value);
@@ -157,8 +156,7 @@ fn compaction_hash_checks_find_a_corrupt_follower() {
 
 #[test]
 fn a_corrupt_member_fails_its_initial_check() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let flags = ["--feature-gates=InitialCorruptCheck=true"];
     let (mut cluster, at) =
         cluster_with_corrupt_member("initial", &[&pintle; 3], &flags, Corruption::Value);

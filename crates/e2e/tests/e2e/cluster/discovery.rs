@@ -12,7 +12,7 @@ use proto::etcdserverpb::{
     PutRequest, RangeRequest,
 };
 
-use super::{FLAGS, cluster_lock};
+use super::FLAGS;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The advertised peer URL of [`start_late_member`].
@@ -78,9 +78,9 @@ fn discovery_errors(outcome: &CommandOutput) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_and_etcd_bootstrap_from_a_discovery_service() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let service = Cluster::start("discovery", &[server], &FLAGS).unwrap();
         set_cluster_size(&service, "e2e", "3");
@@ -127,9 +127,9 @@ fn pintle_and_etcd_bootstrap_from_a_discovery_service() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_bootstrap_from_dns_srv_records() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let test = "cluster::discovery::members_bootstrap_from_dns_srv_records";
     if !e2e::rerun_in_namespaces(test, &pintle) {
         return;
@@ -160,8 +160,7 @@ fn members_bootstrap_from_dns_srv_records() {
 
 #[test]
 fn members_wait_for_an_unavailable_discovery_service() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut service = Cluster::start("discovery", &[&pintle], &FLAGS).unwrap();
     set_cluster_size(&service, "e2e", "2");
     service.stop(0).unwrap();
@@ -195,9 +194,9 @@ fn enable_auth(service: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_discovery_service_with_auth_needs_user_and_password() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let service = Cluster::start("discovery", &[&etcd], &FLAGS).unwrap();
     let credentials = [
         ("apart", &["--discovery-user=root", "--discovery-password=secret"][..]),
@@ -225,9 +224,9 @@ fn a_discovery_service_with_auth_needs_user_and_password() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn refused_members_log_the_errors_of_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let service = Cluster::start("discovery", &[&pintle], &FLAGS).unwrap();
     set_cluster_size(&service, "bad", "three");
     set_cluster_size(&service, "none", "0");
@@ -277,9 +276,9 @@ fn discovery_tls_flags(trusted: &CertificateAuthority, own: &CertificateAuthorit
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_bootstrap_from_a_discovery_service_over_mutual_tls() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("discovery-tls");
     let ours = authority(&temp_dir.join("ours"));
     let others = authority(&temp_dir.join("others"));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use e2e::{Client, Cluster, CommandOutput, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::{FLAGS, cluster_lock};
+use super::FLAGS;
 use crate::transcripts::mask::{logs, mask, mask_cells};
 use crate::transcripts::runner::{ScriptRunner, ScriptTarget};
 use crate::transcripts::script::{Script, Step};
@@ -28,35 +28,41 @@ const LOCK: (&str, &str) = ("lock", include_str!("../scripts/lock.txt"));
 const ELECT: (&str, &str) = ("elect", include_str!("../scripts/elect.txt"));
 
 #[test]
+#[ignore = "needs etcd"]
 fn member_and_endpoint_commands_print_the_same() {
     compare(Transport::Plain, &[MEMBERS], &["simple", "json", "fields", "table"]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_ctl_prints_the_same_about_members() {
-    let Some(server) = Server::pintle() else { return };
-    let Some(etcdctl) = e2e::etcd_binary("etcdctl") else { return };
+    let server = Server::pintle();
+    let etcdctl = e2e::etcd_binary("etcdctl");
     let programs =
         ClientPrograms { etcd: vec![etcdctl], pintle: vec![server.path, PathBuf::from("ctl")] };
     compare_programs(Transport::Plain, &[MEMBERS], &["simple", "json"], &[("pintle", programs)]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn auth_commands_print_the_same_json() {
     compare(Transport::Plain, &[AUTH], &["json"]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn alarm_and_elect_commands_print_the_same() {
     compare(Transport::Plain, &[ALARM, ELECT], &["simple"]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lock_commands_print_the_same_over_tls() {
     compare(Transport::Tls, &[LOCK], &["simple"]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn password_commands_print_the_same_over_mutual_tls() {
     compare(Transport::MutualTls, &[PASSWORDS], &["simple"]);
 }
@@ -82,9 +88,8 @@ fn compare_programs(
     formats: &[&str],
     programs: &[(&str, ClientPrograms)],
 ) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let client_transport = ClientTransport::new(transport);
-    let _lock = cluster_lock();
     let mut expected = ClusterTarget::start(&etcd, &client_transport);
     let mut actual = ClusterTarget::start(&pintle, &client_transport);
     let mut differences = Vec::new();

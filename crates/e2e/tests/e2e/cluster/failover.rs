@@ -9,8 +9,6 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 use tokio::sync::mpsc;
 
-use super::only_cluster_lock;
-
 /// Kind of failure of a leader.
 #[derive(Debug, Clone, Copy)]
 enum LeaderFailure {
@@ -23,16 +21,19 @@ enum LeaderFailure {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn writes_resume_soon_after_the_leader_is_killed() {
     compare_outages(LeaderFailure::Killed, Duration::from_secs(1));
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn writes_resume_soon_after_the_leader_hangs() {
     compare_outages(LeaderFailure::Paused, Duration::from_millis(2500));
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn writes_resume_soon_after_the_leader_is_cut_off() {
     compare_outages(LeaderFailure::CutOff, Duration::from_millis(2500));
 }
@@ -41,8 +42,7 @@ fn writes_resume_soon_after_the_leader_is_cut_off() {
 /// A short election must not cause that.
 #[test]
 fn watches_that_require_a_leader_are_accepted_during_an_election() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let flags = ["--heartbeat-interval=100", "--election-timeout=2000"];
     // An election timeout after the loss of the leader. Members round it.
     let grace = Duration::from_millis(1990);
@@ -89,8 +89,7 @@ fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
 
 /// Compares the median with etcd's and with a bound, which is generous for busy machines.
 fn compare_outages(failure: LeaderFailure, bound: Duration) {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = only_cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let ours = write_outages(&pintle, failure);
     let theirs = write_outages(&etcd, failure);
     let (median, etcds) = (ours[ours.len() / 2], theirs[theirs.len() / 2]);

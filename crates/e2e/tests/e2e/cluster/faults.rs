@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use e2e::{Cluster, Server};
 
+use super::FLAGS;
 use super::load::Load;
-use super::{FLAGS, cluster_lock};
 
 #[test]
 fn three_members_survive_kill_9_of_each_in_turn() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("kill-each", &[&pintle; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster kill", 1) {
         let load = Load::start(&cluster, seed);
@@ -29,8 +28,7 @@ fn three_members_survive_kill_9_of_each_in_turn() {
 
 #[test]
 fn five_members_survive_the_loss_of_two() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("five", &[&pintle; 5], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster five", 1) {
         let load = Load::start(&cluster, seed);
@@ -50,8 +48,7 @@ fn five_members_survive_the_loss_of_two() {
 
 #[test]
 fn a_leader_that_is_cut_off_serves_no_requests_and_rejoins() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let cluster = Cluster::start("cut-off", &[&pintle; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster cut off", 1) {
         let load = Load::start(&cluster, seed);
@@ -72,8 +69,7 @@ fn a_leader_that_is_cut_off_serves_no_requests_and_rejoins() {
 
 #[test]
 fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     // A busy machine must not cause an election either.
     let flags = ["--heartbeat-interval=100", "--election-timeout=2000"];
     let cluster = Cluster::start("one-way", &[&pintle; 3], &flags).unwrap();
@@ -100,8 +96,7 @@ fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
 
 #[test]
 fn a_paused_leader_is_replaced_and_serves_no_stale_reads_later() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("paused-leader", &[&pintle; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster paused leader", 1) {
         let load = Load::start(&cluster, seed);
@@ -120,8 +115,7 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_reads_later() {
 
 #[test]
 fn a_rolling_restart_needs_at_most_one_retry() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("rolling", &[&pintle; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster rolling", 1) {
         let load = Load::start(&cluster, seed);

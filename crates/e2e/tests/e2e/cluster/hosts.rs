@@ -10,14 +10,14 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
+use super::FLAGS;
 use super::load::Load;
 use super::random_faults::{FaultInjector, HOST_FAULTS, SNAPSHOT_FLAGS};
-use super::{FLAGS, cluster_lock};
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     if !e2e::rerun_in_namespaces(
         "cluster::hosts::a_leader_cut_off_in_one_or_both_directions_is_replaced",
         &pintle,
@@ -52,9 +52,9 @@ fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn writes_continue_with_packet_loss_low_bandwidth_and_latency() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     if !e2e::rerun_in_namespaces(
         "cluster::hosts::writes_continue_with_packet_loss_low_bandwidth_and_latency",
         &pintle,
@@ -91,9 +91,9 @@ fn writes_continue_with_packet_loss_low_bandwidth_and_latency() {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn five_members_survive_random_network_faults() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     if !e2e::rerun_in_namespaces(
         "cluster::hosts::five_members_survive_random_network_faults",
         &pintle,
@@ -109,9 +109,9 @@ fn five_members_survive_random_network_faults() {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let name = "a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room";
     if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
         return;
@@ -209,9 +209,9 @@ fn peer_connections(cluster: &Cluster, at: usize) -> (BTreeSet<Ipv4Addr>, usize)
 /// On a host with two addresses, the system chooses the local one. With the feature gate the member
 /// does, as in etcd.
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let test = "cluster::hosts::a_member_dials_from_its_advertised_address_with_the_feature_gate";
     if !e2e::rerun_in_namespaces(test, &pintle) {
         return;

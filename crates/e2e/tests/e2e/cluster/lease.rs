@@ -9,7 +9,7 @@ use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
 };
 
-use super::{FLAGS, only_cluster_lock};
+use super::FLAGS;
 
 /// Long enough for an election, and for delays on a busy machine.
 const TTL: i64 = 5;
@@ -22,8 +22,7 @@ const MAX_LIFETIME: Duration = Duration::from_secs(2 * TTL as u64 + 30);
 
 #[test]
 fn a_renewed_lease_survives_a_leader_change_and_others_expire() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("lease-kill", &[&pintle; 3], &FLAGS).unwrap();
     let (renewed, unrenewed) = (1, 2);
     grant(&cluster, renewed);
@@ -41,8 +40,7 @@ fn a_renewed_lease_survives_a_leader_change_and_others_expire() {
 /// etcd fails this test now and then: there the resumed leader can still revoke the lease.
 #[test]
 fn a_resumed_leader_does_not_revoke_a_renewed_lease() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("lease-paused", &[&pintle; 3], &FLAGS).unwrap();
     grant(&cluster, 1);
     let leader = cluster.wait_for_leader().unwrap();

@@ -5,12 +5,11 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::{FLAGS, cluster_lock, copy_directory};
+use super::{FLAGS, copy_directory};
 
 #[test]
 fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("lost-log", &[&pintle; 3], &FLAGS).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     let (restored, other) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -9,8 +9,6 @@ use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
 };
 
-use super::only_cluster_lock;
-
 const LEASES: Range<i64> = 1..801;
 const TTL: Duration = Duration::from_secs(8);
 const TTL_SECONDS: i64 = TTL.as_secs() as i64;
@@ -20,9 +18,9 @@ const FAR: usize = 1;
 const ETCD: usize = 2;
 
 #[test]
+#[ignore = "needs etcd"]
 fn leases_last_as_acknowledged_whether_pintle_or_etcd_leads() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = only_cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let flags = ["--heartbeat-interval=100", "--election-timeout=1000"];
     let mut cluster = Cluster::start("many-leases", &[&pintle, &pintle, &etcd], &flags).unwrap();
     for (from, to) in (0..3).flat_map(|from| (0..3).map(move |to| (from, to))) {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
 
+use super::FLAGS;
 use super::load::Load;
-use super::{FLAGS, only_cluster_lock};
 
 /// Allows membership changes before all members have been connected for five seconds.
 const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false"];
@@ -20,8 +20,7 @@ const MAX_GAP: Duration = Duration::from_secs(3);
 
 #[test]
 fn a_learner_joins_is_promoted_and_replaces_the_leader() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("replace", &[&pintle; 3], &SLOW_ELECTION_FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster replace", 1) {
         let load = Load::start(&cluster, seed);
@@ -51,8 +50,7 @@ fn a_learner_joins_is_promoted_and_replaces_the_leader() {
 /// connections until it knows that its removal is committed.
 #[test]
 fn a_member_that_removes_itself_gets_a_reply() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("leave", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     for member in [(leader + 1) % 3, leader] {
@@ -70,8 +68,7 @@ fn a_member_that_removes_itself_gets_a_reply() {
 /// Until the last member starts, the cluster version cannot be newer than the oldest one.
 #[test]
 fn a_cluster_starts_without_its_last_member() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start_with_last_delayed("late", &[&pintle; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster late", 1) {
         let load = Load::start(&cluster, seed);
@@ -87,8 +84,7 @@ fn a_cluster_starts_without_its_last_member() {
 
 #[test]
 fn a_member_far_behind_catches_up_from_a_snapshot() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let flags = [FLAGS[0], FLAGS[1], "--snapshot-count=50", "--snapshot-catchup-entries=10"];
     let mut cluster = Cluster::start("lagging", &[&pintle; 3], &flags).unwrap();
     let lagging = cluster.size() - 1;
@@ -112,8 +108,7 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
 
 #[test]
 fn a_wiped_member_does_not_start_until_it_is_added_again() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("lost-disk", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
     let wiped = 1;
     cluster.kill(wiped).unwrap();
@@ -141,8 +136,7 @@ pub(crate) fn newest_snapshot(cluster: &Cluster, at: usize) -> Option<String> {
 
 #[test]
 fn leadership_moves_under_load() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let cluster = Cluster::start("move", &[&pintle; 3], &SLOW_ELECTION_FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster move", 1) {
         let load = Load::start(&cluster, seed);

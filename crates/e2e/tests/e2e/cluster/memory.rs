@@ -9,7 +9,7 @@ use e2e::{Cluster, Server};
 use env::Random;
 use proto::etcdserverpb::{CompactionRequest, PutRequest};
 
-use super::{FLAGS, only_cluster_lock};
+use super::FLAGS;
 
 const VALUE_BYTES: usize = 32 << 10;
 const WRITES_PER_ROUND: usize = 400;
@@ -19,8 +19,7 @@ const SEGMENTS: usize = 4;
 
 #[test]
 fn memory_and_log_stay_bounded_while_a_member_is_down() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let flags = [
         FLAGS[0],
         FLAGS[1],

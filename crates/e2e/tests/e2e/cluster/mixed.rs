@@ -3,16 +3,16 @@
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
+use super::FLAGS;
 use super::load::Load;
 use super::membership::newest_snapshot;
-use super::{FLAGS, cluster_lock};
 
 const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false"];
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_members_are_replaced_by_pintle_and_back() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let mut cluster = Cluster::start("replace-etcd", &[&etcd; 3], &RECONFIG_FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster replaced by pintle", 1) {
         let load = Load::start(&cluster, seed);
@@ -29,22 +29,23 @@ fn etcd_members_are_replaced_by_pintle_and_back() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_joins_and_leaves_a_cluster_of_etcd_3_6() {
-    let Some(etcd) = Server::etcd_3_6() else { return };
+    let etcd = Server::etcd_3(6);
     join_and_leave("cluster with 3.6", &etcd);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_joins_and_leaves_a_cluster_of_etcd_3_5() {
-    let Some(etcd) = Server::etcd_3_5() else { return };
+    let etcd = Server::etcd_3(5);
     join_and_leave("cluster with 3.5", &etcd);
 }
 
 /// One etcd member stays all the time: without it pintle would raise the cluster version, and older
 /// etcd could not join again.
 fn join_and_leave(what: &'static str, etcd: &Server) {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start(etcd.name, &[etcd; 3], &RECONFIG_FLAGS).unwrap();
     for seed in e2e::round_seeds(what, 1) {
         let load = Load::start(&cluster, seed);
@@ -84,9 +85,9 @@ fn replace_one(cluster: &mut Cluster, server: &Server, load: &Load) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_switch_programs_on_the_same_data_directory() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let mut cluster = Cluster::start("in-place", &[&etcd; 3], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster in place", 1) {
         let load = Load::start(&cluster, seed);
@@ -105,27 +106,29 @@ fn members_switch_programs_on_the_same_data_directory() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_sends_a_snapshot_to_a_wiped_etcd_member() {
-    let Some(etcd) = Server::etcd() else { return };
+    let etcd = Server::etcd();
     snapshot_to_wiped_member("a wiped member of etcd", &etcd);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_sends_a_snapshot_to_a_wiped_etcd_3_6_member() {
-    let Some(etcd) = Server::etcd_3_6() else { return };
+    let etcd = Server::etcd_3(6);
     snapshot_to_wiped_member("a wiped member of etcd 3.6", &etcd);
 }
 
 /// etcd 3.5 reads the membership from another part of the snapshot than newer versions.
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_sends_a_snapshot_to_a_wiped_etcd_3_5_member() {
-    let Some(etcd) = Server::etcd_3_5() else { return };
+    let etcd = Server::etcd_3(5);
     snapshot_to_wiped_member("a wiped member of etcd 3.5", &etcd);
 }
 
 fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let flags = [RECONFIG_FLAGS[0], RECONFIG_FLAGS[1], RECONFIG_FLAGS[2], "--snapshot-count=50"];
     let mut cluster = Cluster::start("wiped", &[&pintle, etcd, etcd], &flags).unwrap();
     let (leader, wiped) = (0, 2);
@@ -161,9 +164,9 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_and_etcd_alternate_as_leader() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let cluster = Cluster::start("alternate", &[&pintle, &etcd, &pintle], &FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster with alternating leaders", 1) {
         let load = Load::start(&cluster, seed);
@@ -177,9 +180,9 @@ fn pintle_and_etcd_alternate_as_leader() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn values_of_a_megabyte_are_replicated_to_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let cluster = Cluster::start("large-values", &[&pintle, &etcd, &etcd], &FLAGS).unwrap();
     for leader in [0, 1] {
         cluster.move_leader(leader).unwrap();

@@ -26,7 +26,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::{FLAGS, only_cluster_lock};
+use super::FLAGS;
 
 /// Time limit of a server for requests without a deadline: 5 seconds and two election timeouts. In
 /// etcd, reads that arrive while another one waits take up to twice as long.
@@ -76,9 +76,9 @@ impl AnswerTime {
 
 /// Compares pintle and etcd, each with one of three members left.
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_without_a_quorum_answers_like_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = only_cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (expected, actual) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| answers_without_quorum(&etcd));
         let actual = answers_without_quorum(&pintle);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use e2e::{Cluster, Server};
 use env::Random;
 
+use super::FLAGS;
 use super::load::Load;
-use super::{FLAGS, cluster_lock};
 
 /// Fault of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +42,7 @@ pub(crate) const HOST_FAULTS: [Fault; 8] =
 
 #[test]
 fn five_members_survive_random_faults() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("random-faults", &[&pintle; 5], &SNAPSHOT_FLAGS).unwrap();
     for seed in e2e::round_seeds("random faults", 1) {
         FaultInjector::new(&mut cluster, seed, &LINK_FAULTS).run(5);
@@ -52,9 +51,9 @@ fn five_members_survive_random_faults() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_mixed_cluster_survives_random_faults() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let servers = [&pintle, &etcd, &pintle, &etcd, &pintle];
     let mut cluster = Cluster::start("mixed-faults", &servers, &SNAPSHOT_FLAGS).unwrap();
     for seed in e2e::round_seeds("random faults, mixed cluster", 1) {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::cluster_lock;
 use super::random_faults::SNAPSHOT_FLAGS;
 
 const READS: usize = 64;
@@ -13,8 +12,7 @@ const READS: usize = 64;
 /// A resumed old leader is behind, needs a snapshot, and has received reads in the meantime.
 #[test]
 fn reads_during_a_snapshot_transfer_are_not_stale() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("stale-snapshot", &[&pintle; 3], &SNAPSHOT_FLAGS).unwrap();
     for round in 0..e2e::rounds(5) {
         let paused = cluster.wait_for_leader().unwrap();

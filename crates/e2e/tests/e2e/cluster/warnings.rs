@@ -8,7 +8,7 @@ use e2e::{Cluster, GrpcClient, Server};
 use proto::etcdserverpb::PutRequest;
 use serde_json::Value;
 
-use super::{FLAGS, cluster_lock, only_cluster_lock};
+use super::FLAGS;
 
 /// Time limit for a log message.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,8 +47,7 @@ fn assert_warning(line: &Value, fields: &[(&str, &str)]) {
 fn a_cluster_id_mismatch_is_logged_once_per_member() {
     const REFUSED: &str = "request cluster ID mismatch";
     const IGNORED: &str = "request sent was ignored by remote peer due to cluster ID mismatch";
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("token", &[&pintle; 3], &FLAGS).unwrap();
     let own = cluster.list_members().unwrap();
     cluster.kill(2).unwrap();
@@ -93,8 +92,7 @@ fn a_cluster_id_mismatch_is_logged_once_per_member() {
 #[test]
 fn an_unreachable_member_is_logged_once_per_outage_and_reason() {
     const UNHEALTHY: &str = "prober detected unhealthy status";
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = only_cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("down", &[&pintle; 3], &FLAGS).unwrap();
     let (id, url) = (format!("{:x}", cluster.id(1).unwrap()), cluster.peer_url(1).to_owned());
     let wait_for_probe = |cluster: &Cluster, after: u64| {
@@ -142,8 +140,7 @@ fn metric(cluster: &Cluster, at: usize, name: &str) -> Option<u64> {
 fn a_lost_quorum_logs_the_unreachable_members_and_counts_pending_proposals() {
     const LEADERLESS: &str = "the cluster has no leader";
     const PENDING: &str = "etcd_server_proposals_pending";
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("quorum", &[&pintle; 3], &FLAGS).unwrap();
     let urls = [1, 2].map(|at| cluster.peer_url(at).to_owned());
     for _ in 0..2 {

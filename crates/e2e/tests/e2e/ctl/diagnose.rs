@@ -6,7 +6,6 @@ use std::process::Command;
 
 use e2e::{Cluster, CommandOutput, Member, Server, TempDir};
 
-use crate::cluster::cluster_lock;
 use crate::gateway::http::{Connection, HttpRequest};
 
 /// Runs `pintle ctl` for one endpoint.
@@ -23,8 +22,7 @@ fn lines<'a>(output: &'a CommandOutput, severity: &str) -> Vec<&'a str> {
 
 #[test]
 fn a_member_that_hangs_or_has_stopped_does_not_hide_the_others() {
-    let Some(server) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let server = Server::pintle();
     let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
     let mut cluster = Cluster::start("diagnose", &[&server; 3], &flags).unwrap();
     let endpoint = cluster.member(0).endpoint();
@@ -54,8 +52,9 @@ fn a_member_that_hangs_or_has_stopped_does_not_hide_the_others() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_takeover_check_finds_v2_keys_and_removed_flags() {
-    let (Some(server), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
+    let (server, etcd) = (Server::pintle(), Server::etcd_3(4));
     let temp_dir = TempDir::new("takeover-check");
     let dir = temp_dir.path();
     let member = Member::start(&etcd, dir, &["--enable-v2"]).unwrap();

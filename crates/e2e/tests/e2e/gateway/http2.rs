@@ -55,7 +55,7 @@ async fn next_chunk(body: &mut RecvStream) -> Option<Bytes> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_gateway_works_over_http2() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut http2 = Http2::connect(&pintle).await;
     // Larger than all flow-control windows, in both directions.
     let value = "AAAA".repeat(300_000);
@@ -87,7 +87,7 @@ async fn the_gateway_works_over_http2() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_of_an_http2_stream_gets_all_events() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut http2 = Http2::connect(&pintle).await;
     let (response, mut request_body) = http2.start_request("/v3/watch").await;
     let create = r#"{"create_request":{"key":"YQ=="}}"#;

@@ -9,8 +9,9 @@ use super::GatewayMember;
 use super::http::{self, HttpRequest};
 
 #[test]
+#[ignore = "needs etcd"]
 fn oversized_bodies_get_the_same_answer() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (mut ours, mut theirs) = (GatewayMember::start(&pintle), GatewayMember::start(&etcd));
     let nested = |depth: usize| {
         format!(r#"{{"key":"YQ==","x":{}{}}}"#, "[".repeat(depth), "]".repeat(depth))
@@ -43,7 +44,7 @@ fn oversized_bodies_get_the_same_answer() {
 
 #[test]
 fn long_and_deeply_nested_bodies_are_refused() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let reply = server.post("/v3/kv/put", &format!(r#"{{"x":"{}"}}"#, "A".repeat(20 << 20)));
     assert_eq!(reply.status, 429, "{}", reply.text());
@@ -57,7 +58,7 @@ fn long_and_deeply_nested_bodies_are_refused() {
 
 #[test]
 fn truncated_bodies_are_refused() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     for body in [r#"{"key":"YQ==","value":"#, r#"{"key":"YQ==","value":"YQ=="}"#] {
         let mut stream = http::connect(server.member.address());

@@ -54,21 +54,22 @@ impl Stream {
 }
 
 /// Runs the function on pintle and on etcd. Returns both results, pintle's first.
-fn on_both_servers<T>(ask: impl Fn(&mut GatewayMember) -> T) -> Option<[T; 2]> {
-    let (pintle, etcd) = Server::pintle_and_etcd()?;
-    Some([&pintle, &etcd].map(|server| {
+fn on_both_servers<T>(ask: impl Fn(&mut GatewayMember) -> T) -> [T; 2] {
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    [&pintle, &etcd].map(|server| {
         let mut server = GatewayMember::start(server);
         for number in 0..3 {
             let body = format!(r#"{{"key":"YQ==","value":"{number}AA=","prev_kv":true}}"#);
             assert_eq!(server.post("/v3/kv/put", &body).status, 200);
         }
         ask(&mut server)
-    }))
+    })
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_lines_are_the_same() {
-    let answers = on_both_servers(|server| {
+    let [ours, theirs] = on_both_servers(|server| {
         let mut all = Vec::new();
         let mut collect = |mut stream: Stream, count| {
             all.push(json!(stream.status));
@@ -90,7 +91,6 @@ fn watch_lines_are_the_same() {
         collect(Stream::start(server, &late), 2);
         all
     });
-    let Some([ours, theirs]) = answers else { return };
     assert_eq!(ours.len(), theirs.len());
     let last = ours.len() - 1;
     for (ours, theirs) in ours.iter().zip(&theirs).take(last) {
@@ -113,8 +113,9 @@ fn take_over(stream: &mut Stream) -> Stream {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn keepalive_and_snapshot_errors_are_the_same() {
-    let answers = on_both_servers(|server| {
+    let [ours, theirs] = on_both_servers(|server| {
         server.post("/v3/lease/grant", r#"{"ID":"77","TTL":"5000"}"#);
         let posts = [
             HttpRequest::new(KEEP_ALIVE, r#"{"ID":"77"}{"ID":78} {"ID":"77"}"#),
@@ -130,13 +131,13 @@ fn keepalive_and_snapshot_errors_are_the_same() {
         ];
         posts.map(|post| server.send(&post).normalized())
     });
-    let Some([ours, theirs]) = answers else { return };
     assert_eq!(ours, theirs);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_snapshot_is_complete() {
-    let Some([ours, theirs]) = on_both_servers(|server| {
+    let [ours, theirs] = on_both_servers(|server| {
         server.member.wait_for_storage_version().unwrap();
         let reply = server.post("/v3/maintenance/snapshot", "{}");
         let lines: Vec<Value> =
@@ -153,9 +154,7 @@ fn a_snapshot_is_complete() {
         assert!(whole.len().is_multiple_of(4096) && whole.len() >= 16384, "{}", whole.len());
         assert_eq!(bytes(hash).len(), 32);
         (whole[..40].to_vec(), hash["result"]["version"].clone())
-    }) else {
-        return;
-    };
+    });
     // Magic number, version and page size of a db file.
     assert_eq!(ours.0[16..24], theirs.0[16..24]);
     assert_eq!(ours.1, theirs.1);
@@ -163,7 +162,7 @@ fn a_snapshot_is_complete() {
 
 #[test]
 fn a_request_body_may_continue_during_the_response() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let server = GatewayMember::start(&pintle);
     let mut stream = http::connect(server.member.address());
     let head = "POST /v3/watch HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -190,7 +189,7 @@ fn a_request_body_may_continue_during_the_response() {
 
 #[test]
 fn watchers_of_disconnected_clients_are_removed() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let body = r#"{"create_request":{"key":"YQ=="}}"#;
     let post = HttpRequest::new(WATCH, body);
@@ -223,7 +222,7 @@ fn watchers(server: &GatewayMember) -> u64 {
 
 #[test]
 fn a_stopping_member_ends_streams_with_an_error() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let post = HttpRequest::new(WATCH, r#"{"create_request":{"key":"YQ=="}}"#);
     let mut stream = Stream::start(&server, &post);

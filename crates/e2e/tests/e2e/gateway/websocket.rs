@@ -95,8 +95,9 @@ impl WebSocket {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn websocket_messages_are_the_same() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let answers = [&pintle, &etcd].map(|server| {
         let mut server = GatewayMember::start(server);
         server.post("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
@@ -127,8 +128,9 @@ fn websocket_messages_are_the_same() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_handshakes_get_the_same_answer() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let (ours, theirs) = (GatewayMember::start(&pintle), GatewayMember::start(&etcd));
     let good = format!("GET /v3/watch HTTP/1.1\r\nHost: localhost\r\n{HANDSHAKE}\r\n");
     for head in [
@@ -159,7 +161,7 @@ fn invalid_handshakes_get_the_same_answer() {
 
 #[test]
 fn unary_calls_work_over_a_websocket() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let server = GatewayMember::start(&pintle);
     let mut socket = WebSocket::open(&server, "/v3/kv/put", "");
     // Two fragments, with a ping in between.
@@ -173,7 +175,7 @@ fn unary_calls_work_over_a_websocket() {
 
 #[test]
 fn protocol_violations_close_the_websocket() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let large = vec![b' '; 12 << 20];
     let violations: [&dyn Fn(&mut WebSocket); 5] = [
@@ -193,7 +195,7 @@ fn protocol_violations_close_the_websocket() {
 
 #[test]
 fn clients_that_do_not_read_use_bounded_memory() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let mut sockets: Vec<_> = (0..20)
         .map(|_| {
@@ -236,7 +238,7 @@ fn resident_bytes(server: &GatewayMember) -> u64 {
 
 #[test]
 fn a_stopping_member_closes_websockets() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut server = GatewayMember::start(&pintle);
     let _silent = WebSocket::open(&server, "/v3/kv/range", "");
     let mut watch = WebSocket::open(&server, "/v3/watch", "");

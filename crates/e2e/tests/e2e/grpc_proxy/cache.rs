@@ -15,7 +15,7 @@ fn hits(proxy: &Proxy) -> f64 {
 
 #[test]
 fn serializable_reads_are_cached_until_the_key_is_written() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, member, proxy) = start_with_proxy(&pintle, &[]);
     let client = Client::connect_to(proxy.address()).unwrap();
     client.call(&put("k", "1")).unwrap();
@@ -37,7 +37,7 @@ fn serializable_reads_are_cached_until_the_key_is_written() {
 
 #[test]
 fn ordered_serializable_reads_never_go_back_in_revision() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let flags = ["--experimental-serializable-ordering"];
     let (_temp_dir, member, proxy) = start_with_proxy(&pintle, &flags);
     let client = Client::connect_to(proxy.address()).unwrap();
@@ -95,7 +95,7 @@ fn add_users(client: &Client) {
 
 #[test]
 fn cached_reads_are_not_shared_between_users() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("cache");
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();

@@ -9,7 +9,6 @@ use proto::etcdserverpb::{
 };
 
 use super::{get, put, start_with_proxy};
-use crate::cluster::cluster_lock;
 use crate::watch::{WatchStream, on_key, on_range, revision};
 
 const FLAGS: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout=500", "--unsafe-no-fsync"];
@@ -31,8 +30,7 @@ async fn put_with_retries(grpc: &GrpcClient, key: &str, value: &str) -> i64 {
 
 #[test]
 fn watches_and_lease_renewals_survive_the_loss_of_any_member() {
-    let Some(pintle) = Server::pintle() else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
     let mut cluster = Cluster::start("proxy-failures", &[&pintle; 3], &FLAGS).unwrap();
     let endpoints = [0, 1, 2].map(|at| cluster.member(at).endpoint()).join(",");
     let proxy = Proxy::grpc(&pintle, &endpoints, &[]).unwrap();
@@ -64,7 +62,7 @@ fn watches_and_lease_renewals_survive_the_loss_of_any_member() {
 
 #[test]
 fn sigterm_ends_the_proxy_and_its_streams() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, _member, mut proxy) = start_with_proxy(&pintle, &[]);
     let client = Client::connect_to(proxy.address()).unwrap();
     client.block_on(async |grpc| {
@@ -78,7 +76,7 @@ fn sigterm_ends_the_proxy_and_its_streams() {
 
 #[test]
 fn calls_wait_for_a_member_and_watches_report_progress() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, mut member, proxy) = start_with_proxy(&pintle, &[]);
     let client = Client::connect_to(proxy.address()).unwrap();
     member.kill().unwrap();
@@ -107,7 +105,7 @@ fn calls_wait_for_a_member_and_watches_report_progress() {
 
 #[test]
 fn the_proxy_is_unhealthy_without_a_member() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let unused_port = e2e::free_port();
     let proxy = Proxy::grpc(&pintle, &format!("127.0.0.1:{unused_port}"), &[]).unwrap();
     let (code, body) = proxy.get("/health").unwrap();

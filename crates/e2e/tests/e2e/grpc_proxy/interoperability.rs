@@ -52,8 +52,9 @@ fn exercise_api(client: &Client, lease: i64) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn proxies_and_members_of_pintle_and_etcd_work_together() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for (proxy_server, member_server) in [(&pintle, &etcd), (&etcd, &pintle), (&pintle, &pintle)] {
         let temp_dir = TempDir::new("interoperability");
         let member = Member::start(member_server, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
@@ -66,8 +67,9 @@ fn proxies_and_members_of_pintle_and_etcd_work_together() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn proxies_of_pintle_and_etcd_list_each_other() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("interoperability");
     let member = Member::start(&pintle, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
     let flags = ["--resolver-prefix=proxies", "--resolver-ttl=60"];

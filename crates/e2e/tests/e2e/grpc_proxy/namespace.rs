@@ -17,7 +17,7 @@ fn keys(client: &Client) -> Vec<String> {
 
 #[test]
 fn clients_see_only_their_namespace() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, member, proxy) = start_with_proxy(&pintle, &["--namespace=ns/"]);
     let (namespaced, direct) =
         (Client::connect_to(proxy.address()).unwrap(), Client::connect(&member).unwrap());

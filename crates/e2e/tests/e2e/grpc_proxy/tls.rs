@@ -21,12 +21,9 @@ fn stdout(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_proxy_uses_mutual_tls_to_clients_and_members() {
-    let (Some((pintle, etcd)), Some(ctl)) =
-        (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"))
-    else {
-        return;
-    };
+    let ((pintle, etcd), ctl) = (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls");
     let authority = CertificateAuthority::new(&temp_dir.path().join("certificates")).unwrap();
     for (name, serial) in [("server", 10), ("client", 11), ("revoked", 12)] {

@@ -22,7 +22,7 @@ fn watchers_at(member: &Member) -> f64 {
 
 #[test]
 fn a_hundred_watchers_share_one_at_the_member() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, member, proxy) = start_with_proxy(&pintle, &[]);
     Client::connect_to(proxy.address()).unwrap().block_on(async |grpc| {
         let before = put_with(grpc, "k", "0").await;
@@ -58,7 +58,7 @@ async fn events_of(grpc: &GrpcClient, request: WatchCreateRequest, last: i64) ->
 
 #[test]
 fn shared_watchers_keep_their_own_options() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let (_temp_dir, _member, proxy) = start_with_proxy(&pintle, &[]);
     Client::connect_to(proxy.address()).unwrap().block_on(async |grpc| {
         let mut revisions = Vec::new();

@@ -26,11 +26,11 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Returns hosts on which pintle is installed, or `None` if a program is missing.
-    pub(super) fn new(name: &str, hosts: u8) -> Option<Self> {
-        let pintle = Server::pintle()?;
-        in_path("openssl")?;
-        in_path("curl")?;
+    /// Returns hosts on which pintle is installed.
+    pub(super) fn new(name: &str, hosts: u8) -> Self {
+        let pintle = Server::pintle();
+        in_path("openssl");
+        in_path("curl");
         let directory = TempDir::new(name);
         let programs = directory.path().join("programs");
         std::fs::create_dir(&programs).expect("the directory can be created");
@@ -43,7 +43,7 @@ impl Network {
         let [high, low] = e2e::free_port().to_be_bytes();
         let subnet = format!("127.{high}.{low}.");
         let host = |number| Host::new(directory.path(), &subnet, number, &programs);
-        Some(Self { hosts: (1..=hosts).map(host).collect(), directory })
+        Self { hosts: (1..=hosts).map(host).collect(), directory }
     }
 
     /// Adds a program to the `PATH` of all hosts.

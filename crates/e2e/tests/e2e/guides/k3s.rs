@@ -5,7 +5,6 @@ use e2e::Server;
 use super::Guide;
 use super::host::{Host, Network};
 use super::systemd::start_members;
-use crate::cluster::cluster_lock;
 
 /// The settings that k3s writes for its embedded etcd at each start, but with a fifth of its times.
 const EMBEDDED_ETCD: &str = "\
@@ -95,10 +94,10 @@ fn start_k3s(hosts: &[Host], etcd: &Server) {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn pintle_takes_over_the_embedded_etcd_of_k3s() {
-    let Some(network) = Network::new("guide-k3s", 3) else { return };
-    let Some(etcd) = Server::etcd_3(5) else { return };
-    let _lock = cluster_lock();
+    let network = Network::new("guide-k3s", 3);
+    let etcd = Server::etcd_3(5);
     let hosts = &network.hosts;
     let guide = Guide::read("k3s.md");
     start_k3s(hosts, &etcd);
@@ -128,9 +127,9 @@ fn pintle_takes_over_the_embedded_etcd_of_k3s() {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn k3s_uses_pintle_as_an_external_datastore() {
-    let Some(network) = Network::new("guide-datastore", 3) else { return };
-    let _lock = cluster_lock();
+    let network = Network::new("guide-datastore", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("k3s.md");
     let environment = start_members(&network.hosts);

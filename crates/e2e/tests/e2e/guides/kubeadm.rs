@@ -7,7 +7,6 @@ use e2e::{Server, in_path, workspace_root};
 use super::Guide;
 use super::host::{Host, Network};
 use super::systemd::start_members;
-use crate::cluster::cluster_lock;
 
 /// The manifest that `kubeadm init phase etcd local` of Kubernetes 1.37.2 writes for 10.0.0.1,
 /// without the parts that only a kubelet uses.
@@ -46,10 +45,10 @@ fn restart_pod(host: &Host, etcd: &Server) {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
-    let Some(network) = Network::new("guide-kubeadm", 1) else { return };
-    let (Some(etcd), Some(_)) = (Server::etcd(), in_path("kubectl")) else { return };
-    let _lock = cluster_lock();
+    let network = Network::new("guide-kubeadm", 1);
+    let (etcd, _) = (Server::etcd(), in_path("kubectl"));
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
     let certificates = workspace_root().join("crates/e2e/tests/e2e/guides/certificates.sh");
@@ -82,9 +81,9 @@ fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn kubeadm_accepts_pintle_as_external_etcd() {
-    let Some(network) = Network::new("guide-external", 3) else { return };
-    let _lock = cluster_lock();
+    let network = Network::new("guide-external", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
     start_members(&network.hosts);
@@ -100,7 +99,7 @@ fn kubeadm_accepts_pintle_as_external_etcd() {
     let versions = host.run(guide.block("external-check"));
     assert_eq!(versions.matches(r#""etcdserver":"3.7.1""#).count(), 3, "{versions}");
 
-    let Some(kubeadm) = e2e::kubernetes_binary("kubeadm") else { return };
+    let kubeadm = e2e::kubernetes_binary("kubeadm");
     let file = network.directory().join("kubeadm.yaml");
     std::fs::write(&file, guide.block("external")).unwrap();
     let mut validate = Command::new(kubeadm);

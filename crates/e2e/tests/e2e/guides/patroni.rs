@@ -8,7 +8,6 @@ use serde_json::Value;
 use super::Guide;
 use super::host::{Host, Network};
 use super::systemd::start_members;
-use crate::cluster::cluster_lock;
 use crate::patroni::nodes::Programs;
 
 /// The time limit of changes in the cluster of PostgreSQL.
@@ -138,12 +137,10 @@ fn name(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn a_running_patroni_cluster_switches_to_pintle() {
-    let Some(programs) = Programs::find() else { return };
-    let (Some(network), Some(etcd)) = (Network::new("guide-patroni", 3), Server::etcd_3(5)) else {
-        return;
-    };
-    let _lock = cluster_lock();
+    let programs = Programs::find();
+    let (network, etcd) = (Network::new("guide-patroni", 3), Server::etcd_3(5));
     let hosts = &network.hosts;
     let guide = Guide::read("patroni.md");
     network.install(&programs.patroni.join("patronictl"));

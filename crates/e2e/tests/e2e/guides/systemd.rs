@@ -2,7 +2,6 @@
 
 use super::Guide;
 use super::host::{Host, Network};
-use crate::cluster::cluster_lock;
 
 /// Issues the certificates, and starts members on three hosts. Returns the commands that set the
 /// environment of `etcdctl`.
@@ -26,9 +25,9 @@ pub(super) fn start_members(hosts: &[Host]) -> String {
 }
 
 #[test]
+#[ignore = "needs the programs of the guide"]
 fn three_members_start_with_systemd_and_tls() {
-    let Some(network) = Network::new("guide-systemd", 3) else { return };
-    let _lock = cluster_lock();
+    let network = Network::new("guide-systemd", 3);
     let hosts = &network.hosts;
     let guide = Guide::read("systemd.md");
     let environment = start_members(hosts);

@@ -28,17 +28,16 @@ pub(super) struct Chart {
 }
 
 impl Chart {
-    /// Returns `None` if there is no `helm`.
-    pub(super) fn find(name: &str) -> Option<Self> {
+    pub(super) fn find(name: &str) -> Self {
         let program = std::env::var_os("PINTLE_HELM").map(PathBuf::from);
-        let program = program.or_else(|| e2e::in_path("helm"))?;
+        let program = program.unwrap_or_else(|| e2e::in_path("helm"));
         let dir = TempDir::new(name);
         let json = dir.path().join("json");
         std::fs::create_dir_all(json.join("templates")).unwrap();
         let metadata = "{apiVersion: v2, name: json, version: 0.0.0}";
         std::fs::write(json.join("Chart.yaml"), metadata).unwrap();
         std::fs::write(json.join("templates/all.yaml"), JSON_TEMPLATE).unwrap();
-        Some(Self { program, dir })
+        Self { program, dir }
     }
 
     pub(super) fn dir(&self) -> &Path {

@@ -12,13 +12,10 @@ use super::chart::Chart;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs Helm"]
 fn kubernetes_accepts_an_installation_and_upgrades() {
-    let Some(chart) = Chart::find("helm-kubernetes") else { return };
-    let (Some(server), Some(program)) =
-        (Server::pintle(), e2e::kubernetes_binary("kube-apiserver"))
-    else {
-        return;
-    };
+    let chart = Chart::find("helm-kubernetes");
+    let (server, program) = (Server::pintle(), e2e::kubernetes_binary("kube-apiserver"));
     let store = Member::start(&server, chart.dir(), &[]).unwrap();
     let apiserver = KubeApiserver::start(&program, &store, chart.dir());
     let helm = |arguments: &[&str]| {

@@ -41,9 +41,9 @@ struct Container {
 }
 
 impl Pods {
-    /// Renders a first installation. Returns `None` if a program is missing.
-    pub(super) fn install(name: &str, arguments: &[&str]) -> Option<Self> {
-        let (chart, server) = (Chart::find(name)?, Server::pintle()?);
+    /// Renders a first installation.
+    pub(super) fn install(name: &str, arguments: &[&str]) -> Self {
+        let (chart, server) = (Chart::find(name), Server::pintle());
         let programs = chart.dir().join("programs");
         std::fs::create_dir(&programs).unwrap();
         let mut links = Command::new(&server.path);
@@ -52,7 +52,7 @@ impl Pods {
         let numbers = (0..MAX_PODS).flat_map(|at| PORTS.map(|(_, port)| (at, port)));
         let ports = numbers.map(|key| (key, e2e::free_port())).collect();
         let objects = chart.render(arguments);
-        Some(Self { chart, programs, objects, ports, containers: BTreeMap::new() })
+        Self { chart, programs, objects, ports, containers: BTreeMap::new() }
     }
 
     /// Renders an upgrade. Secrets and running containers stay as they are.

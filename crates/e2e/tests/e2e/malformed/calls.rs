@@ -155,6 +155,7 @@ fn describe_error(error: &h2::Error) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_headers_get_the_same_answer() {
     compare_servers_except(&HEADERS_DIFFERENT, &[], async |session| {
         let whole = || Some(frame(0, &get_a()));
@@ -223,6 +224,7 @@ fn invalid_headers_get_the_same_answer() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_grpc_frames_get_the_same_answer() {
     compare_servers_except(&FRAMES_DIFFERENT, &[], async |session| {
         for (path, message) in [(RANGE, get_a()), (WATCH, get_a()), (KEEP_ALIVE, vec![0x08, 7])] {
@@ -256,6 +258,7 @@ fn invalid_frames(message: &[u8]) -> [(&'static str, Bytes); 10] {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn malformed_messages_get_the_same_answer() {
     compare_servers_except(&MESSAGES_DIFFERENT, &[], async |session| {
         let malformed: [(&str, &[u8]); 14] = [
@@ -321,6 +324,7 @@ fn nested_txn(depth: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn oversized_messages_get_the_same_answer() {
     compare_servers(&["--max-request-bytes=100000"], async |session| {
         // Around the limit of requests, and around the limit of messages, which is 512 KiB higher.

@@ -26,7 +26,7 @@ fn flood(
     first_frames: &[Bytes],
     batch: impl Fn(u32) -> Bytes + Copy + Send + Sync + 'static,
 ) {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("flood");
     let flags = ["--heartbeat-interval=10", "--election-timeout=100", "--unsafe-no-fsync"];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -196,7 +196,7 @@ fn a_member_withstands_a_flood_of_unread_watchers() {
 #[test]
 fn unfinished_prefaces_use_little_memory() {
     // Connections that send only a part of the preface, and stay open.
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("prefaces");
     let member = Member::start(&pintle, temp_dir.path(), &["--unsafe-no-fsync"]).unwrap();
     let mut builder = tokio::runtime::Builder::new_multi_thread();

@@ -157,6 +157,7 @@ fn header_fields() -> Vec<(&'static str, Vec<Bytes>)> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_frames_get_the_same_answer() {
     compare_servers_except(&DIFFERENT, &[], async |session| {
         for (what, frames) in [stream_frames(), connection_frames(), header_fields()].concat() {
@@ -175,6 +176,7 @@ fn invalid_frames_get_the_same_answer() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_prefaces_get_the_same_answer() {
     compare_servers_except(&DIFFERENT, &[], async |session| {
         let settings = frame(SETTINGS, 0, 0, &[]);

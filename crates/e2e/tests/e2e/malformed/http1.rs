@@ -65,6 +65,7 @@ fn post(rest: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn invalid_http1_requests_get_the_same_answer() {
     compare_servers_except(&DIFFERENT, &[], async |session| {
         let long = "x".repeat(900_000);

@@ -16,6 +16,7 @@ async fn connect_and_watch(session: &Session) -> RawConnection {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn too_frequent_pings_get_the_same_answer() {
     compare_servers(&[], async |session| {
         let outcome = RawConnection::connect(session).await.ping(10, Duration::ZERO).await;
@@ -26,6 +27,7 @@ fn too_frequent_pings_get_the_same_answer() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pings_at_the_permitted_interval_get_the_same_answer() {
     const PAUSE: Duration = Duration::from_millis(60);
     compare_servers(&["--grpc-keepalive-min-time=30ms"], async |session| {
@@ -37,6 +39,7 @@ fn pings_at_the_permitted_interval_get_the_same_answer() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_connection_ends_when_its_client_answers_no_pings() {
     let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1s"];
     compare_servers(&flags, async |session| {

@@ -52,29 +52,19 @@ const UNPRIVILEGED: [RunAs; 2] = [
 const CURRENT_USER: RunAs = RunAs { command: &["env"], owner: None };
 
 impl Programs {
-    /// Returns `None`, and prints the reason, if a program is missing or cannot be run as another
-    /// user than root.
-    pub(crate) fn find() -> Option<Self> {
-        let clients = find_client("patroni")?;
-        let Some(postgres) = find_postgres() else {
-            eprintln!("skipped: a program of the PostgreSQL server is missing");
-            return None;
-        };
+    /// Finds the programs, and a way to run them as another user than root.
+    pub(crate) fn find() -> Self {
+        let clients = find_client("patroni");
+        let postgres = testkit::required("PostgreSQL", find_postgres());
         let users =
             if rustix::process::geteuid().is_root() { &UNPRIVILEGED[..] } else { &[CURRENT_USER] };
-        let patroni = clients.join("patroni/bin").canonicalize().ok()?;
+        let patroni = clients.join("patroni/bin").canonicalize().unwrap();
         let mut programs = users.iter().map(|run_as| Self {
             patroni: patroni.clone(),
             postgres: postgres.clone(),
             run_as,
         });
-        let found = programs.find(Self::can_run);
-        if found.is_none() {
-            eprintln!(
-                "skipped: PostgreSQL refuses to run as root, and another user is not possible here"
-            );
-        }
-        found
+        testkit::required("a user other than root for PostgreSQL", programs.find(Self::can_run))
     }
 
     fn can_run(&self) -> bool {

@@ -55,6 +55,7 @@ fn revision(contents: &Contents) -> i64 {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_damaged_log_is_recovered_or_refused_like_in_etcd() {
     compare_servers(&LOG_ONLY, async |session| {
         put_keys(session).await;
@@ -90,6 +91,7 @@ fn a_damaged_log_is_recovered_or_refused_like_in_etcd() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_damaged_db_is_recovered_or_refused_like_in_etcd() {
     compare_servers(&[], async |session| {
         put_keys(session).await;
@@ -117,6 +119,7 @@ fn a_damaged_db_is_recovered_or_refused_like_in_etcd() {
 
 /// The db file can be rebuilt as long as the log is complete.
 #[test]
+#[ignore = "needs etcd"]
 fn a_missing_db_is_rebuilt_from_the_log() {
     compare_servers(&[], async |session| {
         put_keys(session).await;
@@ -132,6 +135,7 @@ fn a_missing_db_is_rebuilt_from_the_log() {
 
 /// Entries before a snapshot exist only in the db file.
 #[test]
+#[ignore = "needs etcd"]
 fn a_missing_db_after_a_snapshot_is_refused() {
     compare_servers(&["--snapshot-count=10"], async |session| {
         let snap = session.member.data_dir().join("member/snap");

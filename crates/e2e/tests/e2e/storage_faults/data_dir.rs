@@ -19,6 +19,7 @@ fn run(server: &Server, data: &std::path::Path, temp_dir: &TempDir) -> CommandOu
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_data_directory_in_use_is_refused() {
     compare_servers(&[], async |session| {
         session.put("a", "1").await;
@@ -38,7 +39,7 @@ fn a_data_directory_in_use_is_refused() {
 
 #[test]
 fn an_unusable_data_directory_is_refused() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("unusable-dir");
     let file = temp_dir.join("file");
     fs::write(&file, "not a folder").unwrap();
@@ -53,6 +54,7 @@ fn an_unusable_data_directory_is_refused() {
 
 /// The db file has the storage version of a future etcd.
 #[test]
+#[ignore = "needs etcd"]
 fn a_db_of_a_newer_version_is_refused() {
     compare_servers(&[], async |session| {
         session.put("a", "1").await;

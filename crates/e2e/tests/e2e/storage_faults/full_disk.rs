@@ -68,7 +68,7 @@ fn assert_failure_is_logged(member: &mut Member) {
 
 #[test]
 fn a_member_does_not_start_without_room_for_the_log() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("no-log");
     let limited_server = with_file_size_limit(&pintle, &temp_dir, 10);
     let error = Member::start(&limited_server, temp_dir.path(), &FLAGS).unwrap_err().to_string();
@@ -80,7 +80,7 @@ fn a_member_does_not_start_without_room_for_the_log() {
 
 #[test]
 fn acknowledged_writes_survive_a_file_size_limit() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("no-db");
     let limited_server = with_file_size_limit(&pintle, &temp_dir, 70);
     let mut member = Member::start(&limited_server, temp_dir.path(), &FLAGS).unwrap();
@@ -95,10 +95,12 @@ fn acknowledged_writes_survive_a_file_size_limit() {
 struct Mount(PathBuf);
 
 impl Mount {
-    fn new(path: &Path, mib: u64) -> Option<Self> {
+    fn new(path: &Path, mib: u64) -> Self {
         fs::create_dir_all(path).unwrap();
         let mount = Self(path.to_owned());
-        mount.run(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"]).then_some(mount)
+        let is_mounted = mount.run(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"]);
+        testkit::require("the right to mount", is_mounted);
+        mount
     }
 
     fn grow(&self, mib: u64) {
@@ -119,15 +121,13 @@ impl Drop for Mount {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn acknowledged_writes_survive_a_full_disk() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     for mib in [100, 190] {
         let temp_dir = TempDir::new("full");
         // Only the data directory: on a full disk, the output of the member would be cut off.
-        let Some(mount) = Mount::new(&temp_dir.join("data"), mib) else {
-            eprintln!("skipped: tmpfs cannot be mounted here");
-            return;
-        };
+        let mount = Mount::new(&temp_dir.join("data"), mib);
         let mut member = Member::start(&pintle, temp_dir.path(), &FLAGS).unwrap();
         let acknowledged = fill(&member);
         assert_failure_is_logged(&mut member);

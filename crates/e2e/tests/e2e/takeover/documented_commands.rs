@@ -133,12 +133,11 @@ fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Ho
 
 /// Replaces members live and back, then replaces all at once, and returns to etcd from a snapshot.
 #[test]
+#[ignore = "needs etcd"]
 fn the_documented_takeover_commands_work() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    if in_path("etcdctl").is_none() || in_path("curl").is_none() {
-        return;
-    }
-    let _lock = crate::cluster::cluster_lock();
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
+    in_path("etcdctl");
+    in_path("curl");
     let temp_dir = TempDir::new("takeover-commands");
     let hosts = hosts(temp_dir.path(), &etcd, &pintle, "");
     let commands = command_blocks();
@@ -190,12 +189,11 @@ fn the_documented_takeover_commands_work() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_cluster_with_the_v2_api_is_taken_over_and_returned_with_the_documented_commands() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    if in_path("etcdctl").is_none() || in_path("curl").is_none() {
-        return;
-    }
-    let _lock = crate::cluster::cluster_lock();
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
+    in_path("etcdctl");
+    in_path("curl");
     let temp_dir = TempDir::new("takeover-v2");
     let hosts = hosts(temp_dir.path(), &etcd, &pintle, "--enable-v2");
     let commands = command_blocks();

@@ -13,8 +13,9 @@ use super::{REFUSED, SERVED, as_strs, authority, client_flags, run_etcdctl};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "needs etcd"]
 fn client_certificates_are_checked_like_in_etcd() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let clients = [e2e::etcd_binary("etcdctl"), e2e::in_path("etcdctl")];
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("tls-certificates");
@@ -26,7 +27,7 @@ fn client_certificates_are_checked_like_in_etcd() {
         other.issue("client", 14).unwrap();
         let flags = client_flags(&authority);
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
-        for etcdctl in clients.iter().flatten() {
+        for etcdctl in &clients {
             let run = |authority, name, words: &[&str], time_limit| {
                 run_etcdctl(etcdctl, &member, authority, name, words, time_limit)
             };
@@ -58,10 +59,9 @@ fn client_certificates_are_checked_like_in_etcd() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn host_names_and_cipher_suites_can_be_restricted() {
-    let (Some(pintle), Some(etcdctl)) = (Server::pintle(), e2e::etcd_binary("etcdctl")) else {
-        return;
-    };
+    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
     for (flag, code) in [
         ("--client-cert-allowed-hostname=localhost", 0),
         ("--client-cert-allowed-hostname=example.com", 1),
@@ -81,12 +81,9 @@ fn host_names_and_cipher_suites_can_be_restricted() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn auto_tls_certificates_serve_clients() {
-    let (Some((pintle, etcd)), Some(etcdctl)) =
-        (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"))
-    else {
-        return;
-    };
+    let ((pintle, etcd), etcdctl) = (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-auto");
     let flags = ["--auto-tls", "--client-cert-auth=false"];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -104,10 +101,9 @@ fn auto_tls_certificates_serve_clients() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_thousand_silent_connections_do_not_block_clients() {
-    let (Some(pintle), Some(etcdctl)) = (Server::pintle(), e2e::etcd_binary("etcdctl")) else {
-        return;
-    };
+    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-silent");
     let authority = authority(temp_dir.path());
     let flags = client_flags(&authority);
@@ -149,8 +145,9 @@ fn memory_kb(member: &Member) -> usize {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn plain_http_is_refused_on_a_tls_listener() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("tls-only");
         let authority = authority(temp_dir.path());
@@ -175,9 +172,10 @@ fn plain_http_is_refused_on_a_tls_listener() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_common_name_of_a_certificate_is_its_user() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let Some(etcdctl) = e2e::etcd_binary("etcdctl") else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let etcdctl = e2e::etcd_binary("etcdctl");
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("tls-names");
         let authority = authority(temp_dir.path());

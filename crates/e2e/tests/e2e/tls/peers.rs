@@ -4,7 +4,6 @@ use e2e::{CertificateAuthority, Cluster, Server, TempDir};
 use proto::etcdserverpb::PutRequest;
 
 use super::authority;
-use crate::cluster::cluster_lock;
 
 /// Elections are slow enough for TLS handshakes on a busy machine.
 const FLAGS: [&str; 5] = [
@@ -35,13 +34,13 @@ fn put(cluster: &Cluster, at: usize, key: &str) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_and_etcd_form_a_cluster_over_mutual_tls() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let temp_dir = TempDir::new("tls-peers");
     let authority = authority(temp_dir.path());
     let flags = flags(&authority);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let _lock = cluster_lock();
     let mut cluster = Cluster::start("tls-mixed", &[&pintle, &etcd, &pintle], &flags).unwrap();
     for at in 0..3 {
         put(&cluster, at, &format!("k{at}"));
@@ -64,10 +63,10 @@ fn pintle_and_etcd_form_a_cluster_over_mutual_tls() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_with_auto_tls_certificates_form_a_cluster() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
     let flags = [FLAGS[0], FLAGS[1], "--peer-auto-tls"];
-    let _lock = cluster_lock();
     let cluster = Cluster::start("tls-auto-peers", &[&etcd, &pintle, &pintle], &flags).unwrap();
     for at in 0..3 {
         put(&cluster, at, &format!("k{at}"));

@@ -8,10 +8,9 @@ use e2e::{CertificateAuthority, Member, Server, TempDir};
 use super::{REFUSED, SERVED, as_strs, authority, client_flags, run_etcdctl};
 
 #[test]
+#[ignore = "needs etcd"]
 fn certificates_are_reloaded_without_refused_connections() {
-    let (Some(pintle), Some(etcdctl)) = (Server::pintle(), e2e::etcd_binary("etcdctl")) else {
-        return;
-    };
+    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-reload");
     let authority = authority(temp_dir.path());
     authority.issue("friend", 12).unwrap();

@@ -31,9 +31,10 @@ fn utl(pintle: &Server, arguments: &[&str], data_dir: &Path) -> CommandOutput {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn dump_logs_prints_the_same_as_etcd_dump_logs() {
-    let Some((pintle, etcd)) = Server::pintle_and_etcd() else { return };
-    let Some(dump_logs) = e2e::etcd_binary("etcd-dump-logs") else { return };
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let dump_logs = e2e::etcd_binary("etcd-dump-logs");
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("dump-logs");
         let data_dir = stopped_member(server, temp_dir.path()).data_dir();
@@ -50,7 +51,7 @@ fn dump_logs_prints_the_same_as_etcd_dump_logs() {
 
 #[test]
 fn a_member_starts_after_the_remedy_of_check() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let damages: [fn(&Path); 2] = [
         |wal_dir| std::fs::rename(wal_dir, wal_dir.with_extension("restore")).unwrap(),
         |wal_dir| {

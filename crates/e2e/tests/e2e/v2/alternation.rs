@@ -8,17 +8,18 @@ use e2e::{Cluster, Member, Server, TempDir};
 
 use super::server::{FLAGS, TIMEOUT, get};
 use super::writers::V2Writers;
-use crate::cluster::cluster_lock;
 use crate::cluster::load::Load;
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::writers::Writers;
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_3_4_and_pintle_take_turns_on_one_directory() {
     take_turns("v2 alternation with 3.4", 4);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn etcd_3_5_and_pintle_take_turns_on_one_directory() {
     take_turns("v2 alternation with 3.5", 5);
 }
@@ -26,7 +27,7 @@ fn etcd_3_5_and_pintle_take_turns_on_one_directory() {
 /// Writes to both APIs while the server is killed or stopped, then checks all keys with the other
 /// program.
 fn take_turns(test: &str, minor: u32) {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(minor)) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
     let seed = e2e::seed(test);
     let temp_dir = TempDir::new("v2-alternation");
     let flags = [
@@ -100,9 +101,9 @@ fn check_equal_keys(cluster: &Cluster) {
 
 /// Members change programs one after the other, and one changes back.
 #[test]
+#[ignore = "needs etcd"]
 fn members_of_etcd_3_5_are_replaced_during_v2_writes() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3_5()) else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(5));
     let flags = [&FLAGS[..], &["--snapshot-count=500"]].concat();
     let mut cluster = Cluster::start("v2-replaced", &[&etcd; 3], &flags).unwrap();
     cluster.member(0).wait_for_cluster_version("3.5").unwrap();
@@ -140,25 +141,26 @@ fn members_of_etcd_3_5_are_replaced_during_v2_writes() {
 
 #[test]
 fn snapshots_with_v2_keys_reach_other_members_of_pintle() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     send_snapshots(&pintle, &pintle);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn snapshots_with_v2_keys_reach_members_of_etcd_3_5() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3_5()) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(5));
     send_snapshots(&pintle, &etcd);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn snapshots_with_v2_keys_reach_members_of_pintle_from_etcd_3_5() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3_5()) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(5));
     send_snapshots(&etcd, &pintle);
 }
 
 /// A member that was down and a new one get a snapshot, since the leader has dropped older entries.
 fn send_snapshots(leader: &Server, receiver: &Server) {
-    let _lock = cluster_lock();
     let flags = [&FLAGS[..], &["--snapshot-count=50"]].concat();
     let mut cluster = Cluster::start("v2-snapshot", &[leader, leader, receiver], &flags).unwrap();
     // etcd 3.5 has another name for this option.

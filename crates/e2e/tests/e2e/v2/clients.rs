@@ -13,8 +13,9 @@ use crate::clients::find_client;
 use crate::gateway::http::{Connection, HttpRequest};
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn python_etcd_prints_the_same() {
-    let Some(folder) = find_client("python-etcd") else { return };
+    let folder = find_client("python-etcd");
     compare_output(|| {
         let mut command = Command::new(folder.join("python-etcd/bin/python"));
         command.arg(source("python-etcd/main.py"));
@@ -23,9 +24,10 @@ fn python_etcd_prints_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn python_etcd_passes_its_own_tests() {
-    let Some(pintle) = Server::pintle() else { return };
-    let Some(folder) = find_client("python-etcd") else { return };
+    let pintle = Server::pintle();
+    let folder = find_client("python-etcd");
     let test = "v2::clients::python_etcd_passes_its_own_tests";
     if !e2e::rerun_in_namespaces(test, &pintle) {
         return;
@@ -40,8 +42,9 @@ fn python_etcd_passes_its_own_tests() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn etcd4j_prints_the_same() {
-    let Some(folder) = find_client("etcd4j") else { return };
+    let folder = find_client("etcd4j");
     let folder = folder.join("etcd4j");
     compare_output(|| {
         let mut command = Command::new("java");
@@ -53,22 +56,24 @@ fn etcd4j_prints_the_same() {
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn go_client_prints_the_same() {
-    let Some(folder) = find_client("go-v2") else { return };
+    let folder = find_client("go-v2");
     compare_output(|| Command::new(folder.join("goclient-v2")));
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn locks_and_queues_with_curl_print_the_same() {
-    if e2e::in_path("curl").is_some() {
-        compare_output(|| Command::new(source("shell/main.sh")));
-    }
+    e2e::in_path("curl");
+    compare_output(|| Command::new(source("shell/main.sh")));
 }
 
 #[test]
+#[ignore = "needs clients in other languages"]
 fn vip_manager_moves_an_address_to_the_host_in_a_key() {
-    let Some(pintle) = Server::pintle() else { return };
-    let Some(folder) = find_client("vip-manager") else { return };
+    let pintle = Server::pintle();
+    let folder = find_client("vip-manager");
     let test = "v2::clients::vip_manager_moves_an_address_to_the_host_in_a_key";
     if !e2e::rerun_in_namespaces(test, &pintle) {
         return;
@@ -115,7 +120,7 @@ fn source(path: &str) -> PathBuf {
 
 /// Runs a client with each of two clusters, at the same time.
 fn compare_output(command: impl Fn() -> Command + Sync) {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     let (actual, expected) = std::thread::scope(|scope| {
         let expected = scope.spawn(|| output(&etcd, &command));
         (output(&pintle, &command), expected.join().expect("the client works with etcd"))

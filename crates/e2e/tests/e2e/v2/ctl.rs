@@ -21,9 +21,10 @@ const RUNS: [(&str, &str); 5] = [
 /// `pintle ctl` uses pintle and etcd by turns, and etcdctl the other server. Other tests show that
 /// etcdctl prints the same for both.
 #[test]
+#[ignore = "needs etcd"]
 fn commands_print_the_same_as_those_of_etcdctl() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    let Some(etcdctl) = in_path("etcdctl") else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
+    let etcdctl = in_path("etcdctl");
     let etcdctl = [etcdctl.as_path()];
     let pintle_ctl = [pintle.path.as_path(), Path::new("ctl")];
     let (with_pintle, with_etcd) = start_both(&pintle, &etcd, 1);

@@ -17,7 +17,6 @@ use self::requests::{GeneratedRequest, Mix, RequestGenerator};
 use self::watches::OpenResponse;
 use super::server::{ROOT, TIMEOUT, V2Cluster, get, start_both};
 use super::writers::remove_ttls;
-use crate::cluster::cluster_lock;
 use crate::gateway::http::{HttpRequest, Reply};
 
 /// Responses that are open at the same time.
@@ -27,32 +26,36 @@ const MAX_WATCHES: usize = 40;
 const MAX_DIFFERENCES: usize = 20;
 
 #[test]
+#[ignore = "needs etcd"]
 fn one_member_gives_the_same_replies() {
     compare("v2", 1, Mix::Keys, 1500);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn three_members_give_the_same_replies() {
     compare("v2 cluster", 3, Mix::Keys, 500);
 }
 
 /// etcd hashes each password that it checks, which takes most of the time.
 #[test]
+#[ignore = "needs etcd"]
 fn users_and_roles_give_the_same_replies() {
     compare("v2 auth", 1, Mix::Auth, 150);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn followers_give_the_same_replies_about_users() {
     compare("v2 auth of a cluster", 3, Mix::Auth, 50);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_of_pintle_and_etcd_have_the_same_keys() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     for (minor, mix) in [(4, Mix::Keys), (5, Mix::KeysWithoutUpdates)] {
-        let Some(etcd) = Server::etcd_3(minor) else { continue };
-        let _lock = cluster_lock();
+        let etcd = Server::etcd_3(minor);
         for seed in e2e::round_seeds("v2 mixed cluster", 1) {
             let mut cluster = V2Cluster::start(&[&pintle, &etcd, &pintle]);
             let mut random = Random::new(seed);
@@ -91,8 +94,7 @@ fn check_same_keys(cluster: &mut V2Cluster, what: &str) {
 }
 
 fn compare(test: &'static str, size: usize, mix: Mix, requests: usize) {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    let _lock = (size > 1).then(cluster_lock);
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     for seed in e2e::round_seeds(test, 1) {
         let mut round = Round::start(&pintle, &etcd, size, mix, seed);
         for number in 0..requests {

@@ -8,7 +8,6 @@ use e2e::{Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, free_
 use proto::etcdserverpb::{MemberListRequest, PutRequest};
 
 use super::server::{FLAGS, get};
-use crate::cluster::cluster_lock;
 use crate::cluster::discovery::{LATE_PEER_URL, start_late_member};
 use crate::gateway::http::{Connection, HttpRequest};
 
@@ -66,10 +65,10 @@ fn start_member(dir: &Path, server: &Server, url: &str, flags: &[&str]) -> Runni
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn pintle_and_etcd_bootstrap_from_each_others_v2_keys() {
-    let Some(pintle) = Server::pintle() else { return };
-    let (Some(etcd), Some(newer_etcd)) = (Server::etcd_3(4), Server::etcd_3_5()) else { return };
-    let _lock = cluster_lock();
+    let pintle = Server::pintle();
+    let (etcd, newer_etcd) = (Server::etcd_3(4), Server::etcd_3(5));
     for (server, servers) in [
         (&pintle, [&pintle; 3]),
         (&etcd, [&pintle; 3]),
@@ -124,8 +123,9 @@ fn explanation(output: &CommandOutput) -> Vec<(String, String)> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn refused_members_log_the_errors_of_etcd() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3_5()) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(5));
     let service = Service::start(&pintle);
     let token = |server: &Server, case: &str| format!("{case}-{}", server.name);
     for server in [&pintle, &etcd] {
@@ -172,7 +172,7 @@ fn refused_members_log_the_errors_of_etcd() {
 
 #[test]
 fn a_member_waits_for_an_unavailable_service() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let mut service = Service::start(&pintle);
     service.put("t", "_config/size", "2");
     let url = service.url("t");
@@ -199,7 +199,7 @@ fn wait_for_log(running: &RunningCommand, text: &str) {
 /// A server of the v2 API also understands the requests that a proxy gets.
 #[test]
 fn requests_go_through_the_discovery_proxy() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let service = Service::start(&pintle);
     service.put("t", "_config/size", "1");
     let nowhere = format!("http://127.0.0.1:{}/v2/keys/clusters/t", free_port());

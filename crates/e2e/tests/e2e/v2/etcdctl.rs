@@ -11,26 +11,26 @@ use e2e::{Client, CommandOutput, Member, Server, TempDir, in_path};
 
 use super::differential::replies::{with_sorted_nodes, without_times};
 use super::server::{TIMEOUT, V2Cluster, get, start_both};
-use crate::cluster::cluster_lock;
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::transcripts::difference;
 use crate::transcripts::runner::{ScriptRunner, ScriptTarget};
 use crate::transcripts::script::{Script, Step};
 
 #[test]
+#[ignore = "needs etcd"]
 fn commands_about_keys_print_the_same() {
     compare(include_str!("scripts/keys.txt"), &["simple", "extended", "json"]);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn commands_about_members_users_and_roles_print_the_same() {
     compare(include_str!("scripts/cluster.txt"), &["simple"]);
 }
 
 fn compare(script: &str, formats: &[&'static str]) {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    let Some(etcdctl) = in_path("etcdctl") else { return };
-    let _lock = cluster_lock();
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
+    let etcdctl = in_path("etcdctl");
     let (ours, theirs) = start_both(&pintle, &etcd, 3);
     let program = [etcdctl.as_path()];
     let mut ours = Target::new(ours, &program);
@@ -51,9 +51,10 @@ fn compare(script: &str, formats: &[&'static str]) {
 
 /// `backup` reads the files of a stopped member. Its result starts a new cluster.
 #[test]
+#[ignore = "needs etcd"]
 fn a_backup_of_pintle_starts_with_both_programs() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
-    let Some(etcdctl) = in_path("etcdctl") else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
+    let etcdctl = in_path("etcdctl");
     let temp_dir = TempDir::new("v2-backup");
     let flags = ["--enable-v2", "--heartbeat-interval=10", "--election-timeout=100"];
     // etcd 3.4 reads no backup of a newer cluster.

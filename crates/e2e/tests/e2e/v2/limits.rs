@@ -58,9 +58,9 @@ struct Both {
 }
 
 impl Both {
-    fn start() -> Option<Self> {
-        let (pintle, etcd) = start_both(&Server::pintle()?, &Server::etcd_3(4)?, 1);
-        Some(Self { pintle, etcd })
+    fn start() -> Self {
+        let (pintle, etcd) = start_both(&Server::pintle(), &Server::etcd_3(4), 1);
+        Self { pintle, etcd }
     }
 
     /// Sends a request to both, and returns the status of the equal replies.
@@ -93,7 +93,7 @@ impl Both {
 
 #[test]
 fn ten_thousand_clients_wait_for_one_write() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("v2-limits");
     let member = Member::start(&pintle, temp_dir.path(), &FLAGS).unwrap();
     let mut writer = Connection::new(member.address());
@@ -122,7 +122,7 @@ fn clients_that_stop_reading_a_stream_delay_nobody() {
     const CLIENTS: usize = 50;
     const WRITES: usize = 400;
     const VALUE_BYTES: usize = 50_000;
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("v2-limits");
     let member = Member::start(&pintle, temp_dir.path(), &FLAGS).unwrap();
     let mut writer = Connection::new(member.address());
@@ -162,8 +162,9 @@ fn clients_that_stop_reading_a_stream_delay_nobody() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_form_has_at_most_ten_megabytes() {
-    let Some(mut both) = Both::start() else { return };
+    let mut both = Both::start();
     let form = |len: usize| {
         let mut form = b"value=".to_vec();
         form.resize(len, b'v');
@@ -175,8 +176,9 @@ fn a_form_has_at_most_ten_megabytes() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_path_has_at_most_a_thousand_elements() {
-    let Some(mut both) = Both::start() else { return };
+    let mut both = Both::start();
     let deepest = "/a".repeat(MAX_PATH_DEPTH);
     assert_eq!(both.send(&put(&deepest, "value=1")), 201);
     assert_eq!(both.send(&get(&format!("/v2/keys{deepest}"))), 200);
@@ -191,8 +193,9 @@ fn a_path_has_at_most_a_thousand_elements() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn unusual_ttls_and_conditions_get_the_replies_of_etcd() {
-    let Some(mut both) = Both::start() else { return };
+    let mut both = Both::start();
     for (ttl, status) in [("-1", 400), ("abc", 400), ("18446744073709551616", 400), ("", 201)] {
         assert_eq!(both.send(&put("/ttl", format!("value=1&ttl={ttl}"))), status, "{ttl}");
     }

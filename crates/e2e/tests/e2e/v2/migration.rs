@@ -33,7 +33,7 @@ struct Migration {
 
 /// Runs a test with each program as the source.
 fn with_each_source(test: impl Fn(Migration)) {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     for source in [&pintle, &etcd] {
         eprintln!("source: {}", source.name);
         let temp_dir = TempDir::new("v2-migration");
@@ -115,6 +115,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn copies_a_tree_with_unusual_names_and_follows_its_changes() {
     with_each_source(|mut migration| {
         let deep = "/x".repeat(300);
@@ -182,6 +183,7 @@ fn copies_a_tree_with_unusual_names_and_follows_its_changes() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn keys_with_a_ttl_get_a_lease_at_the_end() {
     with_each_source(|mut migration| {
         migration.request("PUT", "/file", "value=1&ttl=500");
@@ -218,6 +220,7 @@ fn keys_with_a_ttl_get_a_lease_at_the_end() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn resumes_after_a_crash_and_leaves_keys_of_others_alone() {
     with_each_source(|mut migration| {
         let mut expected = BTreeMap::new();
@@ -267,6 +270,7 @@ fn resumes_after_a_crash_and_leaves_keys_of_others_alone() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn others_may_write_many_keys_during_the_copy() {
     with_each_source(|mut migration| {
         const KEYS: usize = 1500;
@@ -286,6 +290,7 @@ fn others_may_write_many_keys_during_the_copy() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn compares_all_keys_if_the_source_has_dropped_events() {
     with_each_source(|mut migration| {
         migration.set("/deleted", "1");
@@ -309,7 +314,7 @@ fn compares_all_keys_if_the_source_has_dropped_events() {
 
 #[test]
 fn a_restarted_source_deletes_nothing_without_an_event() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let temp_dir = TempDir::new("v2-migration");
     let flags = [&FLAGS[..], &["--unsafe-no-fsync"]].concat();
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -331,7 +336,7 @@ fn a_restarted_source_deletes_nothing_without_an_event() {
 
 #[test]
 fn a_copy_leaves_a_member_that_is_cut_off() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let cluster = Cluster::start("v2-migration", &[&pintle; 3], &["--enable-v2"]).unwrap();
     let endpoints = [0, 1, 2].map(|index| cluster.member(index).endpoint()).join(",");
     let mut command = Command::new(&pintle.path);
@@ -348,6 +353,7 @@ fn a_copy_leaves_a_member_that_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn copies_to_another_cluster_while_clients_write() {
     with_each_source(|mut migration| {
         let target_dir = TempDir::new("v2-migration-target");
@@ -386,8 +392,9 @@ fn copies_to_another_cluster_while_clients_write() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn logs_in_to_both_sides_over_tls() {
-    let (Some(pintle), Some(etcd)) = (Server::pintle(), Server::etcd_3(4)) else { return };
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     let temp_dir = TempDir::new("v2-migration-tls");
     let authority = CertificateAuthority::new(&temp_dir.join("certificates")).unwrap();
     authority.issue("server", 10).unwrap();
@@ -433,6 +440,7 @@ fn logs_in_to_both_sides_over_tls() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_dry_run_writes_nothing() {
     with_each_source(|mut migration| {
         migration.request("PUT", "/a/b", "value=123&ttl=100");
@@ -458,10 +466,9 @@ fn a_dry_run_writes_nothing() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_documented_commands_migrate_all_keys() {
-    if in_path("curl").is_none() {
-        return;
-    }
+    in_path("curl");
     with_each_source(|mut migration| {
         let target_dir = TempDir::new("v2-migration-target");
         let target = Member::start(&migration.pintle, target_dir.path(), &[]).unwrap();
@@ -507,6 +514,7 @@ fn the_documented_commands_migrate_all_keys() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn known_hidden_keys_must_be_copied() {
     with_each_source(|mut migration| {
         migration.set("/_gone", "1");
@@ -521,6 +529,7 @@ fn known_hidden_keys_must_be_copied() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn ttls_of_the_prefix_and_above_are_copied_and_a_refresh_is_a_write() {
     with_each_source(|mut migration| {
         migration.request("PUT", "/a", "dir=true&ttl=600");
@@ -550,6 +559,7 @@ fn ttls_of_the_prefix_and_above_are_copied_and_a_refresh_is_a_write() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_wiped_destination_is_filled_again_and_a_wiped_source_deletes_nothing() {
     with_each_source(|mut migration| {
         let wipe = |member: &mut Member| {

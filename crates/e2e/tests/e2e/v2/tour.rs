@@ -79,11 +79,11 @@ fn start_cluster(pintle: &Server, text: &str, address: &str, dir: &Path) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_documented_v2_commands_print_what_the_page_shows() {
-    let Some(pintle) = Server::pintle() else { return };
-    if in_path("curl").is_none() || in_path("jq").is_none() {
-        return;
-    }
+    let pintle = Server::pintle();
+    in_path("curl");
+    in_path("jq");
     let temp_dir = TempDir::new("v2-tour");
     let dir = temp_dir.path();
     let blocks = code_blocks("v2.md");

@@ -11,6 +11,7 @@ const PUTS: i64 = 600;
 /// The progress of the watcher at the compaction is random. But its events have no gap, and end
 /// either with the newest one or with the compacted revision, from which it can resume.
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_has_no_gap_before_a_compaction_cancels_it() {
     compare_servers(&[], async |session| {
         let value = "v".repeat(10_000);

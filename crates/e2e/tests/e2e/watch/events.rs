@@ -6,6 +6,7 @@ use super::{WatchStream, on_all, on_key, on_range};
 use crate::comparison::{compare_servers, delete_op, put_op};
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watcher_gets_events_of_its_keys_only() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -42,6 +43,7 @@ fn a_watcher_gets_events_of_its_keys_only() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn filtered_events_are_left_out() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -63,6 +65,7 @@ fn filtered_events_are_left_out() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn prev_kv_is_the_previous_value() {
     compare_servers(&[], async |session| {
         let first = session.put("a", "0").await;
@@ -94,6 +97,7 @@ fn prev_kv_is_the_previous_value() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn events_of_a_txn_come_in_one_response() {
     compare_servers(&[], async |session| {
         for key in ["k1", "k2", "k3"] {
@@ -122,6 +126,7 @@ fn events_of_a_txn_come_in_one_response() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn events_come_in_the_order_of_revisions() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -137,6 +142,7 @@ fn events_come_in_the_order_of_revisions() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn events_continue_after_the_client_closes_its_side() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -149,6 +155,7 @@ fn events_continue_after_the_client_closes_its_side() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn revoking_a_lease_sends_delete_events() {
     compare_servers(&[], async |session| {
         use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};

@@ -12,6 +12,7 @@ const FLAG: &str = "--max-request-bytes=400000";
 const LIMIT: usize = MAX_REQUEST_BYTES + 512 * 1024;
 
 #[test]
+#[ignore = "needs etcd"]
 fn large_responses_are_fragmented_on_request() {
     compare_servers(&[FLAG], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -35,6 +36,7 @@ fn large_responses_are_fragmented_on_request() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_single_event_is_not_fragmented() {
     compare_servers(&[FLAG], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -50,6 +52,7 @@ fn a_single_event_is_not_fragmented() {
 
 /// A response with past events may contain any number of revisions.
 #[test]
+#[ignore = "needs etcd"]
 fn past_events_are_fragmented_too() {
     compare_servers(&[FLAG], async |session| {
         let mut last = 0;

@@ -9,6 +9,7 @@ use crate::comparison::{compare_servers, with_timeout};
 const WATCHERS: i64 = 1000;
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_thousand_watchers_get_their_events_once() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -56,6 +57,7 @@ fn a_thousand_watchers_get_their_events_once() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_hundred_streams_get_the_same_events() {
     compare_servers(&[], async |session| {
         let mut streams = Vec::new();

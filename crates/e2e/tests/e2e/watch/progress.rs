@@ -6,6 +6,7 @@ use super::{WatchStream, header_revision, on_key};
 use crate::comparison::compare_servers;
 
 #[test]
+#[ignore = "needs etcd"]
 fn progress_is_reported_on_request() {
     compare_servers(&[], async |session| {
         session.put("other", "1").await;
@@ -32,6 +33,7 @@ fn progress_is_reported_on_request() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn progress_is_not_reported_while_a_watcher_starts_in_the_future() {
     compare_servers(&[], async |session| {
         let revision = session.put("other", "1").await;
@@ -45,6 +47,7 @@ fn progress_is_not_reported_while_a_watcher_starts_in_the_future() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn progress_is_reported_periodically() {
     compare_servers(&["--watch-progress-notify-interval=150ms"], async |session| {
         let first = session.put("other", "1").await;

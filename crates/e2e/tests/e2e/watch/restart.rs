@@ -18,7 +18,7 @@ const WRITERS: usize = 4;
 
 #[test]
 fn a_resumed_watch_neither_misses_nor_repeats_events() {
-    let Some(pintle) = Server::pintle() else { return };
+    let pintle = Server::pintle();
     let seed = e2e::seed("watch restart");
     let mut random = Random::new(seed);
     let temp_dir = TempDir::new("watch-restart");

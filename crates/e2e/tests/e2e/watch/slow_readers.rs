@@ -9,6 +9,7 @@ use crate::comparison::{compare_servers, sleep_ms};
 const PUTS: usize = 300;
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_slow_reader_gets_all_events() {
     compare_servers(&[], async |session| {
         // The windows are so small that the server has to buffer events.
@@ -50,6 +51,7 @@ fn a_slow_reader_gets_all_events() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_disconnected_slow_reader_does_not_affect_others() {
     compare_servers(&[], async |session| {
         let address = session.member.address();

@@ -19,6 +19,7 @@ fn starting_at(start_revision: i64, request: WatchCreateRequest) -> WatchCreateR
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_may_start_at_the_next_revision() {
     compare_servers(&[], async |session| {
         write_history(session).await;
@@ -35,6 +36,7 @@ fn a_watch_may_start_at_the_next_revision() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_may_start_in_the_past() {
     compare_servers(&[], async |session| {
         write_history(session).await;
@@ -55,6 +57,7 @@ fn a_watch_may_start_in_the_past() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_may_start_in_the_future() {
     compare_servers(&[], async |session| {
         let revision = session.put("a", "now").await;
@@ -76,6 +79,7 @@ fn a_watch_may_start_in_the_future() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_from_a_compacted_revision_is_canceled() {
     compare_servers(&[], async |session| {
         write_history(session).await;
@@ -103,6 +107,7 @@ fn a_watch_from_a_compacted_revision_is_canceled() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn negative_start_revisions_get_the_same_answer() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;

@@ -10,6 +10,7 @@ fn with_id(watch_id: i64, key: &str) -> WatchCreateRequest {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_ids_are_requested_or_assigned() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -24,6 +25,7 @@ fn watch_ids_are_requested_or_assigned() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_id_in_use_is_refused() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -38,6 +40,7 @@ fn a_watch_id_in_use_is_refused() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_canceled_watch_id_can_be_used_again() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -62,6 +65,7 @@ fn a_canceled_watch_id_can_be_used_again() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_id_may_be_negative() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -76,6 +80,7 @@ fn a_watch_id_may_be_negative() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn no_events_come_after_a_cancel() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
@@ -88,6 +93,7 @@ fn no_events_come_after_a_cancel() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn empty_and_unknown_requests_are_ignored() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
