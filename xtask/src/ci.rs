@@ -1,52 +1,71 @@
-//! `cargo xtask ci`: runs all checks, the same on every machine.
+//! `cargo xtask ci`: runs `cargo xtask test`, the lints, and the tests that need outside programs.
 //!
 //! The remaining steps run even if one fails, so that one run reports all problems.
 
-use std::ffi::OsString;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 
-use crate::{codegen, tidy};
+use crate::command::{cargo, path_with_tools};
+use crate::outcome::{Outcome, Prerequisites};
+use crate::{codegen, test, tidy};
 
-enum Outcome {
-    Passed,
-    Failed(String),
-    Skipped(String),
-}
+type Step = fn(&mut Ci<'_>) -> anyhow::Result<Outcome>;
 
-/// A step. Its argument is the root directory.
-type Check = fn(&Path) -> anyhow::Result<Outcome>;
-
-/// All steps, the fastest ones first.
-const STEPS: [(&str, Check); 10] = [
-    ("fmt", |root| cargo(root, &["fmt", "--all", "--check"])),
-    ("tidy", |root| tidy::run(root).map(|()| Outcome::Passed)),
-    ("typos", |root| tool(root, "typos", &[])),
-    ("codegen", |root| codegen::run(root, true).map(|()| Outcome::Passed)),
-    ("clippy", clippy),
-    ("fuzz", fuzz),
-    ("doc", doc),
-    ("test", test),
-    ("deny", |root| tool(root, "cargo-deny", &["check", "bans", "licenses", "sources"])),
-    ("advisories", advisories),
+const STEPS: &[(&str, Step)] = &[
+    ("test", |ci| ci.test(false)),
+    ("fmt", |ci| ci.cargo("fmt --all --check")),
+    ("tidy", |ci| tidy::run(ci.root).map(|()| Outcome::Passed)),
+    ("typos", |ci| ci.tool("typos", "")),
+    ("codegen", |ci| codegen::run(ci.root, true).map(|()| Outcome::Passed)),
+    ("shell", |ci| ci.lint("shell")),
+    ("python", |ci| ci.lint("python")),
+    ("go", |ci| ci.lint("go")),
+    ("javascript", |ci| ci.lint("javascript")),
+    ("deny", |ci| ci.tool("cargo-deny", "check bans licenses sources")),
+    ("advisories", |ci| ci.advisories()),
+    ("clippy", |ci| ci.cargo("clippy --workspace --all-targets --locked -- -D warnings")),
+    // The other steps turn on features of dependencies that a release lacks.
+    ("server", |ci| ci.cargo("check -p pintle --locked")),
+    ("fuzz", |ci| ci.fuzz()),
+    ("doc", |ci| ci.doc()),
+    ("ignored", |ci| ci.test(true)),
 ];
 
-pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
+/// The exit code of `.ci/lint` if a linter is not installed.
+const NOT_INSTALLED: i32 = 127;
+
+/// Runs the steps with these names, or all if there are no names.
+pub(crate) fn run(
+    root: &Path,
+    names: &[String],
+    prerequisites: Prerequisites,
+) -> anyhow::Result<()> {
+    let known: Vec<_> = STEPS.iter().map(|(name, _)| *name).collect();
+    if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
+        bail!("unknown step {name}: choose from {}", known.join(", "));
+    }
+    let mut ci = Ci { root, prerequisites, tests: None };
     let mut failed = Vec::new();
     let mut summary = Vec::new();
-    for (name, check) in STEPS {
+    for &(name, step) in STEPS {
+        if !names.is_empty() && !names.iter().any(|wanted| wanted == name) {
+            continue;
+        }
         eprintln!("== {name}");
-        let started = now();
-        let outcome = check(root).unwrap_or_else(|error| Outcome::Failed(format!("{error:#}")));
+        let started = crate::now();
+        let outcome = step(&mut ci).unwrap_or_else(|error| Outcome::Failed(format!("{error:#}")));
         let line = format!("{name:<12}{}", describe(&outcome, started.elapsed()));
         eprintln!("== {line}");
         summary.push(line);
         if matches!(outcome, Outcome::Failed(_)) {
             failed.push(name);
         }
+    }
+    if let Some(report) = ci.tests {
+        eprint!("{report}");
     }
     eprintln!("\n{}", summary.join("\n"));
     match failed.is_empty() {
@@ -64,75 +83,78 @@ fn describe(outcome: &Outcome, took: Duration) -> String {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the duration of a step")]
-fn now() -> Instant {
-    Instant::now()
+/// The state that the steps share.
+struct Ci<'a> {
+    root: &'a Path,
+    prerequisites: Prerequisites,
+    tests: Option<test::Report>,
 }
 
-fn clippy(root: &Path) -> anyhow::Result<Outcome> {
-    cargo(root, &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])
-}
-
-/// Checks that the fuzz targets compile. Running them needs a nightly compiler.
-fn fuzz(root: &Path) -> anyhow::Result<Outcome> {
-    let mut compiler = Command::new("c++");
-    compiler.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    if !compiler.status().is_ok_and(|status| status.success()) {
-        return Ok(Outcome::Skipped("there is no C++ compiler".to_owned()));
+impl Ci<'_> {
+    fn test(&mut self, ignored: bool) -> anyhow::Result<Outcome> {
+        let options =
+            test::Options { ignored, filters: Vec::new(), prerequisites: self.prerequisites };
+        let report = test::run_tests(self.root, &options)?;
+        let result = report.check();
+        self.tests.get_or_insert_default().continue_with(report);
+        result.map(|()| Outcome::Passed)
     }
-    let all = ["--bins", "--examples", "--manifest-path", "fuzz/Cargo.toml"];
-    cargo(root, &[&["check", "--locked"], &all[..]].concat())
-}
 
-fn doc(root: &Path) -> anyhow::Result<Outcome> {
-    let mut command = cargo_command(root, &["doc", "--workspace", "--no-deps", "--locked"]);
-    command.env("RUSTDOCFLAGS", "-D warnings");
-    outcome_of(&mut command)
-}
-
-/// Runs the tests, twice as many at a time as there are processors: many of them wait for timeouts.
-fn test(root: &Path) -> anyhow::Result<Outcome> {
-    let threads = 2 * std::thread::available_parallelism()?.get();
-    let mut command = cargo_command(root, &["test", "--workspace", "--locked", "--no-fail-fast"]);
-    outcome_of(command.env("RUST_TEST_THREADS", threads.to_string()))
-}
-
-/// Prints security advisories about dependencies. They depend on the date and not on the commit, so
-/// they do not fail the build.
-fn advisories(root: &Path) -> anyhow::Result<Outcome> {
-    Ok(match tool(root, "cargo-deny", &["check", "advisories"])? {
-        Outcome::Failed(_) => Outcome::Skipped(
-            "the database is unreachable or there are advisories: see above".to_owned(),
-        ),
-        other => other,
-    })
-}
-
-fn cargo(root: &Path, args: &[&str]) -> anyhow::Result<Outcome> {
-    outcome_of(&mut cargo_command(root, args))
-}
-
-fn cargo_command(root: &Path, args: &[&str]) -> Command {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    let mut command = Command::new(cargo);
-    command.current_dir(root).args(args);
-    command
-}
-
-/// Runs a program, or skips the step if it is not installed.
-fn tool(root: &Path, program: &str, args: &[&str]) -> anyhow::Result<Outcome> {
-    let mut probe = Command::new(program);
-    probe.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    if !probe.status().is_ok_and(|status| status.success()) {
-        return Ok(Outcome::Skipped(format!("{program} is not installed")));
+    /// Runs the linters and the type checker of a language other than Rust.
+    fn lint(&self, language: &str) -> anyhow::Result<Outcome> {
+        let status = self.command(".ci/lint", language).status().context("running .ci/lint")?;
+        Ok(match status.code() {
+            Some(NOT_INSTALLED) => self.prerequisites.missing(&format!("a linter for {language}")),
+            _ => Outcome::of_status(status),
+        })
     }
-    outcome_of(Command::new(program).current_dir(root).args(args))
+
+    /// Checks that the fuzz targets compile. Running them needs a nightly compiler.
+    fn fuzz(&self) -> anyhow::Result<Outcome> {
+        let mut check = cargo(self.root, "check --locked --bins --examples");
+        check.args(["--manifest-path=fuzz/Cargo.toml", "--target-dir=target"]);
+        // Nothing is linked, so libFuzzer need not be compiled.
+        outcome_of(check.env("CUSTOM_LIBFUZZER_PATH", "/dev/null"))
+    }
+
+    fn doc(&self) -> anyhow::Result<Outcome> {
+        let mut command = cargo(self.root, "doc --workspace --no-deps --locked");
+        outcome_of(command.env("RUSTDOCFLAGS", "-D warnings"))
+    }
+
+    /// Prints security advisories about dependencies. They depend on the date and not on the
+    /// commit, so they do not fail the build.
+    fn advisories(&self) -> anyhow::Result<Outcome> {
+        Ok(match self.tool("cargo-deny", "check advisories")? {
+            Outcome::Failed(_) => Outcome::Skipped(
+                "the database is unreachable or there are advisories: see above".to_owned(),
+            ),
+            other => other,
+        })
+    }
+
+    fn cargo(&self, arguments: &str) -> anyhow::Result<Outcome> {
+        outcome_of(&mut cargo(self.root, arguments))
+    }
+
+    /// Runs a program that may not be installed.
+    fn tool(&self, program: &str, arguments: &str) -> anyhow::Result<Outcome> {
+        match self.command(program, "--version").output() {
+            Ok(_) => outcome_of(&mut self.command(program, arguments)),
+            Err(_) => Ok(self.prerequisites.missing(program)),
+        }
+    }
+
+    fn command(&self, program: &str, arguments: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace()).env("PATH", path_with_tools(self.root));
+        command.current_dir(self.root);
+        command
+    }
 }
 
 fn outcome_of(command: &mut Command) -> anyhow::Result<Outcome> {
-    let status = command
-        .stdin(Stdio::null())
-        .status()
-        .with_context(|| format!("starting {}", command.get_program().to_string_lossy()))?;
-    Ok(if status.success() { Outcome::Passed } else { Outcome::Failed(status.to_string()) })
+    let status = command.stdin(Stdio::null()).status();
+    let status = status.with_context(|| format!("starting {}", command.get_program().display()))?;
+    Ok(Outcome::of_status(status))
 }

@@ -13,9 +13,11 @@ mod tree;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, bail};
+
+use crate::command::output_of;
 
 /// The arguments of the task.
 #[derive(Debug, Default)]
@@ -118,26 +120,4 @@ fn write_checksums(directory: &Path) -> anyhow::Result<()> {
     let sums = output_of(Command::new("sha256sum").current_dir(directory).arg("--").args(names))?;
     let path = directory.join("SHA256SUMS");
     fs::write(&path, sums).with_context(|| format!("writing {}", path.display()))
-}
-
-/// Runs a command. Its output goes to that of this task.
-fn run_command(command: &mut Command) -> anyhow::Result<()> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let status =
-        command.stdin(Stdio::null()).status().with_context(|| format!("starting {name}"))?;
-    if !status.success() {
-        bail!("{name} failed: {status}");
-    }
-    Ok(())
-}
-
-/// Runs a command and returns its standard output.
-fn output_of(command: &mut Command) -> anyhow::Result<String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output();
-    let output = output.with_context(|| format!("starting {name}"))?;
-    if !output.status.success() {
-        bail!("{name} failed: {}", output.status);
-    }
-    String::from_utf8(output.stdout).with_context(|| format!("reading the output of {name}"))
 }

@@ -11,7 +11,6 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -47,7 +46,7 @@ type Messages = BTreeMap<String, (PathBuf, Vec<Field>)>;
 /// the line from the Go type on.
 type Tags = BTreeMap<(PathBuf, String, u32), String>;
 
-pub(crate) fn run(root: &Path, modules: &[OsString]) -> anyhow::Result<()> {
+pub(crate) fn run(root: &Path, modules: &[String]) -> anyhow::Result<()> {
     if modules.is_empty() {
         bail!("no directories given: those of the Go modules k8s.io/api and k8s.io/apimachinery");
     }

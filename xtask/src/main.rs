@@ -1,22 +1,32 @@
-//! Development tasks: `ci`, `tidy`, `codegen`, `kubernetes`, `dist`.
+//! Development tasks: `test`, `ci`, `tidy`, `codegen`, `kubernetes`, `dist`.
 
 mod ci;
 mod codegen;
+mod command;
 mod dist;
 mod kubernetes;
+mod outcome;
+mod test;
 mod tidy;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::{Context as _, bail};
 use lexopt::{Arg, ValueExt as _};
 
+use crate::outcome::Prerequisites;
+
 const USAGE: &str = "\
 usage: cargo xtask <task>
 
-  ci                  run all checks
+  test [--ignored] [FILTER...]
+                      run the tests that need only this repository, or with --ignored those that
+                      need outside programs or root; a filter is a part of 'CRATE TEST'
+  ci [--require-all] [STEP...]
+                      run all tests and lints, or only these steps; with --require-all, fail
+                      instead of skipping if a program or privilege is missing
   tidy                check the layers of crates, the length of functions and files, and line widths
   codegen [--check]   generate crates/proto/src/generated from crates/proto/proto,
                       or only check whether it is up to date
@@ -40,23 +50,28 @@ fn main() -> ExitCode {
 
 fn run() -> anyhow::Result<()> {
     let mut parser = lexopt::Parser::from_env();
-    let mut task = None;
+    let mut task: Option<String> = None;
     let mut check = false;
     let mut dist = dist::Options::default();
-    let mut directories = Vec::new();
+    let mut ignored = false;
+    let mut prerequisites = Prerequisites::Optional;
+    let mut values = Vec::new();
     while let Some(arg) = parser.next()? {
+        let is = |name| task.as_deref() == Some(name);
         match arg {
-            Arg::Value(name) if task.is_none() => task = Some(name),
-            Arg::Value(name) if task.as_deref() == Some("kubernetes".as_ref()) => {
-                directories.push(name);
+            Arg::Value(name) if task.is_none() => task = Some(name.string()?),
+            Arg::Value(value) if is("test") || is("ci") || is("kubernetes") => {
+                values.push(value.string()?)
             }
-            Arg::Value(name) if is_dist(&task) && dist.part.is_none() => {
+            Arg::Value(name) if is("dist") && dist.part.is_none() => {
                 dist.part = Some(name.string()?);
             }
+            Arg::Long("ignored") if is("test") => ignored = true,
+            Arg::Long("require-all") if is("ci") => prerequisites = Prerequisites::Required,
             Arg::Long("check") => check = true,
-            Arg::Long("program") if is_dist(&task) => dist.program = Some(parser.value()?.into()),
-            Arg::Long("target") if is_dist(&task) => dist.target = Some(parser.value()?.string()?),
-            Arg::Long("output") if is_dist(&task) => dist.output = Some(parser.value()?.into()),
+            Arg::Long("program") if is("dist") => dist.program = Some(parser.value()?.into()),
+            Arg::Long("target") if is("dist") => dist.target = Some(parser.value()?.string()?),
+            Arg::Long("output") if is("dist") => dist.output = Some(parser.value()?.into()),
             Arg::Long("help") | Arg::Short('h') => {
                 eprint!("{USAGE}");
                 return Ok(());
@@ -65,19 +80,23 @@ fn run() -> anyhow::Result<()> {
         }
     }
     let root = repository_root()?;
-    match task.as_ref().and_then(|name| name.to_str()) {
-        Some("ci") => ci::run(&root),
+    match task.as_deref() {
+        Some("test") => {
+            test::run(&root, &test::Options { ignored, filters: values, prerequisites })
+        }
+        Some("ci") => ci::run(&root, &values, prerequisites),
         Some("tidy") => tidy::run(&root),
         Some("codegen") => codegen::run(&root, check),
         Some("dist") => dist::run(&root, dist),
-        Some("kubernetes") => kubernetes::run(&root, &directories),
+        Some("kubernetes") => kubernetes::run(&root, &values),
         Some(name) => bail!("unknown task: {name}\n{USAGE}"),
         None => bail!("no task given\n{USAGE}"),
     }
 }
 
-fn is_dist(task: &Option<OsString>) -> bool {
-    task.as_deref() == Some("dist".as_ref())
+#[expect(clippy::disallowed_methods, reason = "measures the durations of tests and steps")]
+fn now() -> Instant {
+    Instant::now()
 }
 
 /// Returns the root directory of the workspace, which is the parent of xtask.

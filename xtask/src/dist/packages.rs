@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{Release, program, run_command, sbom, tree};
+use super::{Release, program, sbom, tree};
+use crate::command::run_command;
 
 pub(super) fn build(release: &Release) -> anyhow::Result<()> {
     let Release { version, output, .. } = release;

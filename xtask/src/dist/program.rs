@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 
-use super::{Architecture, output_of};
+use super::Architecture;
+use crate::command::{cargo, output_of};
 
 /// Builds the program for this machine, or for a target. Returns its path.
 ///
@@ -16,8 +17,7 @@ use super::{Architecture, output_of};
 /// name on a host with another version of glibc whose `/etc/nsswitch.conf` has `resolve` or
 /// `myhostname`, as Fedora and Ubuntu have.
 pub(super) fn build(root: &Path, target: Option<&str>) -> anyhow::Result<PathBuf> {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(root).args(["build", "--release", "--locked", "--package", "pintle"]);
+    let mut cargo = cargo(root, "build --release --locked --package pintle");
     if let Some(target) = target {
         check_library(target)?;
         cargo.args(["--target", target]);

@@ -8,7 +8,8 @@ use std::process::Command;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 
-use super::{Release, output_of};
+use super::Release;
+use crate::command::{cargo, output_of};
 
 /// A crate in the program.
 #[derive(Debug)]
@@ -29,8 +30,7 @@ pub(super) struct Component {
 /// tests alone are left out.
 pub(super) fn components(release: &Release) -> anyhow::Result<Vec<Component>> {
     let target = format!("{}-unknown-linux-gnu", release.architecture.rust_name());
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(&release.root).args(["metadata", "--format-version=1", "--locked"]);
+    let mut cargo = cargo(&release.root, "metadata --format-version=1 --locked");
     let metadata = output_of(cargo.args(["--filter-platform", &target]))?;
     let metadata: Value = serde_json::from_str(&metadata)?;
     let checksums = checksums(&fs::read_to_string(release.root.join("Cargo.lock"))?);

@@ -17,8 +17,9 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
 
+use super::Release;
 use super::sbom::Component;
-use super::{Release, run_command};
+use crate::command::{cargo, run_command};
 
 /// Files to copy, with their places.
 const FILES: [(&str, &str); 5] = [
@@ -97,8 +98,7 @@ fn copy(from: &Path, to: &Path, mode: u32) -> anyhow::Result<()> {
 fn run_program(release: &Release, arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new(&release.program);
     if release.architecture.rust_name() != std::env::consts::ARCH {
-        command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        command.current_dir(&release.root).args(["run", "--quiet", "--package", "pintle", "--"]);
+        command = cargo(&release.root, "run --quiet --package pintle --");
     }
     let output = command.args(arguments).stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("starting {}", release.program.display()))?;

@@ -1,0 +1,174 @@
+//! `cargo xtask test`: runs the tests of all crates side by side, each in a process of its own.
+//!
+//! A test counts as passed only if it ran to its end. None is repeated after a failure.
+//!
+//! | mark | run by |
+//! |---|---|
+//! | none | `cargo xtask test`, and so by `cargo xtask ci` |
+//! | `#[ignore = "needs etcd"]` | `cargo xtask test --ignored`, and so by `cargo xtask ci` |
+//! | `#[ignore = "long run: ..."]` | its command in `docs/testing.md` |
+//!
+//! cargo-nextest works in a similar way, but would have to be installed first, and cannot report a
+//! test as skipped once it has started.
+
+mod catalog;
+mod job_limit;
+mod process;
+mod report;
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+
+use self::catalog::{Catalog, Test};
+use self::job_limit::JobLimit;
+use self::process::TestProcess;
+pub(crate) use self::report::Report;
+use crate::command::cargo;
+use crate::outcome::{Outcome, Prerequisites};
+
+/// Time limit of a test. It only ends tests that hang.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
+
+/// Parts of the names of the longest tests. They start first, so that no run ends by waiting for one.
+const LONGEST: [&str; 2] = ["patroni", "kube_apiserver"];
+
+/// The selection of tests.
+#[derive(Debug, Default)]
+pub(crate) struct Options {
+    /// Runs the tests that have prerequisites instead of those that have none.
+    pub(crate) ignored: bool,
+    /// Parts of names such as `e2e cluster::lease::a_lease_expires`. Without any, all names match.
+    pub(crate) filters: Vec<String>,
+    pub(crate) prerequisites: Prerequisites,
+}
+
+/// Runs the tests and prints the report.
+pub(crate) fn run(root: &Path, options: &Options) -> anyhow::Result<()> {
+    let report = run_tests(root, options)?;
+    eprint!("{report}");
+    report.check()
+}
+
+/// Builds and runs the tests. Prints the output of each one that fails.
+pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report> {
+    let catalog = Catalog::build(root)?;
+    let mut report = Report::default();
+    let selected = select(&catalog.tests, options, &mut report);
+    ensure!(
+        !selected.is_empty(),
+        "no test to run; --ignored runs those with prerequisites\n{report}"
+    );
+    if !options.ignored && options.filters.is_empty() {
+        run_doc_tests(root, &mut report)?;
+    }
+    let logs = root.join("target/test-logs");
+    std::fs::create_dir_all(&logs).with_context(|| format!("creating {}", logs.display()))?;
+    let count = selected.len();
+    eprintln!("running {count} tests; their output is in {}", logs.display());
+    let mut limit = JobLimit::new()?;
+    let (mut waiting, mut running) = (selected.into_iter(), Vec::new());
+    while waiting.len() + running.len() > 0 {
+        for test in waiting.by_ref().take(limit.current().saturating_sub(running.len())) {
+            let log = logs.join(test.full_name().replace(' ', "-"));
+            running.push((test, TestProcess::start(catalog.command(test)?, log, TIME_LIMIT)?));
+        }
+        pause();
+        for index in (0..running.len()).rev() {
+            let Some(ended) = running[index].1.poll()? else { continue };
+            let name = running.swap_remove(index).0.full_name();
+            let outcome = ended.outcome(options.prerequisites);
+            if let Outcome::Failed(reason) = &outcome {
+                eprintln!("FAILED {name}: {reason}\n{}", ended.output);
+            }
+            report.add(name, outcome, ended.duration);
+            let done = count - waiting.len() - running.len();
+            if done * 20 / count > (done - 1) * 20 / count {
+                eprintln!("{done:>5} of {count} done");
+            }
+        }
+    }
+    Ok(report)
+}
+
+/// Returns the tests to run, in the order of their starts. Adds the skipped ones to the report.
+fn select<'a>(tests: &'a [Test], options: &Options, report: &mut Report) -> Vec<&'a Test> {
+    let mut selected = Vec::new();
+    for test in tests {
+        let name = test.full_name();
+        if !options.filters.is_empty() && !options.filters.iter().any(|part| name.contains(part)) {
+            continue;
+        }
+        match &test.ignore_reason {
+            Some(reason) if !options.ignored || reason.starts_with("long run") => {
+                report.add(name, Outcome::Skipped(reason.clone()), Duration::ZERO);
+            }
+            None if options.ignored => {}
+            _ => selected.push(test),
+        }
+    }
+    // The hash separates neighbours, which tend to need the same resource. Tests of other crates
+    // than e2e are short, and fill the gaps at the end.
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    selected.sort_by_cached_key(|test| {
+        let is_long = LONGEST.iter().any(|part| test.name.contains(part));
+        (!is_long, test.program.package != "e2e", hasher.hash_one(&test.name))
+    });
+    selected
+}
+
+/// Runs the examples in the documentation, which count as one test.
+fn run_doc_tests(root: &Path, report: &mut Report) -> anyhow::Result<()> {
+    let started = crate::now();
+    let mut command = cargo(root, "test --workspace --locked --doc --quiet");
+    let output = command.output().context("running cargo")?;
+    let outcome = Outcome::of_status(output.status);
+    if outcome != Outcome::Passed {
+        eprintln!("{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    }
+    report.add("examples in the documentation".to_owned(), outcome, started.elapsed());
+    Ok(())
+}
+
+#[expect(clippy::disallowed_methods, reason = "polls other processes")]
+fn pause() {
+    std::thread::sleep(Duration::from_millis(5));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(ignored: bool, filters: &[&str]) -> (Vec<String>, String) {
+        let marks =
+            [("plain", None), ("mixed", Some("needs etcd")), ("mutants", Some("long run: 1 h"))];
+        let tests = marks.map(|(name, reason)| Test {
+            program: catalog::Program { package: "raft".to_owned(), ..Default::default() }.into(),
+            name: name.to_owned(),
+            ignore_reason: reason.map(str::to_owned),
+        });
+        let filters = filters.iter().map(|&filter| filter.to_owned()).collect();
+        let mut report = Report::default();
+        let tests =
+            select(&tests, &Options { ignored, filters, ..Options::default() }, &mut report);
+        (tests.iter().map(|test| test.name.clone()).collect(), report.to_string())
+    }
+
+    #[test]
+    fn a_test_belongs_to_one_command_or_is_reported_as_skipped() {
+        let (names, report) = selected(false, &[]);
+        assert_eq!(names, ["plain"]);
+        assert!(report.contains("1 skipped, needs etcd:\n  raft mixed\n"), "{report}");
+        let (names, report) = selected(true, &[]);
+        assert_eq!(names, ["mixed"]);
+        assert!(report.contains("1 skipped, long run: 1 h:\n  raft mutants\n"), "{report}");
+    }
+
+    #[test]
+    fn filters_match_the_crate_and_the_name() {
+        assert_eq!(selected(false, &["other", "raft pl"]).0, ["plain"]);
+        assert!(selected(false, &["other"]).0.is_empty());
+    }
+}
