@@ -1,25 +1,29 @@
 //! Clusters of several members, which may run different programs: pintle and versions of etcd.
 
+mod disk_faults;
 mod membership;
+mod network_faults;
+mod start;
 mod status;
 
-use std::cell::OnceCell;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
-use state::member_id;
+use anyhow::Context as _;
 use testkit::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::dns_server::{DnsServer, Zone};
-use crate::grpc::{GrpcClient, Status};
-use crate::hosts::{Hosts, TEST_ADDRESS};
+use crate::background_client::{BackgroundClient, ClientOptions};
+use crate::grpc::{GrpcClient, Status, reply_within};
+use crate::hosts::Hosts;
 use crate::links::Links;
-use crate::member::{Member, peer_scheme};
+use crate::member::{Launch, Member, peer_scheme};
 use crate::rpc::Rpc;
 use crate::server::Server;
+use crate::service_user::ServiceUser;
 use crate::slots::ClusterSlot;
 
 /// Time limit for anything on which the members have to agree, such as an election.
@@ -39,6 +43,10 @@ const TOKEN: &str = "e2e";
 pub struct Cluster {
     members: Vec<ClusterMember>,
     network: Network,
+    /// The user who runs the members, if not that of the test.
+    service_user: Option<ServiceUser>,
+    /// The program that starts the members, if their syncs can be delayed.
+    sync_launcher: Option<PathBuf>,
     flags: Vec<String>,
     runtime: Runtime,
     _slot: ClusterSlot,
@@ -62,167 +70,19 @@ struct ClusterMember {
 }
 
 impl Cluster {
-    /// Starts a member for each of these servers and waits until all are ready.
-    pub fn start(name: &str, servers: &[&Server], flags: &[&str]) -> anyhow::Result<Self> {
-        Self::start_in(Network::Links(Links::new()), name, servers, flags)
-    }
-
-    /// Like [`Cluster::start`], but each member has a host of its own. This works only inside
-    /// [`rerun_in_namespaces`](crate::rerun_in_namespaces). The members are not in the order of
-    /// their ids.
-    pub fn start_on_hosts(name: &str, servers: &[&Server], flags: &[&str]) -> anyhow::Result<Self> {
-        Self::start_in(Network::Hosts(Hosts::new()?), name, servers, flags)
-    }
-
-    fn start_in(
-        network: Network,
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-    ) -> anyhow::Result<Self> {
-        let all: Vec<_> = (0..servers.len()).collect();
-        let identity = |cluster: &Self, index| cluster.identity(index, &all, "new");
-        Self::start_with(network, name, servers, servers.len(), flags, identity)
-    }
-
-    /// Like [`Cluster::start`], but starts the last member when the others are ready.
-    pub fn start_with_last_delayed(
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-    ) -> anyhow::Result<Self> {
-        let all: Vec<_> = (0..servers.len()).collect();
-        let identity = |cluster: &Self, index| cluster.identity(index, &all, "new");
-        let network = Network::Links(Links::new());
-        Self::start_with(network, name, servers, servers.len() - 1, flags, identity)
-    }
-
-    /// Like [`Cluster::start`], but the members find each other with a discovery service, in which
-    /// the size of the cluster is already registered. They use TLS for it if `flags` contain
-    /// `--discovery-cacert`.
-    pub fn start_with_discovery(
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-        service: SocketAddr,
-        token: &str,
-    ) -> anyhow::Result<Self> {
-        let secure = flags.iter().any(|flag| flag.starts_with("--discovery-cacert="));
-        let scheme = if secure { "https" } else { "http" };
-        let discovery = [
-            format!("--discovery-token={token}"),
-            format!("--discovery-endpoints={scheme}://{service}"),
-        ];
-        Self::start_with_discovery_flags(name, servers, flags, &discovery)
-    }
-
-    /// Like [`Cluster::start_with_discovery`], but with the v2 API: `url` is that of the directory
-    /// in which the size of the cluster is registered.
-    pub fn start_with_v2_discovery(
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-        url: &str,
-    ) -> anyhow::Result<Self> {
-        Self::start_with_discovery_flags(name, servers, flags, &[format!("--discovery={url}")])
-    }
-
-    fn start_with_discovery_flags(
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-        discovery: &[String],
-    ) -> anyhow::Result<Self> {
-        let identity = |cluster: &Self, index: usize| {
-            let own = [
-                format!("--name={}", name_of(index)),
-                format!("--initial-advertise-peer-urls={}", cluster.members[index].peer_url),
-            ];
-            [&own[..], discovery].concat()
-        };
-        let network = Network::Links(Links::new());
-        Self::start_with(network, name, servers, servers.len(), flags, identity)
-    }
-
-    /// Like [`Cluster::start_on_hosts`], but the members find each other by the SRV records of
-    /// `domain`, in a DNS server of the test. Its UDP responses to the member `truncated_client`
-    /// are truncated, so that this member must use TCP.
-    pub fn start_with_dns(
-        name: &str,
-        servers: &[&Server],
-        flags: &[&str],
-        domain: &str,
-        truncated_client: usize,
-    ) -> anyhow::Result<(Self, DnsServer)> {
-        let dns_server = OnceCell::new();
-        let identity = |cluster: &Self, index: usize| {
-            dns_server.get_or_init(|| cluster.start_dns_server(domain, truncated_client));
-            let port = cluster.members[index].member.peer_address().port();
-            vec![
-                format!("--name={}", name_of(index)),
-                format!("--initial-advertise-peer-urls=http://{}.{domain}:{port}", name_of(index)),
-                format!("--discovery-srv={domain}"),
-                format!("--initial-cluster-token={TOKEN}"),
-            ]
-        };
-        let network = Network::Hosts(Hosts::new()?);
-        let started = Self::start_with(network, name, servers, servers.len(), flags, identity);
-        let dns_server = dns_server.into_inner().context("the cluster has no member")??;
-        Ok((started?, dns_server))
-    }
-
-    fn start_dns_server(&self, domain: &str, truncated_client: usize) -> anyhow::Result<DnsServer> {
-        let hosts = self.hosts().context("only members on hosts can use the DNS server")?;
-        hosts.use_dns_server(&self.temp_dir.join("resolv.conf"))?;
-        let mut members = Vec::new();
-        for (index, entry) in self.members.iter().enumerate() {
-            let SocketAddr::V4(address) = entry.member.peer_address() else {
-                bail!("hosts have IPv4 addresses only");
-            };
-            members.push((name_of(index), *address.ip(), address.port()));
-        }
-        let truncated_client = members.get(truncated_client).context("no such member")?.1;
-        let zone = Zone { domain: domain.to_owned(), members, truncated_client };
-        DnsServer::start(&self.runtime, TEST_ADDRESS, zone)
-    }
-
-    /// Starts the first `together` members at the same time, and the rest when these are ready.
-    /// `identity` returns the flags that tell a member its name and its cluster.
-    fn start_with(
-        network: Network,
-        name: &str,
-        servers: &[&Server],
-        together: usize,
-        flags: &[&str],
-        identity: impl Fn(&Self, usize) -> Vec<String>,
-    ) -> anyhow::Result<Self> {
+    /// Returns a cluster without members.
+    fn new(network: Network, name: &str, flags: &[&str]) -> anyhow::Result<Self> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        let mut cluster = Self {
+        Ok(Self {
             members: Vec::new(),
             network,
+            service_user: None,
+            sync_launcher: None,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             runtime: builder.worker_threads(1).enable_all().build()?,
             _slot: ClusterSlot::take()?,
             temp_dir: TempDir::new(name),
-        };
-        let mut link_addresses: Vec<_> =
-            servers.iter().map(|_| loopback(testkit::free_port())).collect();
-        let scheme = peer_scheme(flags);
-        link_addresses.sort_by_key(|address| member_id(&[peer_url(scheme, *address)], TOKEN, None));
-        for (server, address) in servers.iter().zip(link_addresses) {
-            cluster.prepare_member(server, address)?;
-        }
-        for group in [0..together, together..servers.len()] {
-            for index in group.clone() {
-                let identity = identity(&cluster, index);
-                cluster.members[index].member.set_identity(identity);
-                cluster.spawn(index, servers[index])?;
-            }
-            for index in group {
-                cluster.members[index].member.wait_until_ready()?;
-            }
-        }
-        Ok(cluster)
+        })
     }
 
     /// Prepares the next member without starting it, and returns its index. Unless members have
@@ -236,13 +96,19 @@ impl Cluster {
         let dir = self.temp_dir.join(&name_of(index));
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         let mut member = Member::new(server, &dir, Vec::new(), &flags);
+        if let Some(user) = &self.service_user {
+            user.create_dir(&dir)?;
+            member.set_launch(Launch::AsUser(user.clone()));
+        } else if let Some(launcher) = self.sync_launcher.clone() {
+            member.set_launch(Launch::WithSyncFaults { launcher, faults: Arc::default() });
+        }
         let peer_address = match &mut self.network {
             Network::Links(links) => {
                 links.add(self.runtime.handle(), link_address, member.peer_address())?;
                 link_address
             }
             Network::Hosts(hosts) => {
-                member.set_host(hosts.add()?);
+                member.set_launch(Launch::OnHost(hosts.add()?));
                 member.peer_address()
             }
         };
@@ -271,11 +137,10 @@ impl Cluster {
     fn spawn(&mut self, index: usize, server: &Server) -> anyhow::Result<()> {
         let entry = &mut self.members[index];
         entry.paused = false;
-        entry.member.spawn(server)?;
-        if let Network::Links(links) = &self.network {
-            links.set_pid(index, entry.member.pid());
-        }
-        Ok(())
+        let Network::Links(links) = &self.network else { return entry.member.spawn(server) };
+        // All links wait during the start, which should not include the end of an old process.
+        entry.member.kill()?;
+        links.register_process(index, || entry.member.spawn(server).map(|()| entry.member.pid()))
     }
 
     /// Returns the number of members, including removed ones.
@@ -320,11 +185,6 @@ impl Cluster {
     /// Stops a member (SIGTERM) and waits until it has exited.
     pub fn stop(&mut self, index: usize) -> anyhow::Result<ExitStatus> {
         self.members[index].member.stop()
-    }
-
-    /// Removes the data directory of a member, which must not run.
-    pub fn wipe(&self, index: usize) -> anyhow::Result<()> {
-        self.members[index].member.wipe()
     }
 
     /// Starts a stopped member on its data directory and waits until it is ready.
@@ -385,40 +245,6 @@ impl Cluster {
         self.members[index].member.resume()
     }
 
-    /// Blocks all traffic between a member and the others until [`Cluster::heal`]. Connections stay
-    /// open.
-    pub fn isolate(&self, index: usize) {
-        for other in (0..self.members.len()).filter(|other| *other != index) {
-            self.block(index, other);
-            self.block(other, index);
-        }
-    }
-
-    /// Blocks all traffic from one member to another until [`Cluster::heal`].
-    pub fn block(&self, from: usize, to: usize) {
-        match &self.network {
-            Network::Links(links) => links.block(from, to),
-            Network::Hosts(hosts) => hosts.block(from, to).expect("nft and tc work on hosts"),
-        }
-    }
-
-    /// Ends all network faults. Links deliver the data that they held back.
-    pub fn heal(&self) {
-        match &self.network {
-            Network::Links(links) => links.heal(),
-            Network::Hosts(hosts) => hosts.heal().expect("nft and tc work on hosts"),
-        }
-    }
-
-    /// Delays the traffic from one member to another. For members on hosts, use
-    /// [`Hosts::delay_packets`].
-    pub fn delay(&self, from: usize, to: usize, delay: Duration) {
-        match &self.network {
-            Network::Links(links) => links.delay(from, to, delay),
-            Network::Hosts(_) => panic!("use Hosts::delay_packets"),
-        }
-    }
-
     /// Returns the hosts of the members, if they have any.
     pub fn hosts(&self) -> Option<&Hosts> {
         match &self.network {
@@ -427,21 +253,27 @@ impl Cluster {
         }
     }
 
-    /// Moves the data directory of a member to a new disk in memory, of this size. The member must
-    /// be on a host and must not run.
-    pub fn move_to_small_disk(&mut self, index: usize, megabytes: usize) -> anyhow::Result<()> {
-        let Network::Hosts(hosts) = &mut self.network else {
-            bail!("the members are not on hosts")
-        };
-        let data = self.members[index].member.data_dir();
-        let before = data.with_extension("before");
-        std::fs::rename(&data, &before).context("moving a data directory away")?;
-        hosts.mount(&data, megabytes, &before)
+    /// Returns the user of a cluster from [`Cluster::start_as_service_user`].
+    pub fn service_user(&self) -> &ServiceUser {
+        self.service_user.as_ref().expect("the cluster comes from start_as_service_user")
+    }
+
+    /// Starts a client in the background, with the endpoints of all members.
+    pub fn start_client(&self, options: ClientOptions) -> anyhow::Result<BackgroundClient> {
+        let endpoints = self.members.iter().map(|entry| entry.member.address());
+        BackgroundClient::start(endpoints.collect(), options)
     }
 
     /// Sends a request to a member over a new connection.
     pub fn call<R: Rpc>(&self, index: usize, request: &R) -> Result<R::Reply, Status> {
         self.call_within(REPLY_TIMEOUT, index, None, request)
+    }
+
+    /// Like [`Cluster::call`], but repeats the request until it succeeds, for example after an
+    /// election. A write may be applied more than once.
+    pub fn call_until_ok<R: Rpc>(&self, index: usize, request: &R) -> anyhow::Result<R::Reply> {
+        let reply = crate::time::repeat_until_ok(TIMEOUT, R::PATH, || self.call(index, request));
+        reply.with_context(self.context(index, "calling"))
     }
 
     /// Like [`Cluster::call`], with an auth token.
@@ -471,10 +303,7 @@ impl Cluster {
             };
             client.call(request).await
         };
-        let reply = self.runtime.block_on(async { tokio::time::timeout(timeout, reply).await });
-        reply.unwrap_or_else(|_| {
-            Err(Status { code: 4, message: format!("(no reply) within {timeout:?}") })
-        })
+        self.runtime.block_on(reply_within(timeout, reply))
     }
 
     /// Returns the runtime of the cluster, for streams and background tasks.

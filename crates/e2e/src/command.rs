@@ -99,6 +99,13 @@ pub fn run(command: &mut Command, stdin: &str, dir: &Path) -> anyhow::Result<Com
     RunningCommand::start(command, stdin, dir)?.wait(Duration::from_secs(300))
 }
 
+/// Copies a file or directory to a new path, with owners and modes.
+pub(crate) fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let output = Command::new("cp").arg("-pR").args([from, to]).output().context("starting cp")?;
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
 fn read(path: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }

@@ -3,6 +3,7 @@
 //! Other clients check requests, retry them and translate errors; this one does not.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -23,7 +24,7 @@ pub struct Status {
 }
 
 impl Status {
-    fn unavailable(what: impl std::fmt::Display) -> Self {
+    pub(crate) fn unavailable(what: impl std::fmt::Display) -> Self {
         Self { code: 14, message: format!("(no reply) {what}") }
     }
 
@@ -31,6 +32,15 @@ impl Status {
     pub fn is_lost(&self) -> bool {
         self.code == 14 && self.message.starts_with("(no reply)")
     }
+}
+
+/// Waits for the result of a call. After `timeout`, fails with the code 4 (deadline exceeded).
+pub async fn reply_within<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let timed_out = |_| Status { code: 4, message: format!("(no reply) within {timeout:?}") };
+    tokio::time::timeout(timeout, call).await.map_err(timed_out)?
 }
 
 /// A client with one connection, which its clones share.
@@ -83,6 +93,11 @@ impl GrpcClient {
     /// Sends this auth token with every call.
     pub fn with_token(self, token: &str) -> Self {
         Self { token: Some(token.to_owned()), ..self }
+    }
+
+    /// Returns whether the connection takes new calls.
+    pub(crate) async fn is_open(&self) -> bool {
+        self.sender.clone().ready().await.is_ok()
     }
 
     /// Makes a unary call.

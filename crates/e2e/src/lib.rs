@@ -45,10 +45,12 @@
 //! `certificates`, `cluster`, `links`, `hosts`, `dns_server`, `collector`, `proxy`, `time`,
 //! `seeds`. The crate `testkit` has directories, ports and binaries.
 
+mod background_client;
 mod certificates;
 mod cluster;
 mod collector;
 mod command;
+mod data_files;
 mod dns_server;
 mod grpc;
 mod hosts;
@@ -59,15 +61,19 @@ mod requests;
 mod rpc;
 mod seeds;
 mod server;
+mod service_user;
 mod slots;
+mod sync_faults;
 mod time;
 
+pub use background_client::{BackgroundClient, ClientOptions, ClientReport, Latencies};
 pub use certificates::CertificateAuthority;
 pub use cluster::Cluster;
 pub use collector::SpanCollector;
 pub use command::{CommandOutput, RunningCommand, run};
+pub use data_files::Files;
 pub use dns_server::{DnsQuery, DnsServer};
-pub use grpc::{Call, GrpcClient, Status};
+pub use grpc::{Call, GrpcClient, Status, reply_within};
 pub use hosts::{Hosts, rerun_in_namespaces};
 pub use member::{Member, member_flags};
 pub use proxy::Proxy;
@@ -75,6 +81,7 @@ pub use requests::{NormalizedReply, Request, RequestGenerator, RequestMix};
 pub use rpc::{Client, Rpc, all_keys, streams};
 pub use seeds::{round_seeds, rounds, seed};
 pub use server::{Server, xtask};
+pub use service_user::ServiceUser;
 pub use testkit::{
     TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_examples, workspace_root,
 };

@@ -11,7 +11,7 @@
 
 mod socket_owner;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -23,6 +23,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::time::now;
+
+/// Limit of the delayed data in one direction of a connection, like the window of TCP.
+const MAX_DELAYED_BYTES: usize = 64 << 20;
+
 /// Sender and receiver, as indexes of members in the cluster.
 type Direction = (usize, usize);
 
@@ -31,6 +36,14 @@ type Direction = (usize, usize);
 struct LinkFaults {
     blocked: BTreeSet<Direction>,
     delays: BTreeMap<Direction, Duration>,
+    /// The delay of the directions that are not in `delays`.
+    default_delay: Duration,
+}
+
+impl LinkFaults {
+    fn delay(&self, direction: Direction) -> Duration {
+        self.delays.get(&direction).copied().unwrap_or(self.default_delay)
+    }
 }
 
 /// The links of a cluster.
@@ -69,12 +82,16 @@ impl Links {
         Ok(())
     }
 
-    /// Stores the process id of a member, by which its connections are recognized.
-    pub(crate) fn set_pid(&self, member: usize, pid: Option<u32>) {
+    /// Calls `spawn`, which returns the new process id of a member. Connections wait meanwhile: one
+    /// from a process that is not yet known would be closed.
+    pub(crate) fn register_process(
+        &self,
+        member: usize,
+        spawn: impl FnOnce() -> anyhow::Result<Option<u32>>,
+    ) -> anyhow::Result<()> {
         let mut pids = self.pids.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = pids.get_mut(member) {
-            *known = pid;
-        }
+        pids[member] = spawn()?;
+        Ok(())
     }
 
     /// Holds back all data from one member to another until [`Links::heal`].
@@ -82,10 +99,14 @@ impl Links {
         self.faults.send_modify(|faults| _ = faults.blocked.insert((from, to)));
     }
 
-    /// Delays data from one member to another until [`Links::heal`]. Data that is read together is
-    /// delayed once.
+    /// Delays data from one member to another until [`Links::heal`].
     pub(crate) fn delay(&self, from: usize, to: usize, delay: Duration) {
         self.faults.send_modify(|faults| _ = faults.delays.insert((from, to), delay));
+    }
+
+    /// Delays data in all directions without a delay of their own, until [`Links::heal`].
+    pub(crate) fn delay_all(&self, delay: Duration) {
+        self.faults.send_modify(|faults| faults.default_delay = delay);
     }
 
     /// Removes all faults. The data that was held back is delivered.
@@ -170,21 +191,82 @@ impl OneWay {
         }
     }
 
-    async fn copy(&self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
-        let mut buffer = vec![0; 64 << 10];
+    /// Waits until data that was sent at this time has been delayed enough.
+    async fn wait_until_due(&self, sent: Duration) {
+        let mut faults = self.faults.clone();
         loop {
-            let read = from.read(&mut buffer).await;
-            let delay = self.faults.borrow().delays.get(&self.direction).copied();
-            if let Some(delay) = delay {
-                tokio::time::sleep(delay).await;
+            let delay = faults.borrow_and_update().delay(self.direction);
+            let left = delay.saturating_sub(now() - sent);
+            if left.is_zero() {
+                return;
             }
-            if self.is_blocked() {
-                self.wait_until_unblocked().await;
-            }
-            match read? {
-                0 => return to.shutdown().await,
-                length => to.write_all(&buffer[..length]).await?,
+            tokio::select! {
+                () = tokio::time::sleep(left) => {}
+                Ok(()) = faults.changed() => {}
             }
         }
+    }
+
+    /// Copies data and its end. Reading goes on while earlier data is delayed, so a delay does not
+    /// limit the throughput. It stops while the link is blocked or the receiver does not read.
+    async fn copy(&self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
+        let mut buffer = vec![0; 64 << 10];
+        let mut delayed = VecDeque::<(Duration, std::io::Result<Vec<u8>>)>::new();
+        let (mut delayed_bytes, mut has_ended) = (0, false);
+        loop {
+            let may_read = !has_ended && delayed_bytes < MAX_DELAYED_BYTES;
+            let oldest = delayed.front().map(|(sent, _)| *sent);
+            tokio::select! {
+                biased;
+                () = self.wait_until_due(oldest.unwrap_or_default()), if oldest.is_some() => {}
+                read = from.read(&mut buffer), if may_read => {
+                    let length = *read.as_ref().unwrap_or(&0);
+                    delayed_bytes += length;
+                    has_ended = length == 0;
+                    delayed.push_back((now(), read.map(|length| buffer[..length].to_vec())));
+                    continue;
+                }
+            }
+            self.wait_until_unblocked().await;
+            let chunk = delayed.pop_front().expect("the oldest chunk is due").1?;
+            delayed_bytes -= chunk.len();
+            // Dropping `to` sends the end. If the receiver has gone, the other direction still
+            // delivers its last data, and then ends too.
+            if chunk.is_empty() || to.write_all(&chunk).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read as _, Write as _};
+
+    #[test]
+    fn a_delay_holds_data_back_without_slowing_its_sender() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
+        let links = Links::new();
+        links.add(runtime.handle(), address, peer.local_addr().unwrap()).unwrap();
+        links.register_process(0, || Ok(Some(std::process::id()))).unwrap();
+        links.delay_all(Duration::from_secs(3600));
+        let mut sender = std::net::TcpStream::connect(address).unwrap();
+        sender.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
+        // More than the buffers of the sockets hold.
+        let data = b"0123456789".repeat(4 << 20);
+        sender.write_all(&data).unwrap();
+        drop(sender);
+
+        let (mut receiver, _) = peer.accept().unwrap();
+        receiver.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
+        assert!(receiver.peek(&mut [0]).is_err());
+        links.heal();
+        receiver.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut received = Vec::new();
+        receiver.read_to_end(&mut received).unwrap();
+        assert!(received == data);
     }
 }

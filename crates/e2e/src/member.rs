@@ -5,13 +5,16 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::hosts::Host;
 use crate::server::Server;
+use crate::service_user::ServiceUser;
+use crate::sync_faults::{Supervisor, SyncFaults};
 use crate::time;
 
 /// Time limit for the start and for the stop of a member.
@@ -22,13 +25,21 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const NAME: &str = "default";
 const PEER_URL: &str = "http://127.0.0.1:2380";
 
+/// The way in which the process of a member is started.
+#[derive(Debug)]
+pub(crate) enum Launch {
+    Directly,
+    OnHost(Host),
+    AsUser(ServiceUser),
+    WithSyncFaults { launcher: PathBuf, faults: Arc<SyncFaults> },
+}
+
 /// A member, by default the only one of its cluster. It is killed when it is dropped.
 #[derive(Debug)]
 pub struct Member {
     /// The directory of the data directory and the log files.
     dir: PathBuf,
-    /// The simulated host, if the member has one.
-    host: Option<Host>,
+    launch: Launch,
     client_port: u16,
     peer_port: u16,
     /// The flags with the name of the member and with its cluster.
@@ -36,6 +47,7 @@ pub struct Member {
     flags: Vec<String>,
     server: Server,
     child: Option<Child>,
+    supervisor: Option<Supervisor>,
     starts: u32,
 }
 
@@ -52,13 +64,14 @@ impl Member {
     pub(crate) fn new(server: &Server, dir: &Path, identity: Vec<String>, flags: &[&str]) -> Self {
         Self {
             dir: dir.to_owned(),
-            host: None,
+            launch: Launch::Directly,
             client_port: testkit::free_port(),
             peer_port: testkit::free_port(),
             identity,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             server: server.clone(),
             child: None,
+            supervisor: None,
             starts: 0,
         }
     }
@@ -77,8 +90,14 @@ impl Member {
         self.starts += 1;
         std::fs::create_dir_all(&self.dir).context("creating the directory of a member")?;
         let log = File::create(self.log_path()).context("creating the log file of a member")?;
-        let child = self.command(log).spawn();
-        self.child = Some(child.with_context(|| format!("starting {}", server.path.display()))?);
+        let mut command = self.command(log)?;
+        let context = || format!("starting {}", server.path.display());
+        if let Launch::WithSyncFaults { faults, .. } = &self.launch {
+            let (child, supervisor) = faults.spawn(command).with_context(context)?;
+            (self.child, self.supervisor) = (Some(child), Some(supervisor));
+        } else {
+            self.child = Some(command.spawn().with_context(context)?);
+        }
         Ok(())
     }
 
@@ -87,9 +106,16 @@ impl Member {
         self.identity = identity;
     }
 
-    /// Sets the host for the next start.
-    pub(crate) fn set_host(&mut self, host: Host) {
-        self.host = Some(host);
+    /// Sets the way in which the process is started.
+    pub(crate) fn set_launch(&mut self, launch: Launch) {
+        self.launch = launch;
+    }
+
+    pub(crate) fn sync_faults(&self) -> Option<&SyncFaults> {
+        match &self.launch {
+            Launch::WithSyncFaults { faults, .. } => Some(faults),
+            _ => None,
+        }
     }
 
     /// Adds a flag for the next start. It overrides an earlier flag of the same name.
@@ -103,7 +129,10 @@ impl Member {
         let mut child = self.child.take().context("the process is gone")?;
         let status = time::wait_until(TIMEOUT, || child.try_wait().transpose());
         match status {
-            Some(status) => Ok(status?),
+            Some(status) => {
+                self.supervisor = None;
+                Ok(status?)
+            }
             None => {
                 self.child = Some(child);
                 bail!("{} did not stop within {TIMEOUT:?}\n{}", self.server.name, self.log_tail())
@@ -117,12 +146,17 @@ impl Member {
             child.kill().context("killing a member")?;
             child.wait().context("waiting for a killed member")?;
         }
+        self.supervisor = None;
         Ok(())
     }
 
-    /// Pauses the process (SIGSTOP), as if its machine hung.
+    /// Pauses the process (SIGSTOP), as if its machine hung. Waits until all threads have stopped.
     pub fn pause(&self) -> anyhow::Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        // NOWAIT leaves an exit status to `Child`.
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.process()?), events).context("waiting for a member to pause")?;
+        Ok(())
     }
 
     /// Resumes a paused process (SIGCONT).
@@ -131,9 +165,11 @@ impl Member {
     }
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let child = self.child.as_ref().context("the member does not run")?;
-        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("not a process id")?, signal).context("sending a signal")
+        kill_process(self.process()?, signal).context("sending a signal")
+    }
+
+    fn process(&self) -> anyhow::Result<Pid> {
+        self.child.as_ref().map(Pid::from_child).context("the member does not run")
     }
 
     /// Removes the data directory, as if the disk were lost. The member must not run.
@@ -158,7 +194,10 @@ impl Member {
     }
 
     fn ip(&self) -> Ipv4Addr {
-        self.host.as_ref().map_or(Ipv4Addr::LOCALHOST, |host| host.address)
+        match &self.launch {
+            Launch::OnHost(host) => host.address,
+            _ => Ipv4Addr::LOCALHOST,
+        }
     }
 
     /// Returns the address for clients as `HOST:PORT`.
@@ -231,14 +270,26 @@ impl Member {
         get(self.address(), path)
     }
 
-    fn command(&self, log: File) -> Command {
-        let client_url = format!("http://{}", self.address());
+    /// Returns the command that starts the server, without its flags.
+    fn program(&self) -> anyhow::Result<Command> {
         let path = &self.server.path;
-        let mut command = match &self.host {
-            Some(host) => host.enter(path),
-            None => Command::new(path),
+        let mut command = match &self.launch {
+            Launch::Directly => Command::new(path),
+            Launch::OnHost(host) => host.enter(path),
+            Launch::AsUser(user) => return user.command(path),
+            Launch::WithSyncFaults { launcher, .. } => {
+                let mut command = Command::new(launcher);
+                command.arg(path);
+                command
+            }
         };
         command.env_clear().envs(std::env::var_os("HOME").map(|home| ("HOME", home)));
+        Ok(command)
+    }
+
+    fn command(&self, log: File) -> anyhow::Result<Command> {
+        let client_url = format!("http://{}", self.address());
+        let mut command = self.program()?;
         command.arg("--data-dir").arg(self.data_dir());
         command.args(&self.identity);
         let scheme = peer_scheme(&self.flags);
@@ -251,7 +302,7 @@ impl Member {
         command.args(["--listen-client-urls", &listen, "--advertise-client-urls", &client_url]);
         command.args(&self.flags);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        command
+        Ok(command)
     }
 
     /// Waits until the member is healthy and knows the cluster version. After that, it proposes

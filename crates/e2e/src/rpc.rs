@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use proto::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{self, AlarmMember, AlarmRequest, RangeRequest};
+use proto::etcdserverpb::{
+    self, AlarmMember, AlarmRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeRequest,
+};
 use proto::{v3electionpb, v3lockpb};
 use tokio::runtime::Runtime;
 
-use crate::grpc::{GrpcClient, Status};
+use crate::grpc::{GrpcClient, Status, reply_within};
 use crate::member::Member;
 
 /// The request of a unary call.
@@ -104,6 +106,14 @@ impl GrpcClient {
     pub async fn call<R: Rpc>(&self, request: &R) -> Result<R::Reply, Status> {
         self.unary(R::PATH, request).await
     }
+
+    /// Renews a lease on a new stream. Returns its TTL in seconds, or 0 if it has expired.
+    pub async fn renew_lease(&self, id: i64) -> Result<i64, Status> {
+        let mut call = self.open(streams::LEASE_KEEP_ALIVE).await?;
+        call.send(&LeaseKeepAliveRequest { id })?;
+        let reply = call.next::<LeaseKeepAliveResponse>().await?;
+        Ok(reply.ok_or_else(|| Status::unavailable("the stream has ended"))?.ttl)
+    }
 }
 
 /// Time limit for a call. No request takes a server this long, unless it hangs.
@@ -132,9 +142,7 @@ impl Client {
 
     /// Sends a request and waits for the reply.
     pub fn call<R: Rpc>(&self, request: &R) -> Result<R::Reply, Status> {
-        self.with_timeout(self.grpc.call(request)).unwrap_or_else(|| {
-            Err(Status { code: 4, message: format!("(no reply) within {REPLY_TIMEOUT:?}") })
-        })
+        self.runtime.block_on(reply_within(REPLY_TIMEOUT, self.grpc.call(request)))
     }
 
     /// Deactivates all alarms.

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use env::{Clock as _, RealClock};
 
 /// Returns the time since the first call, to compute deadlines and durations.
@@ -27,6 +28,17 @@ pub fn wait_until<T>(timeout: Duration, mut poll: impl FnMut() -> Option<T>) -> 
         sleep(pause);
         pause = (pause * 2).min(Duration::from_millis(20));
     }
+}
+
+/// Repeats `attempt` until it succeeds. After `timeout`, fails with its last error.
+pub(crate) fn repeat_until_ok<T, E: std::fmt::Debug>(
+    timeout: Duration,
+    action: &str,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> anyhow::Result<T> {
+    let mut last_error = None;
+    let done = wait_until(timeout, || attempt().map_err(|error| last_error = Some(error)).ok());
+    done.with_context(|| format!("{action} failed for {timeout:?}, last with {last_error:?}"))
 }
 
 /// Blocks this thread while other processes go on.

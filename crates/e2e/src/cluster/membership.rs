@@ -1,32 +1,29 @@
 //! Changes of the members and of the leader, by the API.
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use proto::etcdserverpb::{
     Member as ListedMember, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MoveLeaderRequest,
 };
 
-use super::{Cluster, TIMEOUT};
+use super::{Cluster, REPLY_TIMEOUT, TIMEOUT};
 use crate::grpc::Status;
 use crate::server::Server;
 use crate::time;
 
 impl Cluster {
-    /// Returns the current list of members.
+    /// Returns the current list of members. Waits for an election if there is no leader.
     pub fn list_members(&self) -> anyhow::Result<Vec<ListedMember>> {
         let request = MemberListRequest { linearizable: true };
-        for index in self.running() {
-            if let Ok(reply) = self.call(index, &request) {
-                return Ok(reply.members);
-            }
-        }
-        anyhow::bail!("no member returns the list of members")
+        let list = |index| self.call(index, &request).ok();
+        let reply = time::wait_until(TIMEOUT, || self.running().into_iter().find_map(list));
+        Ok(reply.context("no member returns the list of members")?.members)
     }
 
     /// Returns the list of members that one member has, without asking the leader.
     pub fn list_members_of(&self, index: usize) -> anyhow::Result<Vec<ListedMember>> {
         let request = MemberListRequest { linearizable: false };
-        let reply = self.call(index, &request).map_err(|status| anyhow::anyhow!("{status:?}"));
+        let reply = self.call(index, &request).map_err(|status| anyhow!("{status:?}"));
         Ok(reply.with_context(self.context(index, "no list of members from"))?.members)
     }
 
@@ -65,9 +62,23 @@ impl Cluster {
             listed.iter().any(|member| member.peer_urls.iter().any(|it| it == url))
         };
         let members: Vec<_> = (0..self.size()).filter(is_listed).collect();
+        self.wait_until_listed(index, &members);
         let identity = self.identity(index, &members, "existing");
         self.members[index].member.set_identity(identity);
         Ok(())
+    }
+
+    /// Gives these members time to apply the addition of a member, which asks any of them for the
+    /// list and exits if it is not in it. One that is cut off or does not answer is no error.
+    fn wait_until_listed(&self, index: usize, members: &[usize]) {
+        let url = self.peer_url(index).to_owned();
+        let is_behind = |other: &usize| {
+            let list = self.list_members_of(*other);
+            list.is_ok_and(|list| !list.iter().any(|member| member.peer_urls.contains(&url)))
+        };
+        let mut others = self.running();
+        others.retain(|other| *other != index && members.contains(other));
+        time::wait_until(REPLY_TIMEOUT, || (!others.iter().any(is_behind)).then_some(()));
     }
 
     /// Promotes a learner to a voter as soon as it has caught up.
@@ -96,15 +107,21 @@ impl Cluster {
         })
     }
 
-    /// Transfers the leadership to a member and waits until all running members know it.
+    /// Transfers the leadership to a member and waits until all running members know it. Begins
+    /// again if another member wins an election meanwhile.
     pub fn move_leader(&self, to: usize) -> anyhow::Result<()> {
-        let request = MoveLeaderRequest { target_id: self.id(to)? };
-        self.retry_with_leader("moving the leader", |cluster, leader| {
-            if leader == to { Ok(()) } else { cluster.call(leader, &request).map(|_| ()) }
-        })?;
-        let leader = self.wait_for_leader()?;
-        ensure!(leader == to, "m{leader} is the leader instead of m{to}");
-        Ok(())
+        time::repeat_until_ok(TIMEOUT, "moving the leader", || {
+            let header = self.status(to).and_then(|status| status.header);
+            let target_id = header.with_context(|| format!("no status of m{to}"))?.member_id;
+            let leader = self.leader().context("no leader")?;
+            if leader != to {
+                let moved = self.call(leader, &MoveLeaderRequest { target_id });
+                moved.map_err(|status| anyhow!("{status:?}"))?;
+            }
+            let leader = self.wait_for_leader()?;
+            ensure!(leader == to, "m{leader} is the leader instead of m{to}");
+            Ok(())
+        })
     }
 
     /// Repeats a request to the leader until it succeeds. It can fail at first because the leader
@@ -114,11 +131,8 @@ impl Cluster {
         action: &str,
         mut request: impl FnMut(&Self, usize) -> Result<T, Status>,
     ) -> anyhow::Result<T> {
-        let mut last_error = None;
-        let done = time::wait_until(TIMEOUT, || {
-            let reply = self.leader().map(|leader| request(self, leader))?;
-            reply.map_err(|status| last_error = Some(status)).ok()
-        });
-        done.with_context(|| format!("{action} failed for {TIMEOUT:?}, last with {last_error:?}"))
+        time::repeat_until_ok(TIMEOUT, action, || {
+            request(self, self.leader().ok_or_else(|| Status::unavailable("no leader"))?)
+        })
     }
 }

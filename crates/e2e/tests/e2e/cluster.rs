@@ -2,6 +2,7 @@
 //!
 //! Long run: `PINTLE_ROUNDS=50 cargo test --release -p e2e cluster -- --nocapture`.
 
+mod bad_days;
 mod checker;
 mod corruption;
 pub(crate) mod discovery;

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use e2e::{Cluster, Server};
+use e2e::{Cluster, Files, Server};
 use env::RealDisk;
 use proto::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, PutRequest, StatusRequest};
 use proto::mvccpb::KeyValue;
-
-use super::FLAGS;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: i64 = 20;
@@ -25,29 +22,17 @@ enum Corruption {
     Revision,
 }
 
-/// Corrupts the db file of a stopped member.
-fn corrupt_db(cluster: &Cluster, at: usize, corruption: Corruption) {
+/// Adds a revision that was never written to the db file of a stopped member.
+fn add_revision(cluster: &Cluster, at: usize) {
     let path = cluster.member(at).data_dir().join("member/snap/db");
     let db = bolt::Db::open(Arc::new(RealDisk), &path, bolt::Options::default()).unwrap();
-    let newest = |main: i64| {
-        let name = [&main.to_be_bytes()[..], b"_", &0_i64.to_be_bytes()].concat();
-        let record = db.read().bucket(b"key").unwrap().unwrap().get(&name).unwrap();
-        (Bytes::from(name), record.expect("the newest revision exists"))
-    };
-    let (name, record) = newest(KEYS + 1);
-    let mut record = KeyValue::decode(record).unwrap();
-    let name = match corruption {
-        Corruption::Value => name,
-        Corruption::Revision => {
-            record.mod_revision += 10;
-            record.version += 1;
-            let main = record.mod_revision.to_be_bytes();
-            [&main[..], b"_", &0_i64.to_be_bytes()].concat().into()
-        }
-    };
-    record.value = "something else".into();
+    let name = |main: i64| [&main.to_be_bytes()[..], b"_", &0_i64.to_be_bytes()].concat();
+    let newest = db.read().bucket(b"key").unwrap().unwrap().get(&name(KEYS + 1)).unwrap();
+    let mut record = KeyValue::decode(newest.expect("the newest revision exists")).unwrap();
+    record.mod_revision += 10;
+    record.version += 1;
     let mut tx = db.write();
-    tx.put(b"key", name, record.encode_to_vec().into()).unwrap();
+    tx.put(b"key", name(record.mod_revision).into(), record.encode_to_vec().into()).unwrap();
     tx.commit().unwrap();
 }
 
@@ -59,18 +44,18 @@ fn cluster_with_corrupt_member(
     flags: &[&str],
     corruption: Corruption,
 ) -> (Cluster, usize) {
-    let flags = [&FLAGS[..], flags].concat();
-    let mut cluster = Cluster::start(name, servers, &flags).unwrap();
+    let mut cluster = Cluster::start_with_stable_leader(name, servers, flags).unwrap();
     let at = servers.len() - 1;
-    cluster.wait_for_leader().unwrap();
-    cluster.move_leader(0).unwrap();
     for number in 0..KEYS {
-        let (key, value) = (format!("k{number}").into(), "right".into());
+        let (key, value) = (format!("k{number}").into(), format!("value {number:02}").into());
         cluster.call(0, &PutRequest { key, value, ..PutRequest::default() }).unwrap();
     }
     cluster.check_equal_hashes().unwrap();
     cluster.stop(at).unwrap();
-    corrupt_db(&cluster, at, corruption);
+    match corruption {
+        Corruption::Value => cluster.flip_bit(at, Files::Db, "value 10").unwrap(),
+        Corruption::Revision => add_revision(&cluster, at),
+    }
     (cluster, at)
 }
 

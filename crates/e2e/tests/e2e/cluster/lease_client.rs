@@ -5,12 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use e2e::{GrpcClient, Rpc, Status, now, streams};
+use e2e::{GrpcClient, Rpc, Status, now, reply_within};
 use env::Random;
-use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
-    PutRequest,
-};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use sim::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request};
 
 use super::load::{SharedState, TIMEOUT, now_nanos};
@@ -20,7 +17,7 @@ const TTL: i64 = 4;
 /// Time between two renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Time limit for revoking all leases, in a healthy cluster.
+/// Time limit for revoking a lease at the end, in a healthy cluster.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct LeaseClient {
@@ -59,10 +56,12 @@ impl LeaseClient {
             self.use_one_lease().await;
             tokio::time::sleep(RENEWAL_INTERVAL / 10).await;
         }
-        let deadline = now() + REVOKE_TIMEOUT;
-        while let Some(id) = self.live.last().copied() {
-            self.revoke(id).await;
-            assert!(now() < deadline, "lease {id} was not revoked within {REVOKE_TIMEOUT:?}");
+        for id in self.live.clone() {
+            let deadline = now() + REVOKE_TIMEOUT;
+            while self.live.contains(&id) {
+                assert!(now() < deadline, "lease {id} was not revoked within {REVOKE_TIMEOUT:?}");
+                self.revoke(id).await;
+            }
         }
         self.history
     }
@@ -121,12 +120,7 @@ impl LeaseClient {
 
     async fn request_renewal(&mut self, id: i64) -> Option<i64> {
         let grpc = self.connect().await?;
-        let renewal = async {
-            let mut call = grpc.open(streams::LEASE_KEEP_ALIVE).await.ok()?;
-            call.send(&LeaseKeepAliveRequest { id }).ok()?;
-            call.next::<LeaseKeepAliveResponse>().await.ok().flatten().map(|reply| reply.ttl)
-        };
-        tokio::time::timeout(TIMEOUT, renewal).await.ok().flatten()
+        reply_within(TIMEOUT, grpc.renew_lease(id)).await.ok()
     }
 
     async fn revoke(&mut self, id: i64) {
@@ -154,8 +148,9 @@ impl LeaseClient {
     /// Makes a call at a random member. Returns `None` if the connection fails.
     async fn call<R: Rpc>(&mut self, request: &R) -> Option<Result<R::Reply, Status>> {
         let grpc = self.connect().await?;
-        let timed_out = |_| Err(Status { code: 4, message: "(no reply) in time".to_owned() });
-        Some(tokio::time::timeout(TIMEOUT, grpc.call(request)).await.unwrap_or_else(timed_out))
+        // The last revokes need a reply, however slow the disks are.
+        let timeout = if self.is_stopped() { REVOKE_TIMEOUT / 3 } else { TIMEOUT };
+        Some(reply_within(timeout, grpc.call(request)).await)
     }
 
     async fn connect(&mut self) -> Option<GrpcClient> {

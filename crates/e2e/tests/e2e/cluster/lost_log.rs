@@ -5,25 +5,22 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::{FLAGS, copy_directory};
-
 #[test]
 fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("lost-log", &[&pintle; 3], &FLAGS).unwrap();
-    let leader = cluster.wait_for_leader().unwrap();
-    let (restored, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let copy = cluster.temp_dir().join("copy");
-    cluster.stop(restored).unwrap();
-    copy_directory(&cluster.member(restored).data_dir(), &copy);
-    cluster.restart(restored).unwrap();
+    // Only the leader that got the acknowledgements knows of them.
+    let mut cluster = Cluster::start_with_stable_leader("lost-log", &[&pintle; 3], &[]).unwrap();
+    let (leader, restored, other) = (0, 1, 2);
+    cluster.save_data(restored).unwrap();
+    // Each write needs the acknowledgement of the remaining follower.
+    cluster.pause(other).unwrap();
     for _ in 0..10 {
         cluster.call(leader, &PutRequest { key: "k".into(), ..Default::default() }).unwrap();
     }
+    cluster.resume(other).unwrap();
     cluster.check_equal_hashes().unwrap();
     cluster.stop(restored).unwrap();
-    cluster.wipe(restored).unwrap();
-    copy_directory(&copy, &cluster.member(restored).data_dir());
+    cluster.roll_back(restored).unwrap();
     cluster.restart(restored).unwrap();
 
     let get = |at: usize, path| cluster.member(at).get(path).unwrap();

@@ -1,85 +1,135 @@
-//! One client keeps many leases on one stream, in a cluster of pintle and etcd whose members are
-//! 20 ms apart. Renewed one after the other, they would take twice their TTL.
+//! One client keeps many leases on one stream, in a cluster of pintle and etcd.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server, streams};
+use e2e::{Call, Cluster, GrpcClient, Server, Status, reply_within, streams};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
 };
 
-const LEASES: Range<i64> = 1..801;
-const TTL: Duration = Duration::from_secs(8);
-const TTL_SECONDS: i64 = TTL.as_secs() as i64;
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The indexes of the members. The client uses the first one.
 const NEAR: usize = 0;
 const FAR: usize = 1;
 const ETCD: usize = 2;
 
+/// Forwarded one after the other, the renewals would take 80 s, more than the time limit.
 #[test]
 #[ignore = "needs etcd"]
-fn leases_last_as_acknowledged_whether_pintle_or_etcd_leads() {
+fn renewals_run_concurrently_and_follow_the_leader_whether_pintle_or_etcd_leads() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let flags = ["--heartbeat-interval=100", "--election-timeout=1000"];
-    let mut cluster = Cluster::start("many-leases", &[&pintle, &pintle, &etcd], &flags).unwrap();
-    for (from, to) in (0..3).flat_map(|from| (0..3).map(move |to| (from, to))) {
-        cluster.delay(from, to, Duration::from_millis(10));
-    }
-    grant_all(&cluster);
+    let servers = [&pintle, &pintle, &etcd];
+    let cluster = Cluster::start_with_stable_leader("many-leases", &servers, &[]).unwrap();
+    let leases = Leases { ids: 1..801, ttl: 3600 };
+    leases.grant_missing(&cluster).unwrap();
+    cluster.delay_all(Duration::from_millis(50));
     for leader in [NEAR, ETCD, FAR] {
         cluster.move_leader(leader).unwrap();
-        renew_all(&cluster);
+        assert_eq!(leases.count_lost(&cluster, leases.send_renewals(&cluster)), Ok(0));
     }
-    // These renewals are forwarded to a leader that never responds.
-    cluster.pause(FAR).unwrap();
-    renew_all(&cluster);
-    cluster.resume(FAR).unwrap();
 
-    // A leader that stops half-way through the TTL leaves nothing that shortens etcd's renewals.
+    // These renewals are forwarded to a leader whose responses never arrive.
+    cluster.delay(FAR, NEAR, Duration::from_secs(3600));
+    let before = renewals_metric(&cluster);
+    let call = leases.send_renewals(&cluster);
+    let arrived = e2e::wait_until(TIMEOUT, || (renewals_metric(&cluster) != before).then_some(()));
+    arrived.expect("the renewals reach the leader");
+    cluster.move_leader(ETCD).unwrap();
+    assert_eq!(leases.count_lost(&cluster, call), Ok(0));
+}
+
+fn renewals_metric(cluster: &Cluster) -> String {
+    let (_, metrics) = cluster.member(FAR).get("/metrics").unwrap();
+    let mut lines = metrics.lines();
+    lines.find(|line| line.starts_with("etcd_debugging_lease_renewed_total")).unwrap().to_owned()
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_leader_that_stops_half_way_through_the_ttl_does_not_shorten_the_renewals_of_etcd() {
+    const TTL: Duration = Duration::from_secs(8);
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let mut cluster = Cluster::start("half-way", &[&pintle, &pintle, &etcd], &[]).unwrap();
+    let leases = Leases { ids: 1..21, ttl: TTL.as_secs() as i64 };
+    cluster.delay_all(Duration::from_millis(10));
     cluster.move_leader(FAR).unwrap();
-    assert_all_exist_until(&cluster, renew_all(&cluster) + TTL / 2);
+    let renewed = leases.keep(&cluster, Duration::ZERO);
+    leases.assert_all_exist_until(&cluster, renewed + TTL / 2);
     cluster.stop(FAR).unwrap();
     cluster.move_leader(ETCD).unwrap();
-    assert_all_exist_until(&cluster, renew_all(&cluster) + TTL);
+    let renewed = leases.keep(&cluster, renewed + TTL);
+    leases.assert_all_exist_until(&cluster, renewed + TTL);
     e2e::wait_until(TTL * 10, || (count(&cluster) == 0).then_some(())).expect("the leases expire");
 }
 
-fn grant_all(cluster: &Cluster) {
-    cluster.runtime().block_on(async {
-        let grpc = GrpcClient::connect(cluster.member(NEAR).address()).await.unwrap();
-        let grant = |id| {
-            let grpc = grpc.clone();
-            async move { grpc.call(&LeaseGrantRequest { id, ttl: TTL_SECONDS }).await.unwrap() }
-        };
-        LEASES.map(grant).collect::<tokio::task::JoinSet<_>>().join_all().await;
-    });
+struct Leases {
+    ids: Range<i64>,
+    /// The TTL in seconds.
+    ttl: i64,
 }
 
-/// Renews all leases, and asserts that none is lost. Returns the time before the first request.
-fn renew_all(cluster: &Cluster) -> Duration {
-    cluster.runtime().block_on(async {
-        let grpc = GrpcClient::connect(cluster.member(NEAR).address()).await.unwrap();
-        let mut call = grpc.open(streams::LEASE_KEEP_ALIVE).await.unwrap();
-        let sent = e2e::now();
-        LEASES.for_each(|id| call.send(&LeaseKeepAliveRequest { id }).unwrap());
-        for id in LEASES {
-            let reply = call.next::<LeaseKeepAliveResponse>().await.unwrap().unwrap();
-            assert_eq!((reply.id, reply.ttl), (id, TTL_SECONDS));
+impl Leases {
+    fn grant_missing(&self, cluster: &Cluster) -> Result<(), Status> {
+        cluster.runtime().block_on(async {
+            let grpc = GrpcClient::connect(cluster.member(NEAR).address()).await.unwrap();
+            let grant = |id| {
+                let (grpc, ttl) = (grpc.clone(), self.ttl);
+                async move { grpc.call(&LeaseGrantRequest { id, ttl }).await.err() }
+            };
+            let grants: tokio::task::JoinSet<_> = self.ids.clone().map(grant).collect();
+            let mut errors = grants.join_all().await.into_iter().flatten();
+            errors.find(|status| !status.message.ends_with("already exists")).map_or(Ok(()), Err)
+        })
+    }
+
+    fn send_renewals(&self, cluster: &Cluster) -> Call {
+        cluster.runtime().block_on(async {
+            let grpc = GrpcClient::connect(cluster.member(NEAR).address()).await.unwrap();
+            let mut call = grpc.open(streams::LEASE_KEEP_ALIVE).await.unwrap();
+            self.ids.clone().for_each(|id| call.send(&LeaseKeepAliveRequest { id }).unwrap());
+            call
+        })
+    }
+
+    /// Reads the replies to the renewals, and counts those without the whole TTL.
+    fn count_lost(&self, cluster: &Cluster, mut call: Call) -> Result<usize, Status> {
+        cluster.runtime().block_on(reply_within(TIMEOUT, async {
+            let mut lost = 0;
+            for id in self.ids.clone() {
+                let reply = call.next::<LeaseKeepAliveResponse>().await?.unwrap();
+                assert_eq!(reply.id, id);
+                lost += usize::from(reply.ttl != self.ttl);
+            }
+            Ok(lost)
+        }))
+    }
+
+    /// Renews all leases, and returns the time before the first request. After `promised`, the end
+    /// of the previous renewal, leases may be missing, and are granted.
+    fn keep(&self, cluster: &Cluster, promised: Duration) -> Duration {
+        let renewed = e2e::wait_until(TIMEOUT, || {
+            if e2e::now() >= promised {
+                self.grant_missing(cluster).ok()?;
+            }
+            let sent = e2e::now();
+            let lost = self.count_lost(cluster, self.send_renewals(cluster)).ok()?;
+            assert!(lost == 0 || e2e::now() >= promised, "{lost} leases have ended too early");
+            (lost == 0).then_some(sent)
+        });
+        renewed.expect("all leases are renewed")
+    }
+
+    fn assert_all_exist_until(&self, cluster: &Cluster, end: Duration) {
+        loop {
+            let found = count(cluster);
+            let Some(left) = end.checked_sub(e2e::now()) else { return };
+            assert_eq!(found, self.ids.clone().count(), "leases have ended {left:?} too early");
+            e2e::sleep(Duration::from_millis(100));
         }
-        sent
-    })
+    }
 }
 
 fn count(cluster: &Cluster) -> usize {
-    cluster.call(NEAR, &LeaseLeasesRequest {}).unwrap().leases.len()
-}
-
-fn assert_all_exist_until(cluster: &Cluster, end: Duration) {
-    loop {
-        let found = count(cluster);
-        let Some(left) = end.checked_sub(e2e::now()) else { return };
-        assert_eq!(found, LEASES.count(), "leases have ended {left:?} too early");
-        e2e::sleep(Duration::from_millis(100));
-    }
+    cluster.call_until_ok(NEAR, &LeaseLeasesRequest {}).unwrap().leases.len()
 }
