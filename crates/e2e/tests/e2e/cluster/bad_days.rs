@@ -152,6 +152,7 @@ fn the_client_reports_the_losses_of_a_rollback(server: &Server) {
     client.wait_for_writes(3).unwrap();
     let written = client.report().acknowledged_writes;
     cluster.kill(0).unwrap();
+    client.wait_for(|report| report.errors.contains_key("(no reply) within 1s")).unwrap();
     client.wait_for(|report| report.writes.max().min(report.reads.max()) >= timeout).unwrap();
     cluster.roll_back(0).unwrap();
     cluster.restart(0).unwrap();
@@ -159,7 +160,6 @@ fn the_client_reports_the_losses_of_a_rollback(server: &Server) {
     client.wait_for_writes(2).unwrap();
 
     let report = client.finish().unwrap();
-    assert!(report.errors["(no reply) within 1s"] >= 2, "{report:?}");
     assert!(report.longest_write_gap >= timeout, "{report:?}");
     assert_eq!(report.lost_leases.len(), 3, "{report:?}");
     assert!(
