@@ -183,7 +183,8 @@ impl Arguments {
                 self.failure = Some(match value.clone().string()?.as_str() {
                     "kill" => LeaderFailure::Kill,
                     "hang" => LeaderFailure::Hang,
-                    other => bail!("must be kill or hang, not {other}"),
+                    "cut" => LeaderFailure::Cut,
+                    other => bail!("must be kill, hang or cut, not {other}"),
                 });
             }
             _ => unreachable!("no command accepts --{name}"),

@@ -32,7 +32,10 @@ pub(crate) fn failover(options: &FailoverOptions) -> anyhow::Result<String> {
             &options.dir,
             number,
             options.members,
-            ServerFeatures::default(),
+            ServerFeatures {
+                relay: options.failure == LeaderFailure::Cut,
+                ..ServerFeatures::default()
+            },
         );
         servers.push((name, server?, Vec::new()));
     }
@@ -49,7 +52,7 @@ pub(crate) fn failover(options: &FailoverOptions) -> anyhow::Result<String> {
 }
 
 /// Makes the leader fail and returns the time until the next acknowledged write. Afterwards the
-/// leader is restarted or resumed.
+/// leader is restarted, resumed or connected again.
 fn fail_leader(server: &mut Server, failure: LeaderFailure) -> anyhow::Result<Duration> {
     let leader = server.leader()?;
     let remaining: Vec<_> = (0..server.pids()?.len()).filter(|at| *at != leader).collect();
@@ -66,6 +69,7 @@ fn fail_leader(server: &mut Server, failure: LeaderFailure) -> anyhow::Result<Du
         match failure {
             LeaderFailure::Kill => server.kill(leader)?,
             LeaderFailure::Hang => server.signal(leader, Signal::STOP)?,
+            LeaderFailure::Cut => server.relay()?.cut_off(Some(leader)),
         }
         let written = wait_for_write(&connections, &clock).await?;
         anyhow::Ok(written.saturating_sub(failed_at))
@@ -73,6 +77,7 @@ fn fail_leader(server: &mut Server, failure: LeaderFailure) -> anyhow::Result<Du
     match failure {
         LeaderFailure::Kill => server.restart(leader)?,
         LeaderFailure::Hang => server.signal(leader, Signal::CONT)?,
+        LeaderFailure::Cut => server.relay()?.cut_off(None),
     }
     Ok(wait)
 }
@@ -111,6 +116,7 @@ fn render(options: &FailoverOptions, rows: Vec<(String, Vec<Duration>)>) -> Stri
     let description = match options.failure {
         LeaderFailure::Kill => "is killed (SIGKILL)",
         LeaderFailure::Hang => "hangs (SIGSTOP)",
+        LeaderFailure::Cut => "is cut off",
     };
     let mut out = format!(
         "Time from the moment when the leader {description} to the next acknowledged write; {} \

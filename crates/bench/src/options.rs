@@ -41,7 +41,8 @@ bench compare [options]      run loads on servers alternately and print a table
 
 bench failover [options]     make the leader fail, print the times to the next write
   --pintle PATH, --etcd PATH, --members (3), --rounds (20), --dir as above
-  --loss kill|hang           kill (SIGKILL) or suspend (SIGSTOP) its process (kill)
+  --loss kill|hang|cut       kill (SIGKILL) or suspend (SIGSTOP) its process, or hold back its
+                             traffic with the other members (kill)
 
 bench leases [options]       renew leases on one stream as etcd's Go client does, for one TTL before
                              and two after a leader change; print how many are lost
@@ -355,6 +356,8 @@ pub(crate) enum LeaderFailure {
     Kill,
     /// The process is suspended, so its connections stay open.
     Hang,
+    /// The process runs, but its traffic with the other members is held back.
+    Cut,
 }
 
 /// Options of a failover comparison.

@@ -31,6 +31,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) v2: bool,
     /// The round-trip time between members.
     pub(crate) delay: Duration,
+    /// A relay between members even without a delay.
+    pub(crate) relay: bool,
 }
 
 /// A cluster with one or more members on free loopback ports, with its own directory. Dropping it
@@ -39,7 +41,7 @@ pub(crate) struct ServerFeatures {
 pub(crate) struct Server {
     members: Vec<Member>,
     directory: PathBuf,
-    _relay: Option<Relay>,
+    relay: Option<Relay>,
 }
 
 /// A process of the cluster, with all that is needed to restart it.
@@ -67,7 +69,7 @@ impl Server {
             (!routes.is_empty()).then(|| Relay::start(routes, features.delay)).transpose()?;
         let directory = base.join(format!("bench-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
-        let mut server = Server { members: Vec::new(), directory, _relay: relay };
+        let mut server = Server { members: Vec::new(), directory, relay };
         for config in configs {
             let log = server.directory.join(format!("{}.log", config.name));
             let endpoint = config.client.clone();
@@ -135,6 +137,11 @@ impl Server {
         }
         let same = leaders.iter().all(|leader| *leader == leaders[0]);
         Ok(own.iter().position(|id| same && *id == leaders[0]))
+    }
+
+    /// Returns the relay between the members, whose routes are in their order.
+    pub(crate) fn relay(&self) -> anyhow::Result<&Relay> {
+        self.relay.as_ref().context("the members have no relay")
     }
 
     /// Kills a member.
@@ -302,7 +309,7 @@ fn member_configs(
     for number in 0..members {
         let name = if members == 1 { "bench".to_owned() } else { format!("bench{number}") };
         let ((client, client_listener), (listen_peer, peer_listener)) = (bind()?, bind()?);
-        let peer = if features.delay.is_zero() {
+        let peer = if features.delay.is_zero() && !features.relay {
             listen_peer.clone()
         } else {
             let (url, listener) = bind()?;
