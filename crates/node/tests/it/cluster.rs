@@ -337,6 +337,24 @@ fn a_new_leader_is_elected_within_300_ms_when_the_leader_process_dies() {
     }
 }
 
+#[test]
+fn a_silent_leader_is_replaced_within_two_election_timeouts() {
+    for (members, is_paused) in [(3, false), (3, true), (5, false), (5, true)] {
+        let mut cluster = TestCluster::new(members);
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+        let leader = cluster.leader().unwrap();
+        let before = cluster.put(leader, "before");
+        cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&before));
+        let old = &mut cluster.members[leader];
+        (old.is_isolated, old.is_paused) = (true, is_paused);
+        let limit = old.options.tick * old.options.election_ticks * 2;
+        let mut took = cluster.run_until("a new leader", |cluster| cluster.leader().is_some());
+        let after = cluster.put(cluster.leader().unwrap(), "after");
+        took += cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&after));
+        assert!(cluster.outcomes[&after].is_ok() && took < limit, "{took:?}");
+    }
+}
+
 /// The next leader is paused, so that the transfer takes a while. Then it either continues, or
 /// stays paused until the transfer is aborted.
 #[test]
