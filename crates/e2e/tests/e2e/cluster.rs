@@ -24,14 +24,25 @@ mod stale_reads;
 mod warnings;
 mod watch_client;
 
-use std::path::Path;
-use std::process::Command;
+use std::time::Duration;
 
-/// Elections are short, but a busy machine does not cause one.
+use e2e::{Cluster, Rpc};
+
+/// Short elections, which a busy machine can also cause. A test that needs its leader to stay uses
+/// [`Cluster::start_with_stable_leader`].
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 
-fn copy_directory(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    let copied = Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap();
-    assert!(copied.success(), "copying {} ends with {copied}", from.display());
+/// Longest time without writes if nobody waits for the election timeout of
+/// [`Cluster::start_with_stable_leader`], which is 30 s.
+const MAX_GAP: Duration = Duration::from_secs(10);
+
+/// Sends a request until it succeeds, as a client does during an election. It may be applied twice.
+#[track_caller]
+pub(crate) fn call_until_ok<R: Rpc>(cluster: &Cluster, at: usize, request: &R) -> R::Reply {
+    let mut error = None;
+    let call = || cluster.call(at, request).map_err(|status| error = Some(status)).ok();
+    let Some(reply) = e2e::wait_until(Duration::from_secs(90), call) else {
+        panic!("{} keeps failing at m{at}: {error:?}", R::PATH);
+    };
+    reply
 }

@@ -197,8 +197,13 @@ fn write_many(cluster: &Cluster, entries: usize) {
     let clients = (0..CLIENTS).map(|client| async move {
         let grpc = GrpcClient::connect(address).await.unwrap();
         let put = PutRequest { key: format!("c{client}").into(), ..PutRequest::default() };
+        let deadline = e2e::now() + Duration::from_secs(300);
         for _ in 0..entries.div_ceil(CLIENTS) {
-            grpc.call(&put).await.unwrap();
+            // An election makes writes fail.
+            while let Err(status) = grpc.call(&put).await {
+                assert!(e2e::now() < deadline, "{status:?}");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
         }
     });
     let clients: Vec<_> = clients.map(|client| cluster.runtime().spawn(client)).collect();
@@ -229,7 +234,10 @@ fn find_member(cluster: &Cluster, name: &str) -> usize {
 fn requests_unknown_to_older_members_are_refused() {
     let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2]) {
-        let mut cluster = start("older-members", minor, &etcd, &[]);
+        // etcd must stay the leader. A longer timeout there would prolong the lease below.
+        let mut cluster = start("older-members", minor, &etcd, &["--election-timeout=5000"]);
+        cluster.add_flag(0, "--election-timeout=30000");
+        cluster.add_flag(0, "--initial-election-tick-advance=false");
         cluster.stop(0).unwrap();
         cluster.restart_as(0, &pintle).unwrap();
         for (what, since, refused) in [
@@ -258,7 +266,7 @@ fn requests_unknown_to_older_members_are_refused() {
         }
         // A leader of etcd 3.2 revokes expired leases by a request without a user.
         let token = cluster.call(0, &request).unwrap().token;
-        let lease = cluster.call_as(&token, 0, &LeaseGrantRequest { ttl: 3, id: 0 }).unwrap().id;
+        let lease = cluster.call_as(&token, 0, &LeaseGrantRequest { ttl: 10, id: 0 }).unwrap().id;
         let put = PutRequest { key: "leased".into(), lease, ..PutRequest::default() };
         cluster.call_as(&token, 0, &put).unwrap();
         for at in cluster.running() {

@@ -3,8 +3,8 @@
 use e2e::{Cluster, Server};
 use sim::Rule;
 
+use super::FLAGS;
 use super::load::Load;
-use super::{FLAGS, copy_directory};
 
 #[test]
 fn the_checker_detects_lost_writes() {
@@ -14,17 +14,15 @@ fn the_checker_detects_lost_writes() {
     load.wait_for_writes(30);
     kill_all(&mut cluster);
     let kept = load.acknowledged();
-    let saved = cluster.temp_dir().join("saved");
     for at in 0..cluster.size() {
-        copy_directory(&cluster.member(at).data_dir(), &saved.join(at.to_string()));
+        cluster.save_data(at).unwrap();
     }
     restart_all(&mut cluster);
     load.wait_for_writes(30);
     kill_all(&mut cluster);
     let lost = load.acknowledged() - kept;
     for at in 0..cluster.size() {
-        cluster.wipe(at).unwrap();
-        copy_directory(&saved.join(at.to_string()), &cluster.member(at).data_dir());
+        cluster.roll_back(at).unwrap();
     }
     restart_all(&mut cluster);
     // Watch clients wait for a revision beyond the lost ones. The clients with leases have written

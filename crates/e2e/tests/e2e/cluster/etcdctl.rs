@@ -11,7 +11,6 @@ use std::time::Duration;
 use e2e::{Client, Cluster, CommandOutput, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::FLAGS;
 use crate::transcripts::mask::{logs, mask, mask_cells};
 use crate::transcripts::runner::{ScriptRunner, ScriptTarget};
 use crate::transcripts::script::{Script, Step};
@@ -129,9 +128,9 @@ struct ClusterTarget<'a> {
 impl<'a> ClusterTarget<'a> {
     fn start(server: &Server, client_transport: &'a ClientTransport) -> Self {
         let tls_flags = client_transport.server_flags();
-        let flags = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false", "--bcrypt-cost=4"];
+        let flags = ["--unsafe-no-fsync", "--strict-reconfig-check=false", "--bcrypt-cost=4"];
         let flags: Vec<_> = flags.into_iter().chain(tls_flags.iter().map(String::as_str)).collect();
-        let cluster = Cluster::start("etcdctl", &[server; 3], &flags).unwrap();
+        let cluster = Cluster::start_with_stable_leader("etcdctl", &[server; 3], &flags).unwrap();
         let put = PutRequest { key: "foo".into(), value: "bar".into(), ..PutRequest::default() };
         cluster.call(0, &put).unwrap();
         cluster.check_equal_hashes().unwrap();
@@ -250,6 +249,7 @@ impl ScriptTarget for ClusterTarget<'_> {
             endpoints.truncate(1);
         }
         command.args(["--endpoints", &endpoints.join(",")]);
+        command.args(["--dial-timeout=60s", "--command-timeout=60s"]);
         command.args(self.client_transport.etcdctl_flags()).args(["-w", &self.format]);
         command.args(args.iter().map(|word| self.fill_in(word)));
         command

@@ -1,41 +1,39 @@
-//! Time without writes after the loss of the leader, at the default timings, compared with etcd.
+//! The loss of the leader's process costs no election timeout. `bench failover` measures the time.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use e2e::{Cluster, GrpcClient, Server, Status, streams};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
-use tokio::sync::mpsc;
 
-/// Kind of failure of a leader.
-#[derive(Debug, Clone, Copy)]
-enum LeaderFailure {
-    /// The process is killed, so its connections break.
-    Killed,
-    /// The process is stopped by a signal, and its connections stay open.
-    Paused,
-    /// No packets reach it or leave it.
-    CutOff,
+use super::{MAX_GAP, call_until_ok};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[test]
+fn a_killed_leader_is_replaced_before_the_election_timeout() {
+    assert_writes_resume(&[], |cluster, leader| cluster.kill(leader).unwrap());
 }
 
 #[test]
-#[ignore = "needs etcd"]
-fn writes_resume_soon_after_the_leader_is_killed() {
-    compare_outages(LeaderFailure::Killed, Duration::from_secs(1));
+fn a_stopped_leader_hands_over_before_the_election_timeout() {
+    // Without pre-vote, a broken connection starts no election.
+    assert_writes_resume(&["--pre-vote=false"], |cluster, leader| {
+        cluster.stop(leader).unwrap();
+    });
 }
 
-#[test]
-#[ignore = "needs etcd"]
-fn writes_resume_soon_after_the_leader_hangs() {
-    compare_outages(LeaderFailure::Paused, Duration::from_millis(2500));
-}
-
-#[test]
-#[ignore = "needs etcd"]
-fn writes_resume_soon_after_the_leader_is_cut_off() {
-    compare_outages(LeaderFailure::CutOff, Duration::from_millis(2500));
+fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)) {
+    let pintle = Server::pintle();
+    let flags = [flags, &["--unsafe-no-fsync"]].concat();
+    let mut cluster = Cluster::start_with_stable_leader("failover", &[&pintle; 3], &flags).unwrap();
+    let old = cluster.wait_for_leader().unwrap();
+    let begun = e2e::now();
+    end_leader(&mut cluster, old);
+    let new = cluster.wait_for_leader().unwrap();
+    call_until_ok(&cluster, new, &PutRequest { key: "k".into(), ..PutRequest::default() });
+    let gap = e2e::now() - begun;
+    assert!(gap < MAX_GAP, "no writes for {gap:?}");
 }
 
 /// Watches of kube-apiserver require a leader, and its controllers start again when one is refused.
@@ -43,33 +41,30 @@ fn writes_resume_soon_after_the_leader_is_cut_off() {
 #[test]
 fn watches_that_require_a_leader_are_accepted_during_an_election() {
     let pintle = Server::pintle();
-    let flags = ["--heartbeat-interval=100", "--election-timeout=2000"];
-    // An election timeout after the loss of the leader. Members round it.
-    let grace = Duration::from_millis(1990);
-    let mut cluster = Cluster::start("election", &[&pintle; 3], &flags).unwrap();
-    let leader = cluster.wait_for_leader().unwrap();
-    let others: Vec<_> = cluster.running().into_iter().filter(|at| *at != leader).collect();
+    let mut cluster = Cluster::start_with_stable_leader("election", &[&pintle; 3], &[]).unwrap();
+    // The election of the last member cannot end.
+    cluster.kill(1).unwrap();
+    cluster.kill(0).unwrap();
+    let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
+    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+    watch_requiring_leader(&cluster, 2).unwrap();
+}
+
+#[test]
+fn watches_that_require_a_leader_are_refused_after_an_election_timeout() {
+    let pintle = Server::pintle();
+    let mut cluster =
+        Cluster::start("refused", &[&pintle; 3], &["--election-timeout=2000"]).unwrap();
+    cluster.move_leader(0).unwrap();
     let begun = e2e::now();
-    cluster.kill(leader).unwrap();
-    let mut elected = None;
-    while elected.is_none() || e2e::now() < begun + Duration::from_millis(500) {
-        for at in &others {
-            let accepted = watch_requiring_leader(&cluster, *at);
-            // On a busy machine, the election can take longer.
-            let is_short = e2e::now() < begun + grace;
-            assert!(accepted.is_ok() || !is_short, "m{at}: {accepted:?}");
-        }
-        elected = elected.or(cluster.leader());
-    }
-    // Without a leader for a longer time, such watches are refused.
-    let leader = cluster.wait_for_leader().unwrap();
-    let last = others.into_iter().find(|at| *at != leader).unwrap();
-    let begun = e2e::now();
-    cluster.kill(leader).unwrap();
-    let refused =
-        e2e::wait_until(Duration::from_secs(60), || watch_requiring_leader(&cluster, last).err());
+    // The read shows that the member has a leader after `begun`.
+    call_until_ok(&cluster, 2, &e2e::all_keys(0));
+    cluster.kill(1).unwrap();
+    cluster.kill(0).unwrap();
+    let refused = e2e::wait_until(TIMEOUT, || watch_requiring_leader(&cluster, 2).err());
     assert_eq!(refused.unwrap().message, "etcdserver: no leader");
-    assert!(e2e::now() >= begun + grace, "watches were refused too early");
+    // Members round the time.
+    assert!(e2e::now() >= begun + Duration::from_millis(1990), "watches were refused too early");
 }
 
 fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
@@ -85,77 +80,4 @@ fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
         call.cancel();
         Ok(())
     })
-}
-
-/// Compares the median with etcd's and with a bound, which is generous for busy machines.
-fn compare_outages(failure: LeaderFailure, bound: Duration) {
-    let (pintle, etcd) = Server::pintle_and_etcd();
-    let ours = write_outages(&pintle, failure);
-    let theirs = write_outages(&etcd, failure);
-    let (median, etcds) = (ours[ours.len() / 2], theirs[theirs.len() / 2]);
-    eprintln!("leader lost ({failure:?}): pintle {median:?} {ours:?}, etcd {etcds:?} {theirs:?}");
-    let bound = bound.max(etcds * 3 / 2);
-    assert!(median <= bound, "{failure:?}: writes stopped for {median:?}, more than {bound:?}");
-}
-
-/// Returns the times from the loss of the leader to the next write, sorted.
-fn write_outages(server: &Server, failure: LeaderFailure) -> Vec<Duration> {
-    let mut cluster = Cluster::start("failover", &[server; 3], &[]).unwrap();
-    let rounds = e2e::rounds(3);
-    let mut outages: Vec<_> = (0..rounds).map(|_| write_outage(&mut cluster, failure)).collect();
-    outages.sort_unstable();
-    outages
-}
-
-fn write_outage(cluster: &mut Cluster, failure: LeaderFailure) -> Duration {
-    let leader = cluster.wait_for_leader().unwrap();
-    let others = cluster.running().into_iter().filter(|at| *at != leader);
-    let others: Vec<SocketAddr> = others.map(|at| cluster.member(at).address()).collect();
-    let connected = async {
-        let mut connections = Vec::new();
-        for address in others {
-            connections.push(GrpcClient::connect(address).await.unwrap());
-        }
-        connections
-    };
-    let connections = cluster.runtime().block_on(connected);
-    let failed_at = e2e::now();
-    match failure {
-        LeaderFailure::Killed => cluster.kill(leader).unwrap(),
-        LeaderFailure::Paused => cluster.pause(leader).unwrap(),
-        LeaderFailure::CutOff => cluster.isolate(leader),
-    }
-    let written_at = cluster.runtime().block_on(first_write(connections));
-    match failure {
-        LeaderFailure::Killed => cluster.restart(leader).unwrap(),
-        LeaderFailure::Paused => cluster.resume(leader).unwrap(),
-        LeaderFailure::CutOff => cluster.heal(),
-    }
-    cluster.wait_for_leader().unwrap();
-    written_at - failed_at
-}
-
-/// Returns the time of the first acknowledged write. Writes are sent without waiting for earlier
-/// ones, since early ones may be lost with the leader.
-async fn first_write(connections: Vec<GrpcClient>) -> Duration {
-    let (sender, mut written) = mpsc::channel(1);
-    let sender = Arc::new(sender);
-    let mut attempts = tokio::task::JoinSet::new();
-    for _ in 0..6000 {
-        for grpc in &connections {
-            let (grpc, sender) = (grpc.clone(), sender.clone());
-            attempts.spawn(async move {
-                let put = PutRequest { key: "failover".into(), ..PutRequest::default() };
-                if grpc.call(&put).await.is_ok() {
-                    // The channel is full if another write was first.
-                    let _ = sender.try_send(e2e::now());
-                }
-            });
-        }
-        let next = Duration::from_millis(5);
-        if let Ok(Some(written)) = tokio::time::timeout(next, written.recv()).await {
-            return written;
-        }
-    }
-    panic!("no write was acknowledged within half a minute");
 }

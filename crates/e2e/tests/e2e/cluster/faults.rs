@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use e2e::{Cluster, Server};
 
-use super::FLAGS;
 use super::load::Load;
+use super::{FLAGS, MAX_GAP};
 
 #[test]
 fn three_members_survive_kill_9_of_each_in_turn() {
@@ -70,13 +70,13 @@ fn a_leader_that_is_cut_off_serves_no_requests_and_rejoins() {
 #[test]
 fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
     let pintle = Server::pintle();
-    // A busy machine must not cause an election either.
-    let flags = ["--heartbeat-interval=100", "--election-timeout=2000"];
-    let cluster = Cluster::start("one-way", &[&pintle; 3], &flags).unwrap();
+    let mut cluster = Cluster::start_with_stable_leader("one-way", &[&pintle; 3], &[]).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     let term = cluster.status(leader).unwrap().raft_term;
     let lagging = (leader + 1) % cluster.size();
     let other = (leader + 2) % cluster.size();
+    cluster.add_flag(lagging, "--election-timeout=500");
+    cluster.restart(lagging).unwrap();
     let load = Load::start(&cluster, e2e::seed("cluster inbound cut"));
     cluster.block(leader, lagging);
     cluster.block(other, lagging);
@@ -116,9 +116,9 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_reads_later() {
 #[test]
 fn a_rolling_restart_needs_at_most_one_retry() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("rolling", &[&pintle; 3], &FLAGS).unwrap();
+    let mut cluster = Cluster::start_with_stable_leader("rolling", &[&pintle; 3], &[]).unwrap();
     for seed in e2e::round_seeds("cluster rolling", 1) {
-        let load = Load::start(&cluster, seed);
+        let load = Load::start_with_timeout(&cluster, seed, MAX_GAP);
         for at in 0..cluster.size() {
             load.wait_for_writes(30);
             cluster.stop(at).unwrap();

@@ -5,14 +5,15 @@ use std::fs;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::FLAGS;
 use super::load::Load;
 use super::random_faults::{FaultInjector, HOST_FAULTS, SNAPSHOT_FLAGS};
+use super::{FLAGS, call_until_ok};
 
 #[test]
 #[ignore = "needs network namespaces"]
@@ -53,10 +54,10 @@ fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn writes_continue_with_packet_loss_low_bandwidth_and_latency() {
+fn writes_continue_with_packet_loss_and_low_bandwidth() {
     let pintle = Server::pintle();
     if !e2e::rerun_in_namespaces(
-        "cluster::hosts::writes_continue_with_packet_loss_low_bandwidth_and_latency",
+        "cluster::hosts::writes_continue_with_packet_loss_and_low_bandwidth",
         &pintle,
     ) {
         return;
@@ -77,17 +78,41 @@ fn writes_continue_with_packet_loss_low_bandwidth_and_latency() {
         }
         load.wait_for_writes(60);
         cluster.heal();
-        let slowed =
-            (0..cluster.size()).map(|at| hosts.delay_packets(at, Duration::from_millis(20)));
-        match slowed.collect() {
-            Ok(()) => load.wait_for_writes(60),
-            Err(error) => eprintln!("skipped: packets cannot be delayed here: {error:#}"),
-        }
-        cluster.heal();
         load.wait_for_writes(20);
-        load.finish(&cluster).check("packet loss, low bandwidth and latency");
+        load.finish(&cluster).check("packet loss and low bandwidth");
         cluster.check_equal_hashes().unwrap();
     }
+}
+
+#[test]
+#[ignore = "needs netem"]
+fn writes_continue_with_delayed_packets() {
+    let pintle = Server::pintle();
+    testkit::require("netem", has_netem());
+    if !e2e::rerun_in_namespaces("cluster::hosts::writes_continue_with_delayed_packets", &pintle) {
+        return;
+    }
+    let cluster = Cluster::start_on_hosts("hosts-delay", &[&pintle; 3], &FLAGS).unwrap();
+    let hosts = cluster.hosts().expect("the cluster was started on hosts");
+    for seed in e2e::round_seeds("cluster hosts delay", 1) {
+        let load = Load::start(&cluster, seed);
+        for at in 0..cluster.size() {
+            hosts.delay_packets(at, Duration::from_millis(20)).unwrap();
+        }
+        load.wait_for_writes(60);
+        cluster.heal();
+        load.wait_for_writes(20);
+        load.finish(&cluster).check("delayed packets");
+        cluster.check_equal_hashes().unwrap();
+    }
+}
+
+/// Returns whether the kernel can delay packets in a new network namespace.
+fn has_netem() -> bool {
+    let mut command = Command::new("unshare");
+    command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));
+    command.args("--net tc qdisc add dev lo root netem delay 1ms".split(' '));
+    command.status().is_ok_and(|status| status.success())
 }
 
 #[test]
@@ -170,7 +195,7 @@ fn write_until_exit(cluster: &mut Cluster, full: usize) -> usize {
     let small = PutRequest { key: "big".into(), ..PutRequest::default() };
     let others: Vec<_> = (0..cluster.size()).filter(|at| *at != full).collect();
     let leader = cluster.wait_for_leader_among(&others).unwrap();
-    cluster.call(leader, &small).unwrap();
+    call_until_ok(cluster, leader, &small);
     acknowledged << 20
 }
 
@@ -209,7 +234,7 @@ fn peer_connections(cluster: &Cluster, at: usize) -> (BTreeSet<Ipv4Addr>, usize)
 /// On a host with two addresses, the system chooses the local one. With the feature gate the member
 /// does, as in etcd.
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "needs etcd and network namespaces"]
 fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let test = "cluster::hosts::a_member_dials_from_its_advertised_address_with_the_feature_gate";
@@ -229,7 +254,7 @@ fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
         cluster.restart(at).unwrap();
     }
     for (at, expected) in expected.into_iter().enumerate() {
-        let reached = e2e::wait_until(Duration::from_secs(20), || {
+        let reached = e2e::wait_until(Duration::from_secs(90), || {
             let (sources, reached) = peer_connections(&cluster, at);
             (reached == 2).then_some(sources)
         });

@@ -31,6 +31,8 @@ const KEYS: u64 = 12;
 
 /// Time limit of a request. A paused member, or one without a leader, may answer later.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a member to elect a leader and to catch up.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Gives some hundred requests per second in total, whose history can be checked quickly.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
@@ -85,6 +87,7 @@ pub(crate) struct LoadResult {
 
 struct Client {
     number: u64,
+    timeout: Duration,
     random: Random,
     shared: Arc<SharedState>,
     connection: Option<(SocketAddr, GrpcClient)>,
@@ -106,8 +109,15 @@ struct Client {
 impl Load {
     /// Starts clients on all running members.
     pub(crate) fn start(cluster: &Cluster, seed: u64) -> Self {
+        Self::start_with_timeout(cluster, seed, TIMEOUT)
+    }
+
+    /// Like [`Load::start`], with another time limit of reads and writes. A test that counts failed
+    /// requests needs one that a busy machine does not reach.
+    pub(crate) fn start_with_timeout(cluster: &Cluster, seed: u64, timeout: Duration) -> Self {
+        let read = |at| cluster.call(at, &e2e::all_keys(0)).ok();
         let reply =
-            cluster.running().into_iter().find_map(|at| cluster.call(at, &e2e::all_keys(0)).ok());
+            e2e::wait_until(RECOVERY_TIMEOUT, || cluster.running().into_iter().find_map(read));
         let reply = reply.expect("a member answers before the load");
         let shared = Arc::new(SharedState {
             is_stopped: AtomicBool::new(false),
@@ -120,6 +130,7 @@ impl Load {
         let clients = (0..CLIENTS).map(|number| {
             let client = Client {
                 number,
+                timeout,
                 random: random.split(),
                 shared: shared.clone(),
                 connection: None,
@@ -222,7 +233,7 @@ fn read_all(cluster: &Cluster, at: usize) -> Operation {
         let (client, request) = (CLIENTS + at as u64, Request::Range(all.clone()));
         Some(Operation { client, called, request, outcome })
     };
-    let done = e2e::wait_until(Duration::from_secs(60), read);
+    let done = e2e::wait_until(RECOVERY_TIMEOUT, read);
     done.unwrap_or_else(|| panic!("m{at} does not answer: {:?}", cluster.call(at, &all)))
 }
 
@@ -239,8 +250,7 @@ fn wait_for_watch_clients(
     });
     shared.last_revision.store(revisions.max().unwrap_or(0), Ordering::Relaxed);
     let end = |watcher: JoinHandle<Watcher>| {
-        let limit = Duration::from_secs(30);
-        let ended = async { tokio::time::timeout(limit, watcher).await };
+        let ended = async { tokio::time::timeout(RECOVERY_TIMEOUT, watcher).await };
         let watcher = cluster.runtime().block_on(ended);
         watcher
             .expect("a watch client gets all events in time")
@@ -305,7 +315,7 @@ impl Client {
         let Some((address, grpc)) = self.connection().await else { return };
         let request = self.next_request();
         let called = now_nanos();
-        let answer = tokio::time::timeout(TIMEOUT, call_member(&grpc, &request)).await;
+        let answer = tokio::time::timeout(self.timeout, call_member(&grpc, &request)).await;
         let returned = now_nanos();
         let status = match answer {
             Ok(Ok(answer)) => return self.record(called, request, returned, answer),

@@ -1,27 +1,21 @@
 //! Members join, catch up, are promoted and are removed under load.
 
-use std::time::Duration;
-
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
 
-use super::FLAGS;
 use super::load::Load;
+use super::{FLAGS, MAX_GAP};
 
 /// Allows membership changes before all members have been connected for five seconds.
-const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false"];
-
-/// The same with elections that take much longer than any delay on a busy machine.
-const SLOW_ELECTION_FLAGS: [&str; 3] =
-    ["--heartbeat-interval=100", "--election-timeout=6000", "--strict-reconfig-check=false"];
-
-/// Longest time without writes if nobody waits for such an election.
-const MAX_GAP: Duration = Duration::from_secs(3);
+const RECONFIG_FLAGS: [&str; 1] = ["--strict-reconfig-check=false"];
+/// Slow syncs must not count as time without a leader.
+const TIMED_FLAGS: [&str; 2] = [RECONFIG_FLAGS[0], "--unsafe-no-fsync"];
 
 #[test]
 fn a_learner_joins_is_promoted_and_replaces_the_leader() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("replace", &[&pintle; 3], &SLOW_ELECTION_FLAGS).unwrap();
+    let mut cluster =
+        Cluster::start_with_stable_leader("replace", &[&pintle; 3], &TIMED_FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster replace", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
@@ -51,7 +45,8 @@ fn a_learner_joins_is_promoted_and_replaces_the_leader() {
 #[test]
 fn a_member_that_removes_itself_gets_a_reply() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("leave", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
+    let mut cluster =
+        Cluster::start_with_stable_leader("leave", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     for member in [(leader + 1) % 3, leader] {
         let id = cluster.status(member).unwrap().header.expect("a reply has a header").member_id;
@@ -109,8 +104,13 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
 #[test]
 fn a_wiped_member_does_not_start_until_it_is_added_again() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("lost-disk", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
+    let mut cluster =
+        Cluster::start_with_stable_leader("lost-disk", &[&pintle; 3], &RECONFIG_FLAGS).unwrap();
     let wiped = 1;
+    // After a linearizable read, the others know that this member has started.
+    for at in [0, 2] {
+        cluster.call(at, &e2e::all_keys(0)).unwrap();
+    }
     cluster.kill(wiped).unwrap();
     cluster.wipe(wiped).unwrap();
     cluster.restart_without_waiting(wiped).unwrap();
@@ -137,9 +137,9 @@ pub(crate) fn newest_snapshot(cluster: &Cluster, at: usize) -> Option<String> {
 #[test]
 fn leadership_moves_under_load() {
     let pintle = Server::pintle();
-    let cluster = Cluster::start("move", &[&pintle; 3], &SLOW_ELECTION_FLAGS).unwrap();
+    let cluster = Cluster::start_with_stable_leader("move", &[&pintle; 3], &TIMED_FLAGS).unwrap();
     for seed in e2e::round_seeds("cluster move", 1) {
-        let load = Load::start(&cluster, seed);
+        let load = Load::start_with_timeout(&cluster, seed, MAX_GAP);
         for to in [0, 1, 2, 0] {
             cluster.move_leader(to).unwrap();
             load.wait_for_writes(30);

@@ -5,11 +5,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Cluster, Server};
+use e2e::{Client, Cluster, Server};
 use env::Random;
 use proto::etcdserverpb::{CompactionRequest, PutRequest};
-
-use super::FLAGS;
 
 const VALUE_BYTES: usize = 32 << 10;
 const WRITES_PER_ROUND: usize = 400;
@@ -21,15 +19,14 @@ const SEGMENTS: usize = 4;
 fn memory_and_log_stay_bounded_while_a_member_is_down() {
     let pintle = Server::pintle();
     let flags = [
-        FLAGS[0],
-        FLAGS[1],
         "--snapshot-count=100",
         "--snapshot-catchup-entries=20",
         "--max-wals=2",
         "--max-snapshots=2",
         "--unsafe-no-fsync",
     ];
-    let mut cluster = Cluster::start("log-bounds", &[&pintle; 3], &flags).unwrap();
+    let mut cluster =
+        Cluster::start_with_stable_leader("log-bounds", &[&pintle; 3], &flags).unwrap();
     let down = 2;
     cluster.kill(down).unwrap();
     let mut random = Random::new(e2e::seed("cluster memory"));
@@ -60,17 +57,17 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
 
 /// Overwrites a few keys many times, with compactions in between.
 fn write_and_compact(cluster: &Cluster, random: &mut Random) {
-    let leader = cluster.wait_for_leader().unwrap();
+    let leader = Client::connect(cluster.member(0)).unwrap();
     let mut value = vec![0; VALUE_BYTES];
     for number in 0..WRITES_PER_ROUND {
         random.fill(&mut value[..64]);
         let (key, value) = (format!("k{}", number % 10).into(), Bytes::copy_from_slice(&value));
-        let reply = cluster.call(leader, &PutRequest { key, value, ..PutRequest::default() });
+        let reply = leader.call(&PutRequest { key, value, ..PutRequest::default() });
         let revision = reply.unwrap().header.expect("a reply has a header").revision;
         if number % 100 == 99 {
             // Not the newest revision: members that run the compaction keep a hash for it.
             let request = CompactionRequest { revision: revision - 1, physical: true };
-            cluster.call(leader, &request).unwrap();
+            leader.call(&request).unwrap();
         }
     }
 }

@@ -3,9 +3,9 @@
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
-use super::FLAGS;
 use super::load::Load;
 use super::membership::newest_snapshot;
+use super::{FLAGS, call_until_ok};
 
 const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false"];
 
@@ -129,13 +129,16 @@ fn pintle_sends_a_snapshot_to_a_wiped_etcd_3_5_member() {
 
 fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
     let pintle = Server::pintle();
-    let flags = [RECONFIG_FLAGS[0], RECONFIG_FLAGS[1], RECONFIG_FLAGS[2], "--snapshot-count=50"];
-    let mut cluster = Cluster::start("wiped", &[&pintle, etcd, etcd], &flags).unwrap();
+    let flags = [RECONFIG_FLAGS[2], "--snapshot-count=50"];
+    let mut cluster =
+        Cluster::start_with_stable_leader("wiped", &[&pintle, etcd, etcd], &flags).unwrap();
     let (leader, wiped) = (0, 2);
     // Older etcd has another name for this option.
     cluster.add_flag(leader, "--snapshot-catchup-entries=10");
     // This member writes no snapshots itself, so any that it has was received.
     cluster.add_flag(wiped, "--snapshot-count=1000000");
+    // If a snapshot overtakes its first proposal, etcd waits for two election timeouts.
+    cluster.add_flag(wiped, FLAGS[1]);
     cluster.stop(leader).unwrap();
     cluster.restart(leader).unwrap();
     cluster.move_leader(leader).unwrap();
@@ -146,7 +149,6 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
         cluster.wipe(wiped).unwrap();
         load.update_endpoints(&cluster);
         load.wait_for_writes(150);
-        cluster.move_leader(leader).unwrap();
         cluster.register_member(wiped, true).unwrap();
         cluster.restart(wiped).unwrap();
         load.update_endpoints(&cluster);
@@ -188,7 +190,7 @@ fn values_of_a_megabyte_are_replicated_to_etcd() {
         cluster.move_leader(leader).unwrap();
         for at in 0..cluster.size() {
             let (key, value) = (format!("{leader}-{at}").into(), vec![7; 1 << 20].into());
-            cluster.call(at, &PutRequest { key, value, ..PutRequest::default() }).unwrap();
+            call_until_ok(&cluster, at, &PutRequest { key, value, ..PutRequest::default() });
         }
         cluster.check_equal_hashes().unwrap();
     }

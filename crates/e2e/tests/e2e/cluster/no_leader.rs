@@ -26,15 +26,19 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::FLAGS;
+use super::call_until_ok;
+
+/// The election timeout keeps the times below far apart. Calls that are answered at once wait for
+/// no sync and no costly hash.
+const FLAGS: [&str; 3] = ["--election-timeout=2500", "--unsafe-no-fsync", "--bcrypt-cost=4"];
 
 /// Time limit of a server for requests without a deadline: 5 seconds and two election timeouts. In
 /// etcd, reads that arrive while another one waits take up to twice as long.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long enough to conclude that no answer comes.
-const NO_ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const NO_ANSWER_LIMIT: Duration = Duration::from_secs(27);
 /// Deadline of the calls that have one.
-const DEADLINE: Duration = Duration::from_secs(3);
+const DEADLINE: Duration = Duration::from_secs(5);
 /// ID of a granted lease.
 const LEASE: i64 = 77;
 
@@ -102,6 +106,8 @@ fn answers_without_quorum(server: &Server) -> Vec<String> {
     let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
     cluster.call(leader, &grant).unwrap();
     let survivor = (leader + 1) % 3;
+    // The survivor has the lease after this read.
+    call_until_ok(&cluster, survivor, &e2e::all_keys(0));
     cluster.check_equal_hashes().unwrap();
     // etcd raises it some seconds after the start.
     let has_current_storage =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::random_faults::SNAPSHOT_FLAGS;
+use super::{FLAGS, call_until_ok};
 
 const READS: usize = 64;
 
@@ -13,7 +13,8 @@ const READS: usize = 64;
 #[test]
 fn reads_during_a_snapshot_transfer_are_not_stale() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("stale-snapshot", &[&pintle; 3], &SNAPSHOT_FLAGS).unwrap();
+    let flags = [FLAGS[0], FLAGS[1], "--snapshot-count=20", "--snapshot-catchup-entries=4"];
+    let mut cluster = Cluster::start("stale-snapshot", &[&pintle; 3], &flags).unwrap();
     for round in 0..e2e::rounds(5) {
         let paused = cluster.wait_for_leader().unwrap();
         let grpc =
@@ -21,9 +22,9 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
         let grpc = grpc.unwrap();
         cluster.pause(paused).unwrap();
         let leader = cluster.wait_for_leader().unwrap();
-        for _ in 0..300 {
+        for _ in 0..60 {
             let put = PutRequest { key: "stale".into(), ..PutRequest::default() };
-            cluster.call(leader, &put).unwrap();
+            call_until_ok(&cluster, leader, &put);
         }
         let written = cluster.revision(leader).unwrap();
         let reads: Vec<_> =
@@ -39,6 +40,8 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
         }
         cluster.check_equal_hashes().unwrap();
     }
+    let has_snapshot = |at| cluster.member(at).log().contains("applied snapshot");
+    assert!((0..3).any(has_snapshot), "no snapshot was received");
 }
 
 /// Returns the revision of a linearizable read.

@@ -14,6 +14,7 @@ use super::FLAGS;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough time for many connection attempts, and for another health probe.
 const MANY_ATTEMPTS: Duration = Duration::from_secs(5);
+const LEADERLESS: &str = "the cluster has no leader";
 
 /// Returns the log lines of a member with this message.
 fn lines(cluster: &Cluster, at: usize, message: &str) -> Vec<Value> {
@@ -95,33 +96,31 @@ fn an_unreachable_member_is_logged_once_per_outage_and_reason() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("down", &[&pintle; 3], &FLAGS).unwrap();
     let (id, url) = (format!("{:x}", cluster.id(1).unwrap()), cluster.peer_url(1).to_owned());
-    let wait_for_probe = |cluster: &Cluster, after: u64| {
-        let is_probed = || (probes(cluster, 0, &id) > after).then_some(());
-        e2e::wait_until(TIMEOUT, is_probed).expect("the member is probed");
-    };
     let reports = |cluster: &Cluster| {
         let mut lines = lines(cluster, 0, UNHEALTHY);
         lines.retain(|line| line["remote-peer-id"] == *id);
         lines
     };
-    wait_for_probe(&cluster, 0);
-    for _ in 0..2 {
-        // On a busy machine, the member may have been reported while it started.
-        let earlier = reports(&cluster).len();
-        cluster.kill(1).unwrap();
-        let is_reported = || Some(reports(&cluster)).filter(|lines| lines.len() > earlier);
-        let lines = e2e::wait_until(TIMEOUT, is_reported).expect("the member is reported");
-        assert_warning(lines.last().unwrap(), &[("remote-peer-urls", &*url)]);
-        e2e::sleep(MANY_ATTEMPTS);
-        // The proxy in front of the member ends connections in several ways.
-        let reasons = reports(&cluster).split_off(earlier);
-        let reasons: Vec<_> = reasons.iter().map(|line| line["error"].to_string()).collect();
-        let different: BTreeSet<_> = reasons.iter().collect();
-        assert_eq!(different.len(), reasons.len(), "{reasons:?}");
-        let probed = probes(&cluster, 0, &id);
-        cluster.restart(1).unwrap();
-        wait_for_probe(&cluster, probed);
-    }
+    let wait_for_report = |cluster: &Cluster, earlier: usize| {
+        let report = e2e::wait_until(TIMEOUT, || reports(cluster).into_iter().nth(earlier));
+        assert_warning(&report.expect("the member is reported"), &[("remote-peer-urls", &*url)]);
+    };
+    cluster.kill(1).unwrap();
+    // The new log has no reports from the start of the cluster.
+    cluster.restart(0).unwrap();
+    wait_for_report(&cluster, 0);
+    e2e::sleep(MANY_ATTEMPTS);
+    // The proxy in front of the member ends connections in several ways.
+    let reasons: Vec<_> = reports(&cluster).iter().map(|line| line["error"].to_string()).collect();
+    let different: BTreeSet<_> = reasons.iter().collect();
+    assert_eq!(different.len(), reasons.len(), "{reasons:?}");
+
+    cluster.restart(1).unwrap();
+    let is_probed = || (probes(&cluster, 0, &id) > 0).then_some(());
+    e2e::wait_until(TIMEOUT, is_probed).expect("the member is probed");
+    let earlier = reports(&cluster).len();
+    cluster.kill(1).unwrap();
+    wait_for_report(&cluster, earlier);
 }
 
 /// Returns the number of successful probes of a member.
@@ -137,43 +136,55 @@ fn metric(cluster: &Cluster, at: usize, name: &str) -> Option<u64> {
 }
 
 #[test]
-fn a_lost_quorum_logs_the_unreachable_members_and_counts_pending_proposals() {
-    const LEADERLESS: &str = "the cluster has no leader";
-    const PENDING: &str = "etcd_server_proposals_pending";
+fn each_lost_quorum_is_logged_with_the_unreachable_members() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("quorum", &[&pintle; 3], &FLAGS).unwrap();
+    // The warning comes some election timeouts after the connections have ended.
+    let flags = ["--election-timeout=2000", "--unsafe-no-fsync"];
+    let mut cluster = Cluster::start("quorum", &[&pintle; 3], &flags).unwrap();
     let urls = [1, 2].map(|at| cluster.peer_url(at).to_owned());
     for _ in 0..2 {
-        // On a busy machine, the first election may have been reported too.
-        let times = lines(&cluster, 0, LEADERLESS).len() + 1;
-        cluster.kill(1).unwrap();
-        cluster.kill(2).unwrap();
-        let lines = wait_for(&cluster, 0, LEADERLESS, times);
-        let line = lines.last().unwrap();
-        assert_warning(line, &urls.each_ref().map(|url| ("unreachable-members", &**url)));
+        let line = lose_quorum(&mut cluster).pop().unwrap();
+        assert_warning(&line, &urls.each_ref().map(|url| ("unreachable-members", &**url)));
         let counts = ["voting-members", "connected-members", "quorum"].map(|it| line[it].as_u64());
         assert_eq!(counts, [Some(3), Some(1), Some(2)], "{line}");
-        let address = cluster.member(0).address();
-        let puts: Vec<_> = (0..3)
-            .map(|_| {
-                cluster.runtime().spawn(async move {
-                    let put = PutRequest { key: "k".into(), ..PutRequest::default() };
-                    GrpcClient::connect(address).await.unwrap().call(&put).await
-                })
-            })
-            .collect();
-        let pending = |count| {
-            let reached = || (metric(&cluster, 0, PENDING) == Some(count)).then_some(());
-            e2e::wait_until(TIMEOUT, reached)
-        };
-        pending(3).expect("three puts are pending");
-        for put in puts {
-            let refused = cluster.runtime().block_on(put).unwrap().unwrap_err();
-            assert_eq!((refused.code, &*refused.message), (4, "context deadline exceeded"));
-        }
-        pending(0).expect("no put is pending");
-        assert_eq!(self::lines(&cluster, 0, LEADERLESS).len(), times);
         cluster.restart_all_as(&[1, 2], &pintle).unwrap();
-        cluster.wait_for_leader().unwrap();
     }
+}
+
+/// Kills all members but the first one, and returns its warnings when there is a new one.
+fn lose_quorum(cluster: &mut Cluster) -> Vec<Value> {
+    // A follower misses its leader at once.
+    cluster.move_leader(2).unwrap();
+    // On a busy machine, an election may have been reported too.
+    let times = lines(cluster, 0, LEADERLESS).len() + 1;
+    cluster.kill(1).unwrap();
+    cluster.kill(2).unwrap();
+    wait_for(cluster, 0, LEADERLESS, times)
+}
+
+#[test]
+fn a_lost_quorum_is_logged_once_and_pending_proposals_are_counted() {
+    const PENDING: &str = "etcd_server_proposals_pending";
+    let mut cluster = Cluster::start("pending", &[&Server::pintle(); 3], &[]).unwrap();
+    let times = lose_quorum(&mut cluster).len();
+    let address = cluster.member(0).address();
+    let puts: Vec<_> = (0..3)
+        .map(|_| {
+            cluster.runtime().spawn(async move {
+                let put = PutRequest { key: "k".into(), ..PutRequest::default() };
+                GrpcClient::connect(address).await.unwrap().call(&put).await
+            })
+        })
+        .collect();
+    let pending = |count| {
+        let reached = || (metric(&cluster, 0, PENDING) == Some(count)).then_some(());
+        e2e::wait_until(TIMEOUT, reached)
+    };
+    pending(3).expect("three puts are pending");
+    for put in puts {
+        let refused = cluster.runtime().block_on(put).unwrap().unwrap_err();
+        assert_eq!((refused.code, &*refused.message), (4, "context deadline exceeded"));
+    }
+    pending(0).expect("no put is pending");
+    assert_eq!(lines(&cluster, 0, LEADERLESS).len(), times);
 }

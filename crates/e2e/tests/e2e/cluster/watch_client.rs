@@ -60,6 +60,12 @@ impl WatchClient {
         last != 0 && self.next > last
     }
 
+    async fn wait_until_complete(&self) {
+        while !self.is_complete() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     async fn watch_member(&mut self, address: SocketAddr) -> Result<(), Status> {
         let connecting = tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await;
         let Some(grpc) = connecting.ok().and_then(Result::ok) else { return Ok(()) };
@@ -77,7 +83,11 @@ impl WatchClient {
         let request = Some(RequestUnion::CreateRequest(create));
         call.send(&WatchRequest { request_union: request })?;
         while !self.is_complete() {
-            let Some(reply) = next(&mut call).await? else { return Ok(()) };
+            let reply = tokio::select! {
+                reply = next(&mut call) => reply?,
+                () = self.wait_until_complete() => break,
+            };
+            let Some(reply) = reply else { return Ok(()) };
             if !self.record(start_revision, reply) {
                 return Ok(());
             }

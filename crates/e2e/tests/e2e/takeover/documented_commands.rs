@@ -115,7 +115,7 @@ fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Ho
                 "--name=m{at} --data-dir={shown}/data --initial-cluster={members} \
                  --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
                  --listen-client-urls={client} --advertise-client-urls={client} \
-                 --heartbeat-interval=50 --election-timeout=500 {options}\n"
+                 --heartbeat-interval=50 --election-timeout=3000 {options}\n"
             ),
         );
         let settings = format!(
@@ -133,7 +133,7 @@ fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Ho
 
 /// Replaces members live and back, then replaces all at once, and returns to etcd from a snapshot.
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "needs etcd and curl"]
 fn the_documented_takeover_commands_work() {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     in_path("etcdctl");
@@ -189,7 +189,7 @@ fn the_documented_takeover_commands_work() {
 }
 
 #[test]
-#[ignore = "needs etcd"]
+#[ignore = "needs etcd and curl"]
 fn a_cluster_with_the_v2_api_is_taken_over_and_returned_with_the_documented_commands() {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     in_path("etcdctl");
