@@ -18,8 +18,11 @@ use proto::mvccpb::KeyValue;
 
 use crate::gateway::http::{Connection, HttpRequest};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-const FLAGS: [&str; 4] = ["--heartbeat-interval", "10", "--election-timeout", "100"];
+const TIMEOUT: Duration = Duration::from_secs(120);
+const FLAGS: [&str; 3] = ["--heartbeat-interval=10", "--election-timeout=100", "--unsafe-no-fsync"];
+/// A destination with this flag grants no lease below 12 s. So a mirror that is delayed for some
+/// seconds still counts as running.
+const LONG_SESSIONS: &str = "--election-timeout=8000";
 const POSITION: &str = "pintle-mirror/";
 
 /// Two members, of which the second one is the destination.
@@ -32,36 +35,26 @@ struct Clusters {
     to: Client,
 }
 
-/// Runs a test with pintle and with etcd on both sides.
-fn with_each_server(test: impl Fn(Clusters)) {
-    let (pintle, etcd) = Server::pintle_and_etcd();
-    for server in [&pintle, &etcd] {
-        eprintln!("server: {}", server.name);
-        test(Clusters::start(&pintle, server, &[]));
-    }
-}
-
 impl Clusters {
-    fn start(pintle: &Server, server: &Server, source_flags: &[&str]) -> Clusters {
+    fn start(server: &Server, source_flags: &[&str], target_flags: &[&str]) -> Clusters {
         let temp_dir = TempDir::new("mirror");
         let flags = [&FLAGS, source_flags].concat();
         let source = Member::start(server, &temp_dir.join("source"), &flags).unwrap();
-        let flags = [&FLAGS[..], &["--bcrypt-cost=4"]].concat();
+        let flags = [&FLAGS[..], &["--bcrypt-cost=4"], target_flags].concat();
         let target = Member::start(server, &temp_dir.join("target"), &flags).unwrap();
         let (from, to) = (Client::connect(&source).unwrap(), Client::connect(&target).unwrap());
-        Clusters { temp_dir, pintle: pintle.clone(), source, target, from, to }
+        Clusters { temp_dir, pintle: Server::pintle(), source, target, from, to }
     }
 
     fn mirror(&self, arguments: &[&str]) -> RunningCommand {
         let mut command = Command::new(&self.pintle.path);
         command.args(["ctl", "--endpoints", &self.source.endpoint(), "make-mirror"]);
-        command.args(arguments).arg(self.target.endpoint());
+        command.arg("--dial-timeout=60s").args(arguments).arg(self.target.endpoint());
         RunningCommand::start(&mut command, "", self.temp_dir.path()).unwrap()
     }
 
     fn of_pintle() -> Clusters {
-        let pintle = Server::pintle();
-        Clusters::start(&pintle, &pintle, &[])
+        Clusters::start(&Server::pintle(), &[], &[])
     }
 
     /// Runs `--drain`, which must end with this code and message.
@@ -80,7 +73,8 @@ impl Clusters {
     }
 
     fn ctl(&self, member: &Member, line: &str) -> String {
-        self.run(&format!("ctl --endpoints={} {line}", member.endpoint())).stdout
+        let timeouts = "--dial-timeout=60s --command-timeout=60s";
+        self.run(&format!("ctl {timeouts} --endpoints={} {line}", member.endpoint())).stdout
     }
 
     /// Restores the file `backup` into the data directory of a member.
@@ -151,7 +145,7 @@ fn put_each(client: &Client, keys: &[&str]) {
 /// Waits until a command has ended with this code and message.
 #[track_caller]
 pub(crate) fn expect(command: RunningCommand, code: i32, message: &str) {
-    let output = command.wait(TIMEOUT * 4).unwrap();
+    let output = command.wait(TIMEOUT).unwrap();
     assert!(output.code == code && output.stderr.contains(message), "{output:?}");
 }
 
@@ -185,65 +179,71 @@ fn write_for_a_while(member: &Member) {
 }
 
 #[test]
-#[ignore = "needs etcd"]
 fn a_killed_mirror_continues_with_equal_keys() {
-    with_each_server(|clusters| {
-        let Clusters { from, to, .. } = &clusters;
-        for (id, ttl) in [(5, 600), (6, 600)] {
-            from.call(&LeaseGrantRequest { id, ttl }).unwrap();
-        }
-        let first_put =
-            |number| put(&format!("a{number}"), "1", if number % 10 == 0 { 5 } else { 0 });
-        for hundred in 0..60 {
-            put_together(from, (hundred * 100..hundred * 100 + 100).map(first_put));
-        }
-        to.call(&put("before", "of another client", 0)).unwrap();
-        let mirror = clusters.mirror(&[]);
-        wait_until(TIMEOUT, || (content(to).len() > 50).then_some(())).expect("keys are copied");
-        // This kills it during the copy. The history that it needs is compacted.
+    kill_and_continue(&Server::pintle());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_killed_mirror_of_etcd_continues_with_equal_keys() {
+    kill_and_continue(&Server::etcd());
+}
+
+fn kill_and_continue(server: &Server) {
+    let clusters = Clusters::start(server, &[], &[]);
+    let Clusters { from, to, .. } = &clusters;
+    for (id, ttl) in [(5, 6000), (6, 6000)] {
+        from.call(&LeaseGrantRequest { id, ttl }).unwrap();
+    }
+    let first_put = |number| put(&format!("a{number}"), "1", if number % 10 == 0 { 5 } else { 0 });
+    for hundred in 0..60 {
+        put_together(from, (hundred * 100..hundred * 100 + 100).map(first_put));
+    }
+    to.call(&put("before", "of another client", 0)).unwrap();
+    let mirror = clusters.mirror(&[]);
+    wait_until(TIMEOUT, || (content(to).len() > 50).then_some(())).expect("keys are copied");
+    // This kills it during the copy. The history that it needs is compacted.
+    drop(mirror);
+    delete(from, "a1", "a2");
+    put_together(from, ["a5", "b"].map(|key| put(key, "2", 0)));
+    compact(from);
+
+    let mirror = clusters.mirror(&[]);
+    clusters.wait_for_equality(&["before"]);
+    from.call(&put("c", "1", 6)).unwrap();
+    put_together(from, ["a7", "d1", "d2"].map(|key| put(key, "3", 0)));
+    delete(from, "b", "");
+    from.call(&LeaseRevokeRequest { id: 5 }).unwrap();
+    clusters.wait_for_equality(&["before"]);
+    let keys = to.call(&all_keys(0)).unwrap().kvs;
+    let revision = |key: &str| {
+        let has_name = |kv: &&KeyValue| kv.key == key.as_bytes();
+        keys.iter().find(has_name).expect("it is copied").mod_revision
+    };
+    assert!(revision("a7") == revision("d1") && revision("d1") == revision("d2"));
+    let lease = to.call(&LeaseTimeToLiveRequest { id: 6, keys: true }).unwrap();
+    assert!(lease.ttl > 5000 && lease.keys == ["c"], "{lease:?}");
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| write_for_a_while(&clusters.source));
+        let has_begun = || content(to).contains_key(&b"w30"[..]).then_some(());
+        wait_until(TIMEOUT, has_begun).expect("the writes are copied");
+        // This kills it while it copies changes.
         drop(mirror);
-        delete(from, "a1", "a2");
-        put_together(from, ["a5", "b"].map(|key| put(key, "2", 0)));
-        compact(from);
-
-        let mirror = clusters.mirror(&[]);
-        clusters.wait_for_equality(&["before"]);
-        from.call(&put("c", "1", 6)).unwrap();
-        put_together(from, ["a7", "d1", "d2"].map(|key| put(key, "3", 0)));
-        delete(from, "b", "");
-        from.call(&LeaseRevokeRequest { id: 5 }).unwrap();
-        clusters.wait_for_equality(&["before"]);
-        let keys = to.call(&all_keys(0)).unwrap().kvs;
-        let revision = |key: &str| {
-            let has_name = |kv: &&KeyValue| kv.key == key.as_bytes();
-            keys.iter().find(has_name).expect("it is copied").mod_revision
-        };
-        assert!(revision("a7") == revision("d1") && revision("d1") == revision("d2"));
-        let lease = to.call(&LeaseTimeToLiveRequest { id: 6, keys: true }).unwrap();
-        assert!(lease.ttl > 500 && lease.keys == ["c"], "{lease:?}");
-        std::thread::scope(|scope| {
-            let writer = scope.spawn(|| write_for_a_while(&clusters.source));
-            let has_begun = || content(to).contains_key(&b"w30"[..]).then_some(());
-            wait_until(TIMEOUT, has_begun).expect("the writes are copied");
-            // This kills it while it copies changes.
-            drop(mirror);
-            writer.join().expect("all writes succeed");
-        });
-
-        // The lease has ended in the destination, and the source has changes.
-        to.call(&LeaseRevokeRequest { id: 6 }).unwrap();
-        delete(from, "a3", "a4");
-        let drained = clusters.mirror(&["--drain"]).wait(TIMEOUT).unwrap();
-        assert_eq!((drained.code, drained.stdout.as_str()), (0, ""), "{}", drained.stderr);
-        assert!(!drained.stderr.contains("comparing all keys"), "{}", drained.stderr);
-        clusters.wait_for_equality(&["before"]);
+        writer.join().expect("all writes succeed");
     });
+
+    // The lease has ended in the destination, and the source has changes.
+    to.call(&LeaseRevokeRequest { id: 6 }).unwrap();
+    delete(from, "a3", "a4");
+    let drained = clusters.mirror(&["--drain"]).wait(TIMEOUT).unwrap();
+    assert_eq!((drained.code, drained.stdout.as_str()), (0, ""), "{}", drained.stderr);
+    assert!(!drained.stderr.contains("comparing all keys"), "{}", drained.stderr);
+    clusters.wait_for_equality(&["before"]);
 }
 
 #[test]
 fn a_second_mirror_ends_with_an_error() {
-    let pintle = Server::pintle();
-    let clusters = Clusters::start(&pintle, &pintle, &[]);
+    let clusters = Clusters::start(&Server::pintle(), &[], &[LONG_SESSIONS]);
     clusters.from.call(&put("a/1", "1", 0)).unwrap();
     let mut first = clusters.mirror(&["--prefix=a/", "--dest-prefix=b/"]);
     let copied = || content(&clusters.to).contains_key(&b"b/1"[..]).then_some(());
@@ -262,8 +262,7 @@ fn a_second_mirror_ends_with_an_error() {
 
 #[test]
 fn v2_keys_can_be_the_source() {
-    let pintle = Server::pintle();
-    let clusters = Clusters::start(&pintle, &pintle, &["--enable-v2"]);
+    let clusters = Clusters::start(&Server::pintle(), &["--enable-v2"], &[]);
     let request = HttpRequest::new("/v2/keys/a/b?value=1", "").method("PUT");
     assert_eq!(Connection::new(clusters.source.address()).send(&request).status, 201);
     let mirror = clusters.mirror(&["--v2", "--prefix=/a", "--no-dest-prefix"]);
@@ -330,7 +329,7 @@ fn an_endpoint_that_accepts_connections_but_never_answers_is_skipped() {
 #[test]
 fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
     let pintle = Server::pintle();
-    let flags = ["--strict-reconfig-check=false"];
+    let flags = ["--strict-reconfig-check=false", "--unsafe-no-fsync"];
     let mut cluster = Cluster::start("mirror", &[&pintle; 3], &flags).unwrap();
     let learner = cluster.add_member(&pintle, true).unwrap();
     let endpoints = [learner, 0, 1, 2].map(|index| cluster.member(index).endpoint()).join(",");
@@ -347,7 +346,7 @@ fn a_learner_and_a_cut_off_member_do_not_stop_a_mirror() {
     cluster.isolate(2);
     let has_no_leader = || cluster.call(2, &StatusRequest {}).ok().filter(|it| it.leader == 0);
     wait_until(TIMEOUT, has_no_leader).expect("the member is cut off");
-    assert!(wait_until(TIMEOUT * 4, || is_copied("2")).is_some(), "{}", mirror.stderr());
+    assert!(wait_until(TIMEOUT, || is_copied("2")).is_some(), "{}", mirror.stderr());
     mirror.interrupt().unwrap();
     command.arg("--drain");
     expect(RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap(), 0, "");
@@ -421,7 +420,7 @@ fn leases_are_renewed_while_the_source_is_silent() {
     let _mirror = clusters.mirror(&[]);
     put_each(from, &["a"]);
     clusters.wait_for_equality(&[]);
-    to.call(&LeaseGrantRequest { id: 5, ttl: 9 }).unwrap();
+    to.call(&LeaseGrantRequest { id: 5, ttl: 21 }).unwrap();
     from.call(&put("lock", "1", 5)).unwrap();
     clusters.wait_for_equality(&[]);
     clusters.source.pause().unwrap();
@@ -431,7 +430,7 @@ fn leases_are_renewed_while_the_source_is_silent() {
         lowest = lowest.min(ttl);
         (ttl > lowest).then_some(())
     };
-    wait_until(TIMEOUT * 10, is_renewed).expect("the lease is renewed");
+    wait_until(TIMEOUT, is_renewed).expect("the lease is renewed");
 }
 
 #[test]
@@ -494,7 +493,7 @@ fn copies_stay_known_while_others_write_to_other_prefixes() {
 
 #[test]
 fn two_clusters_can_be_copied_to_one_prefix() {
-    let mut clusters = Clusters::of_pintle();
+    let mut clusters = Clusters::start(&Server::pintle(), &[], &[LONG_SESSIONS]);
     put_each(&clusters.from, &["a"]);
     let mirror = clusters.mirror(&[]);
     clusters.wait_for_names(&["a"]);

@@ -166,8 +166,14 @@ fn send_snapshots(leader: &Server, receiver: &Server) {
     // etcd 3.5 has another name for this option.
     let prefix = if leader.name == "pintle" { "" } else { "experimental-" };
     cluster.add_flag(0, &format!("--{prefix}snapshot-catchup-entries=10"));
-    cluster.stop(0).unwrap();
-    cluster.restart(0).unwrap();
+    // These two keep the leader in place. Receivers need their short timeout: if a snapshot
+    // overtakes its first proposal, etcd waits for two of them.
+    for at in [0, 1] {
+        cluster.add_flag(at, "--election-timeout=30000");
+        cluster.move_leader(2).unwrap();
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
     cluster.move_leader(0).unwrap();
     write_keys(&cluster, 20);
     cluster.kill(2).unwrap();

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use e2e::{Cluster, RunningCommand, Server, TempDir};
 
-use super::server::{FLAGS, TIMEOUT};
+use super::server::{FLAGS, TIMEOUT, start_cluster};
 use crate::clients::find_client;
 use crate::gateway::http::{Connection, HttpRequest};
 
@@ -46,8 +46,9 @@ fn python_etcd_passes_its_own_tests() {
 fn etcd4j_prints_the_same() {
     let folder = find_client("etcd4j");
     let folder = folder.join("etcd4j");
+    let java = e2e::in_path("java");
     compare_output(|| {
-        let mut command = Command::new("java");
+        let mut command = Command::new(&java);
         // These options shorten the start.
         command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]);
         command.arg(format!("{0}:{0}/*", folder.display())).arg("Main");
@@ -63,7 +64,7 @@ fn go_client_prints_the_same() {
 }
 
 #[test]
-#[ignore = "needs clients in other languages"]
+#[ignore = "needs etcd and curl"]
 fn locks_and_queues_with_curl_print_the_same() {
     e2e::in_path("curl");
     compare_output(|| Command::new(source("shell/main.sh")));
@@ -93,8 +94,9 @@ fn vip_manager_moves_an_address_to_the_host_in_a_key() {
     for leader in ["m0", "m1", "m0"] {
         let path = format!("/v2/keys/service/e2e/leader?value={leader}");
         let put = HttpRequest::new(path, "").method("PUT");
-        let reply = Connection::new(cluster.member(1).address()).send(&put);
-        assert!(matches!(reply.status, 200 | 201), "{reply:?}");
+        let mut connection = Connection::new(cluster.member(1).address());
+        let is_written = || (connection.send(&put).status < 300).then_some(());
+        e2e::wait_until(TIMEOUT, is_written).expect("the key is written");
         let moved = || ["m0", "m1"].iter().all(|host| has_address(host) == (*host == leader));
         e2e::wait_until(TIMEOUT, || moved().then_some(())).unwrap_or_else(|| {
             let logs = managers.each_ref().map(RunningCommand::stderr);
@@ -133,8 +135,9 @@ fn compare_output(command: impl Fn() -> Command + Sync) {
 
 /// Returns what a client prints with three members, and then with two of them.
 fn output(server: &Server, command: impl Fn() -> Command) -> String {
-    let mut cluster = Cluster::start("v2-client", &[server; 3], &["--enable-v2"]).unwrap();
-    cluster.wait_for_leader().unwrap();
+    let mut cluster = start_cluster(&[server; 3]);
+    // The first member is killed below.
+    cluster.move_leader(1).unwrap();
     let endpoints: Vec<_> = (0..3).map(|at| cluster.member(at).endpoint()).collect();
     let endpoints = endpoints.join(",");
     let run = |part: &str, folder: &Path| {

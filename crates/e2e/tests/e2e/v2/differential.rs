@@ -52,23 +52,30 @@ fn followers_give_the_same_replies_about_users() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn members_of_pintle_and_etcd_have_the_same_keys() {
-    let pintle = Server::pintle();
-    for (minor, mix) in [(4, Mix::Keys), (5, Mix::KeysWithoutUpdates)] {
-        let etcd = Server::etcd_3(minor);
-        for seed in e2e::round_seeds("v2 mixed cluster", 1) {
-            let mut cluster = V2Cluster::start(&[&pintle, &etcd, &pintle]);
-            let mut random = Random::new(seed);
-            let mut generator = RequestGenerator::new(random.next_u64(), mix, cluster.index());
-            for _ in 0..8 {
-                let requests = (0..50).map(|_| generator.next()).filter(|it| !it.is_watch);
-                let requests: Vec<_> = requests.map(|it| it.http).collect();
-                for request in &requests {
-                    let reply = cluster.send(random.index(3), request);
-                    generator.observe(&reply);
-                }
-                check_same_keys(&mut cluster, &format!("3.{minor}, seed {seed}: {requests:?}"));
+fn members_of_pintle_and_etcd_3_4_have_the_same_keys() {
+    write_to_mixed_cluster(4, Mix::Keys);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn members_of_pintle_and_etcd_3_5_have_the_same_keys() {
+    write_to_mixed_cluster(5, Mix::KeysWithoutUpdates);
+}
+
+fn write_to_mixed_cluster(minor: u32, mix: Mix) {
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
+    for seed in e2e::round_seeds("v2 mixed cluster", 1) {
+        let mut cluster = V2Cluster::start(&[&pintle, &etcd, &pintle]);
+        let mut random = Random::new(seed);
+        let mut generator = RequestGenerator::new(random.next_u64(), mix, cluster.index());
+        for _ in 0..8 {
+            let requests = (0..50).map(|_| generator.next()).filter(|it| !it.is_watch);
+            let requests: Vec<_> = requests.map(|it| it.http).collect();
+            for request in &requests {
+                let reply = cluster.send(random.index(3), request);
+                generator.observe(&reply);
             }
+            check_same_keys(&mut cluster, &format!("3.{minor}, seed {seed}: {requests:?}"));
         }
     }
 }

@@ -167,7 +167,7 @@ impl ScriptTarget for Target<'_> {
         let endpoints = (0..self.server.size())
             .map(|at| format!("http://{}", self.server.cluster.member(at).endpoint()));
         command.args(["--endpoints", &endpoints.collect::<Vec<_>>().join(",")]);
-        command.args(["-o", self.format]);
+        command.args(["--timeout=60s", "--total-timeout=60s", "-o", self.format]);
         command.args(args.iter().map(|word| self.server.fill_in(word)));
         command
     }

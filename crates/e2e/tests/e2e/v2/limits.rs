@@ -4,6 +4,7 @@ use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
 
 use e2e::{Member, Server, TempDir};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use v2store::{MAX_FORM_LEN, MAX_PATH_DEPTH};
 
 use super::differential::replies::without_times;
@@ -92,7 +93,11 @@ impl Both {
 }
 
 #[test]
+#[ignore = "needs 12,000 file descriptors"]
 fn ten_thousand_clients_wait_for_one_write() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    testkit::require("12,000 file descriptors", maximum.is_none_or(|it| it >= 12_000));
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("v2-limits");
     let member = Member::start(&pintle, temp_dir.path(), &FLAGS).unwrap();
@@ -101,8 +106,12 @@ fn ten_thousand_clients_wait_for_one_write() {
     let before = memory(&member);
 
     let wait = get("/v2/keys/key?wait=true");
-    let mut clients: Vec<_> = (0..WAITING_CLIENTS).map(|_| open(&member, &wait)).collect();
-    clients.iter_mut().for_each(read_ok);
+    let mut clients = Vec::new();
+    // A connection that does not fit into the backlog of the listener takes a second.
+    for first in (0..WAITING_CLIENTS).step_by(100) {
+        clients.extend((0..100).map(|_| open(&member, &wait)));
+        clients[first..].iter_mut().for_each(read_ok);
+    }
     let per_client = || memory(&member).saturating_sub(before) / WAITING_CLIENTS as u64;
     let waiting = per_client();
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use e2e::{Cluster, Server};
 
+use crate::cluster::call_until_ok;
 use crate::gateway::http::{Connection, HttpRequest, Reply};
 
-/// Elections are short, but a busy machine does not cause one. Membership may change without a
-/// waiting time.
-pub(crate) const FLAGS: [&str; 4] = [
+/// Elections are short, membership may change without a waiting time, and writes wait for no sync.
+pub(crate) const FLAGS: [&str; 5] = [
+    "--unsafe-no-fsync",
     "--enable-v2",
     "--heartbeat-interval=50",
     "--election-timeout=500",
@@ -36,6 +37,17 @@ pub(crate) fn get(path: &str) -> HttpRequest {
     HttpRequest::new(path, "").method("GET")
 }
 
+/// Starts members of which the first one is and stays the leader.
+pub(crate) fn start_cluster(servers: &[&Server]) -> Cluster {
+    if servers.len() == 1 {
+        return Cluster::start("v2", servers, &FLAGS).unwrap();
+    }
+    let flags = FLAGS.into_iter().filter(|flag| !flag.starts_with("--election-timeout"));
+    // By default, a restarted member of etcd 3.4 can depose the leader.
+    let flags: Vec<_> = flags.chain(["--pre-vote"]).collect();
+    Cluster::start_with_stable_leader("v2", servers, &flags).unwrap()
+}
+
 /// Starts a cluster of each program, with the same index, no keys, and the first member as leader.
 pub(crate) fn start_both(pintle: &Server, etcd: &Server, size: usize) -> (V2Cluster, V2Cluster) {
     let (mut ours, mut theirs) = std::thread::scope(|scope| {
@@ -53,7 +65,7 @@ impl V2Cluster {
     /// Starts a member for each of these servers. The first one becomes the leader.
     pub(crate) fn start(servers: &[&Server]) -> Self {
         let size = servers.len();
-        let cluster = Cluster::start("v2", servers, &FLAGS).unwrap();
+        let cluster = start_cluster(servers);
         wait_for_highest_version(&cluster);
         let mut names = Vec::new();
         let mut connections = Vec::new();
@@ -63,9 +75,6 @@ impl V2Cluster {
             names.push((cluster.peer_url(at).to_owned(), format!("PEER{at}")));
             names.push((member.endpoint(), format!("ENDPOINT{at}")));
             connections.push(Connection::new(member.address()));
-        }
-        if size > 1 {
-            cluster.move_leader(0).unwrap();
         }
         let reply = connections[0].send(&get("/v2/keys"));
         let cluster_id = reply.header("x-etcd-cluster-id").expect("a reply has the cluster id");
@@ -112,13 +121,14 @@ impl V2Cluster {
     }
 
     /// Waits until all members have applied all writes that were acknowledged.
-    pub(crate) fn synchronize(&mut self) {
+    pub(crate) fn synchronize(&self) {
         if self.size() == 1 {
             return;
         }
-        let newest = self.index();
-        let is_done = || self.indexes().iter().all(|index| *index >= newest).then_some(());
-        e2e::wait_until(TIMEOUT, is_done).expect("all members apply a write");
+        // Unlike a read of the v2 API, this one needs no password, whose check is slow.
+        for at in 0..self.size() {
+            call_until_ok(&self.cluster, at, &e2e::all_keys(0));
+        }
     }
 
     /// Writes until the index is `index`, and leaves no key.

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Member, RunningCommand, Server, TempDir, free_port, in_path};
 
+use super::server::TIMEOUT;
 use crate::takeover::documented_commands::code_blocks;
 
 /// The address of the member in the pages.
@@ -71,7 +71,7 @@ fn start_cluster(pintle: &Server, text: &str, address: &str, dir: &Path) {
         e2e::run(&mut command, "", dir).expect("curl can be started").stdout
     };
     for ((_, client, _), member) in hosts.iter().zip(&members) {
-        let joined = e2e::wait_until(Duration::from_secs(30), || {
+        let joined = e2e::wait_until(TIMEOUT, || {
             (list_members(*client).matches("\"name\":\"10.0.0.").count() == 3).then_some(())
         });
         assert!(joined.is_some(), "{}", member.stderr());
@@ -79,7 +79,7 @@ fn start_cluster(pintle: &Server, text: &str, address: &str, dir: &Path) {
 }
 
 #[test]
-#[ignore = "needs curl"]
+#[ignore = "needs curl and jq"]
 fn the_documented_v2_commands_print_what_the_page_shows() {
     let pintle = Server::pintle();
     in_path("curl");

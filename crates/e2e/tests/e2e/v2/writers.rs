@@ -14,6 +14,7 @@ use std::time::Duration;
 use env::Random;
 use serde_json::Value;
 
+use super::server::TIMEOUT;
 use crate::gateway::http::{Connection, HttpRequest, Reply};
 
 const CLIENTS: usize = 6;
@@ -112,7 +113,10 @@ impl V2Writers {
         let mut connection = Connection::new(address);
         for client in &mut self.clients {
             let path = format!("/v2/keys{}?recursive=true&quorum=true", client.directory);
-            let reply = connection.send(&HttpRequest::new(path, "").method("GET"));
+            let read = HttpRequest::new(path, "").method("GET");
+            // An election makes the read fail.
+            let answered = || Some(connection.send(&read)).filter(|reply| reply.status < 500);
+            let reply = e2e::wait_until(TIMEOUT, answered).expect("the member has a leader");
             let mut found = Nodes::new();
             if reply.status != 404 {
                 collect_files(&reply.json()["node"], &mut found);

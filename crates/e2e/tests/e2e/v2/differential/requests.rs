@@ -50,8 +50,8 @@ const WRONG_VALUES: [&str; 14] = [
     "%D9%A1",
 ];
 
-/// TTLs of more than a minute, and none.
-const LONG_TTLS: [&str; 5] = ["100", "0100", "5000", "4000000000", ""];
+/// TTLs that outlast a test, and none.
+const LONG_TTLS: [&str; 5] = ["1000", "01000", "5000", "4000000000", ""];
 
 /// TTLs with which a node expires within a second. The last two overflow.
 const SHORT_TTLS: [&str; 5] = ["0", "0", "1", "9223372036854775808", "18446744073709551615"];
@@ -314,7 +314,7 @@ impl RequestGenerator {
     fn put_parameters(&mut self, path: &str, parameters: &mut Vec<(&str, String)>) {
         if self.random.chance(1, 12) {
             parameters.push(("refresh", "true".to_owned()));
-            parameters.push(("ttl", "500".to_owned()));
+            parameters.push(("ttl", "2000".to_owned()));
             return self.maybe_set(parameters, &["prevExist"]);
         }
         if self.random.chance(1, 8) {
