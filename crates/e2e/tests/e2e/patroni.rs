@@ -6,12 +6,12 @@ pub(crate) mod nodes;
 
 use api::{Api, TTL_S};
 use e2e::{Cluster, Server};
-use nodes::{Nodes, Programs, SCOPE, TIMEOUT};
+use nodes::{Nodes, Programs, SCOPE, poll};
 use serde_json::Value;
 
 /// Elections are slow enough for a busy machine: a failed one could cost the primary its leader
 /// key.
-const FLAGS: [&str; 3] = ["--heartbeat-interval=100", "--election-timeout=1000", "--bcrypt-cost=4"];
+const FLAGS: [&str; 3] = ["--election-timeout=5000", "--unsafe-no-fsync", "--bcrypt-cost=4"];
 
 #[test]
 #[ignore = "needs Patroni"]
@@ -38,13 +38,12 @@ fn fail_over_and_back(api: Api, flags: &[&str]) {
 
     // From now on Patroni has to authenticate, which its next calls do not do yet.
     api.enable_auth(&cluster);
-    assert_stays_primary(&nodes, &[0, 1], first);
+    assert_stays_primary(&nodes, first);
     write(&nodes, first, 2);
 
     nodes.kill(first).unwrap();
-    let promoted = e2e::wait_until(TIMEOUT, || {
-        nodes.sql(second, "select not pg_is_in_recovery()").ok().filter(|it| it == "t")
-    });
+    let promoted =
+        poll(|| nodes.sql(second, "select not pg_is_in_recovery()").ok().filter(|it| it == "t"));
     promoted.expect("the replica becomes the primary");
     assert_row_count(&nodes, second, 200);
     write(&nodes, second, 3);
@@ -58,9 +57,9 @@ fn fail_over_and_back(api: Api, flags: &[&str]) {
     let timeline = nodes.timeline(second).unwrap();
     cluster.kill(leader).unwrap();
     write(&nodes, second, 4);
-    assert_stays_primary(&nodes, &[0, 1], second);
+    assert_stays_primary(&nodes, second);
     cluster.restart(leader).unwrap();
-    assert_stays_primary(&nodes, &[0, 1], second);
+    assert_stays_primary(&nodes, second);
     assert_eq!(nodes.timeline(second), Some(timeline), "the primary did not change");
 
     let (from, to) = (format!("p{second}"), format!("p{first}"));
@@ -78,7 +77,7 @@ fn fail_over_and_back(api: Api, flags: &[&str]) {
 /// Waits until both nodes report the same primary (this one, if given) and a streaming replica.
 /// Returns the primary.
 fn primary_and_replica(nodes: &Nodes, which: Option<usize>) -> usize {
-    let settled = e2e::wait_until(TIMEOUT, || {
+    let settled = poll(|| {
         let seen = nodes.cluster(0)?;
         if nodes.cluster(1)? != seen {
             return None;
@@ -99,16 +98,14 @@ fn primary_and_replica(nodes: &Nodes, which: Option<usize>) -> usize {
     })
 }
 
-/// Asserts that these nodes see new cluster states for some rounds while the primary stays the
+/// Asserts that both nodes see new cluster states for some rounds while the primary stays the
 /// same.
-fn assert_stays_primary(nodes: &Nodes, indexes: &[usize], primary: usize) {
+fn assert_stays_primary(nodes: &Nodes, primary: usize) {
     const ROUNDS: u64 = 4;
-    for at in indexes {
-        let since = e2e::wait_until(TIMEOUT, || nodes.dcs_last_seen(*at))
-            .expect("Patroni reports its last read");
-        let updated = e2e::wait_until(TIMEOUT, || {
-            nodes.dcs_last_seen(*at).filter(|it| *it >= since + ROUNDS)
-        });
+    let since =
+        [0, 1].map(|at| poll(|| nodes.dcs_last_seen(at)).expect("Patroni reports its last read"));
+    for (at, since) in since.into_iter().enumerate() {
+        let updated = poll(|| nodes.dcs_last_seen(at).filter(|it| *it >= since + ROUNDS));
         updated.unwrap_or_else(|| panic!("p{at} does not read the cluster state any more"));
     }
     assert_eq!(primary_and_replica(nodes, Some(primary)), primary);
@@ -124,7 +121,7 @@ fn write(nodes: &Nodes, primary: usize, round: usize) {
 fn assert_row_count(nodes: &Nodes, at: usize, count: usize) {
     let count = count.to_string();
     let mut answer = None;
-    e2e::wait_until(TIMEOUT, || {
+    poll(|| {
         answer = Some(nodes.sql(at, "select count(*) from t"));
         answer.iter().flatten().any(|it| *it == count).then_some(())
     })

@@ -52,11 +52,6 @@ impl Network {
         let link = self.directory.path().join("programs").join(name);
         std::os::unix::fs::symlink(program, link).expect("a new link");
     }
-
-    /// Returns a directory for files that belong to no host.
-    pub(super) fn directory(&self) -> &Path {
-        self.directory.path()
-    }
 }
 
 pub(super) struct Host {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use e2e::{Server, in_path, workspace_root};
+use e2e::{Server, TempDir, in_path, workspace_root};
 
 use super::Guide;
 use super::host::{Host, Network};
@@ -48,7 +48,8 @@ fn restart_pod(host: &Host, etcd: &Server) {
 #[ignore = "needs the programs of the guide"]
 fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
     let network = Network::new("guide-kubeadm", 1);
-    let (etcd, _) = (Server::etcd(), in_path("kubectl"));
+    let etcd = Server::etcd();
+    network.install(&in_path("kubectl"));
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
     let certificates = workspace_root().join("crates/e2e/tests/e2e/guides/certificates.sh");
@@ -82,7 +83,7 @@ fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
 
 #[test]
 #[ignore = "needs the programs of the guide"]
-fn kubeadm_accepts_pintle_as_external_etcd() {
+fn pintle_passes_the_checks_for_an_external_etcd() {
     let network = Network::new("guide-external", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
@@ -98,12 +99,17 @@ fn kubeadm_accepts_pintle_as_external_etcd() {
     }
     let versions = host.run(guide.block("external-check"));
     assert_eq!(versions.matches(r#""etcdserver":"3.7.1""#).count(), 3, "{versions}");
+}
 
+#[test]
+#[ignore = "needs kubeadm"]
+fn kubeadm_accepts_the_configuration_for_an_external_etcd() {
     let kubeadm = e2e::kubernetes_binary("kubeadm");
-    let file = network.directory().join("kubeadm.yaml");
+    let (guide, temp_dir) = (Guide::read("kubeadm.md"), TempDir::new("guide-validate"));
+    let file = temp_dir.path().join("kubeadm.yaml");
     std::fs::write(&file, guide.block("external")).unwrap();
     let mut validate = Command::new(kubeadm);
     validate.args(["config", "validate", "--config"]).arg(&file);
-    let output = e2e::run(&mut validate, "", network.directory()).unwrap();
+    let output = e2e::run(&mut validate, "", temp_dir.path()).unwrap();
     assert_eq!(output.code, 0, "{}{}", output.stdout, output.stderr);
 }

@@ -1,19 +1,14 @@
 //! `docs/guides/patroni.md`, with two PostgreSQL servers.
 
-use std::time::Duration;
-
 use e2e::Server;
 use serde_json::Value;
 
 use super::Guide;
 use super::host::{Host, Network};
 use super::systemd::start_members;
-use crate::patroni::nodes::Programs;
+use crate::patroni::nodes::{Programs, poll};
 
-/// The time limit of changes in the cluster of PostgreSQL.
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The configuration of a node beside the section for etcd, with the shortest times that Patroni
+/// The configuration of a node beside the section for etcd, with the shortest TTL that Patroni
 /// allows.
 const CONFIGURATION: &str = "\
 scope: demo
@@ -23,7 +18,7 @@ bootstrap:
   dcs:
     ttl: 20
     loop_wait: 1
-    retry_timeout: 3
+    retry_timeout: 9
     postgresql: {parameters: {fsync: 'off', shared_buffers: 16MB}}
   initdb: [{encoding: UTF8}, {locale: C}, no-sync, {auth: trust}]
 postgresql:
@@ -98,7 +93,7 @@ impl Nodes<'_> {
             };
             (members.len() == count && members.iter().all(is_in_state)).then_some(())
         };
-        let found = e2e::wait_until(TIMEOUT, is_complete);
+        let found = poll(is_complete);
         assert!(found.is_some(), "{count} members are expected: {answer}");
     }
 

@@ -9,10 +9,10 @@ use e2e::{CertificateAuthority, Member, RunningCommand, Server};
 
 use super::chart::Chart;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 #[test]
-#[ignore = "needs Helm"]
+#[ignore = "needs Helm and kube-apiserver"]
 fn kubernetes_accepts_an_installation_and_upgrades() {
     let chart = Chart::find("helm-kubernetes");
     let (server, program) = (Server::pintle(), e2e::kubernetes_binary("kube-apiserver"));

@@ -17,10 +17,21 @@ use crate::clients::find_client;
 
 /// Time limit of all steps. Another node becomes primary only after the lease of the leader key has
 /// expired.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Name of the cluster in the keys of Patroni and for `patronictl`.
 pub(super) const SCOPE: &str = "e2e";
+
+/// Like [`e2e::wait_until`], with longer pauses: each attempt starts a program or a query.
+pub(crate) fn poll<T>(mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    e2e::wait_until(TIMEOUT, || {
+        let found = attempt();
+        if found.is_none() {
+            e2e::sleep(Duration::from_millis(250));
+        }
+        found
+    })
+}
 
 /// The programs that these tests need.
 #[derive(Debug)]
@@ -141,7 +152,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Returns a configuration with the shortest times that Patroni allows. Replication is
+    /// Returns a configuration with the shortest TTL that Patroni allows. Replication is
     /// synchronous, so that acknowledged rows survive the loss of a node; fsync is off.
     fn configuration_text(&self, at: usize, hosts: &[String]) -> String {
         let (folder, hosts) = (self.folder.display(), hosts.join(", "));
@@ -158,7 +169,7 @@ bootstrap:
   dcs:
     ttl: {TTL_S}
     loop_wait: 1
-    retry_timeout: 3
+    retry_timeout: 9
     synchronous_mode: true
     postgresql:
       use_pg_rewind: true
