@@ -64,9 +64,17 @@ impl RunningCommand {
     }
 
     /// Sends SIGINT, as Ctrl-C does, and waits up to a minute for the end of the process.
+    ///
+    /// A process that ignores SIGINT gets SIGTERM. Programs without a handler inherit that from
+    /// tests that a shell script has started with `&`.
     pub fn interrupt(self) -> anyhow::Result<CommandOutput> {
+        let status = read(Path::new(&format!("/proc/{}/status", self.child.id())));
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        let is_ignored = ignored.is_some_and(|mask| mask & (1 << (Signal::INT.as_raw() - 1)) != 0);
+        let signal = if is_ignored { Signal::TERM } else { Signal::INT };
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("not a process id")?, Signal::INT)?;
+        kill_process(pid.context("not a process id")?, signal)?;
         self.wait(Duration::from_secs(60))
     }
 
