@@ -9,8 +9,7 @@ use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op,
 };
 
-/// Time limit of each awaited operation.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::timing::TIMEOUT;
 
 /// Flags of all members, in addition to those of the test.
 const FLAGS: [&str; 3] = ["--heartbeat-interval=10", "--election-timeout=100", "--unsafe-no-fsync"];
@@ -29,7 +28,7 @@ pub(crate) struct Session {
 }
 
 /// Runs a test against a new member of pintle and one of etcd, at the same time because most of it
-/// is waiting. Asserts that both record the same results. Does nothing if a program is missing.
+/// is waiting. Asserts that both record the same results.
 pub(crate) fn compare_servers(flags: &[&str], test: impl AsyncFn(&mut Session) + Sync) {
     compare_servers_except(&[], flags, test);
 }
@@ -41,11 +40,8 @@ pub(crate) fn compare_servers_except(
     test: impl AsyncFn(&mut Session) + Sync,
 ) {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let (actual, expected) = std::thread::scope(|scope| {
-        let expected = scope.spawn(|| run_session(&etcd, flags, &test));
-        let actual = run_session(&pintle, flags, &test);
-        (actual, expected.join().expect("the test succeeds with etcd"))
-    });
+    let [actual, expected] =
+        side_by_side([&pintle, &etcd], |server| run_session(server, flags, &test));
     let pairs = actual.iter().zip(&expected).filter(|(actual, expected)| actual != expected);
     let wrong: Vec<_> = pairs
         .filter(|((what, _), _)| !may_differ.iter().any(|name| what.ends_with(name)))
@@ -55,6 +51,17 @@ pub(crate) fn compare_servers_except(
         .collect();
     assert!(wrong.is_empty(), "{} results differ:\n{}", wrong.len(), wrong.join("\n"));
     assert_eq!(actual.len(), expected.len(), "the number of results");
+}
+
+/// Calls a function with both inputs at the same time. Returns the results in their order.
+pub(crate) fn side_by_side<I: Send, T: Send>(
+    [first, second]: [I; 2],
+    run: impl Fn(I) -> T + Sync,
+) -> [T; 2] {
+    std::thread::scope(|scope| {
+        let second = scope.spawn(|| run(second));
+        [run(first), second.join().expect("the second run succeeds")]
+    })
 }
 
 fn run_session(server: &Server, flags: &[&str], test: &impl AsyncFn(&mut Session)) -> Vec<Record> {

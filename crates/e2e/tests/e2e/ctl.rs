@@ -9,14 +9,12 @@ use std::process::Command;
 
 use e2e::{Client, CommandOutput, Member, Server, TempDir};
 
-use crate::transcripts::difference;
+use crate::comparison::side_by_side;
+use crate::timing::ETCDCTL_TIMEOUTS;
 use crate::transcripts::mask::{self, mask};
 use crate::transcripts::runner::{ScriptRunner, ScriptTarget};
 use crate::transcripts::script::Script;
-
-/// A single member needs no slow elections, and the tests no slow password hashes.
-const FLAGS: [&str; 5] =
-    ["--heartbeat-interval", "10", "--election-timeout", "100", "--bcrypt-cost=4"];
+use crate::transcripts::{FLAGS, difference};
 
 /// Log lines of etcd's client library, which `pintle ctl` doesn't have.
 const LIBRARY_LOGS: [&str; 3] = [
@@ -73,24 +71,15 @@ fn compare(text: &str, formats: &[&str]) {
     let etcdctl = [etcdctl.as_path()];
     let pintle_ctl = [server.path.as_path(), Path::new("ctl")];
     let mut differences = Vec::new();
-    // In parallel, since servers and clients spend most of the time waiting.
-    std::thread::scope(|scope| {
-        let start = |program, format| {
-            let (server, script) = (&server, &script);
-            scope.spawn(move || transcript(server, program, format, script))
-        };
-        let runs = formats
-            .iter()
-            .map(|format| (format, start(&etcdctl[..], format), start(&pintle_ctl[..], format)));
-        for (format, expected, actual) in runs.collect::<Vec<_>>() {
-            let expected = expected.join().expect("the run of etcdctl does not panic");
-            let actual = actual.join().expect("the run of pintle ctl does not panic");
-            let pairs = expected.into_iter().zip(actual);
-            let (expected, actual): (Vec<_>, Vec<_>) =
-                pairs.filter(|(expected, _)| !is_different(expected)).unzip();
-            differences.extend(difference(&format!("-w {format}"), &expected, &actual));
-        }
-    });
+    for format in formats {
+        let [expected, actual] = side_by_side([&etcdctl[..], &pintle_ctl[..]], |program| {
+            transcript(&server, program, format, &script)
+        });
+        let pairs = expected.into_iter().zip(actual);
+        let (expected, actual): (Vec<_>, Vec<_>) =
+            pairs.filter(|(expected, _)| !is_different(expected)).unzip();
+        differences.extend(difference(&format!("-w {format}"), &expected, &actual));
+    }
     let count = differences.len();
     assert!(count == 0, "{count} steps differ\n{}", differences.join("\n"));
 }
@@ -129,6 +118,7 @@ impl ScriptTarget for CtlTarget<'_> {
     fn command(&self, args: &[String]) -> Command {
         let mut command = Command::new(self.program[0]);
         command.env_clear().current_dir(self.temp_dir.path()).args(&self.program[1..]);
+        command.args(ETCDCTL_TIMEOUTS);
         command.args(["--endpoints", &self.member.endpoint(), "-w", self.format]).args(args);
         command
     }

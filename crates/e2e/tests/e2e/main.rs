@@ -41,6 +41,7 @@ mod replay;
 mod snapshot;
 mod storage_faults;
 mod takeover;
+mod timing;
 mod tls;
 mod tracing;
 mod transcripts;

@@ -10,7 +10,6 @@ pub(crate) mod transport;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::ScopedJoinHandle;
 
 use e2e::{Client, CommandOutput, Member, Proxy, Server, TempDir};
 use mask::mask;
@@ -18,9 +17,12 @@ use runner::{ScriptRunner, ScriptTarget};
 use script::Script;
 use transport::{ClientTransport, Transport};
 
-/// A single member needs no slow elections, and the tests no slow password hashes.
-const FLAGS: [&str; 5] =
-    ["--heartbeat-interval", "10", "--election-timeout", "100", "--bcrypt-cost=4"];
+use crate::comparison::side_by_side;
+use crate::timing::ETCDCTL_TIMEOUTS;
+
+/// A single member needs no slow elections, and the tests no slow password hashes or syncs.
+pub(crate) const FLAGS: [&str; 4] =
+    ["--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4", "--unsafe-no-fsync"];
 
 const PLAIN: [Transport; 2] = [Transport::Plain, Transport::Proxied];
 
@@ -73,11 +75,10 @@ pub(crate) fn clients() -> [(&'static str, PathBuf); 2] {
 fn compare(name: &str, text: &str, formats: &[&str], transports: &[Transport]) {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let script = Script::parse(text);
-    let client_transports: Vec<_> =
-        transports.iter().map(|transport| ClientTransport::new(*transport)).collect();
     let clients = clients();
-    let mut runs = Vec::new();
-    for client_transport in &client_transports {
+    let mut differences = Vec::new();
+    for transport in transports {
+        let client_transport = ClientTransport::new(*transport);
         let is_plain = client_transport.kind == Transport::Plain;
         for (index, (version, etcdctl)) in clients.iter().enumerate() {
             let formats = match (is_plain, index) {
@@ -85,37 +86,13 @@ fn compare(name: &str, text: &str, formats: &[&str], transports: &[Transport]) {
                 (false, 1..) => continue,
                 _ => &formats[..1],
             };
-            runs.extend(formats.iter().map(|format| (client_transport, version, etcdctl, *format)));
-        }
-    }
-    let mut differences = Vec::new();
-    // In parallel, since servers and clients spend most of the time waiting.
-    for runs in runs.chunks(4) {
-        let found = std::thread::scope(|scope| {
-            let threads = runs.iter().map(|(client_transport, version, etcdctl, format)| {
-                let expected =
-                    scope.spawn(|| transcript(&etcd, client_transport, etcdctl, format, &script));
-                let actual =
-                    scope.spawn(|| transcript(&pintle, client_transport, etcdctl, format, &script));
-                let label = format!("{:?}: etcdctl {version} -w {format}", client_transport.kind);
-                (label, expected, actual)
-            });
-            let threads: Vec<_> = threads.collect();
-            let join = |(label, expected, actual): (
-                _,
-                ScopedJoinHandle<'_, _>,
-                ScopedJoinHandle<'_, _>,
-            )| {
-                (
-                    label,
-                    expected.join().expect("the run of etcd does not panic"),
-                    actual.join().expect("the run of pintle does not panic"),
-                )
-            };
-            threads.into_iter().map(join).collect::<Vec<_>>()
-        });
-        for (label, expected, actual) in found {
-            differences.extend(difference(&label, &expected, &actual));
+            for format in formats {
+                let [expected, actual] = side_by_side([&etcd, &pintle], |server| {
+                    transcript(server, &client_transport, etcdctl, format, &script)
+                });
+                let label = format!("{transport:?}: etcdctl {version} -w {format}");
+                differences.extend(difference(&label, &expected, &actual));
+            }
         }
     }
     let count = differences.len();
@@ -175,7 +152,7 @@ impl ScriptTarget for MemberTarget<'_> {
 
     fn command(&self, args: &[String]) -> Command {
         let mut command = Command::new(self.etcdctl);
-        command.env_clear().current_dir(self.temp_dir.path());
+        command.env_clear().current_dir(self.temp_dir.path()).args(ETCDCTL_TIMEOUTS);
         command.args(["--endpoints", &self.client_transport.endpoint(&self.endpoint())]);
         command.args(self.client_transport.etcdctl_flags()).args(["-w", self.format]).args(args);
         command

@@ -9,9 +9,7 @@ use e2e::{Client, CommandOutput, RunningCommand};
 use proto::etcdserverpb::{AlarmRequest, LeaseGrantRequest, RangeRequest, StatusRequest};
 
 use super::script::Step;
-
-/// Time limit for an expected output.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::timing::TIMEOUT;
 
 /// A member or a cluster that scripts run on.
 pub(crate) trait ScriptTarget {
@@ -71,14 +69,12 @@ impl ScriptRunner {
         let shown = e2e::wait_until(TIMEOUT, || {
             (running.stdout().lines().count() >= lines || running.has_ended()).then_some(())
         });
-        match shown {
-            Some(()) => String::new(),
-            None => format!("(fewer than {lines} lines of etcdctl {})\n", args.join(" ")),
-        }
+        assert!(shown.is_some(), "fewer than {lines} lines of {args:?}: {}", running.stdout());
+        String::new()
     }
 }
 
-/// Runs a watch until it has printed this many events, or until the time limit.
+/// Runs a watch until it has printed this many events.
 fn watch(target: &impl ScriptTarget, events: usize, args: &[String], stdin: &str) -> String {
     let mut command = target.command(args);
     let mut running = RunningCommand::start(&mut command, stdin, target.folder()).unwrap();
@@ -86,24 +82,33 @@ fn watch(target: &impl ScriptTarget, events: usize, args: &[String], stdin: &str
         let count = count_events(&running.stdout(), target.format());
         (count >= events || running.has_ended()).then_some(())
     });
-    // An event has several lines, and there may be an unexpected one.
-    let mut previous = String::new();
-    e2e::wait_until(TIMEOUT, || {
-        e2e::sleep(Duration::from_millis(60));
-        let now = running.stdout();
-        (std::mem::replace(&mut previous, now) == previous).then_some(())
-    });
-    let late = if shown.is_none() { "(events are missing)\n" } else { "" };
-    late.to_owned() + &target.show(args, &running.interrupt().unwrap())
+    assert!(shown.is_some(), "fewer than {events} events of {args:?}: {}", running.stdout());
+    // Gives an unexpected event the chance to show up.
+    e2e::sleep(Duration::from_millis(60));
+    target.show(args, &running.interrupt().unwrap())
 }
 
+/// Returns the number of events that are printed up to their last line.
+///
+/// In the simple format, a previous key and value look like the end of a put. So the last event of
+/// a watch in a script must not be a put that has them.
 fn count_events(printed: &str, format: &str) -> usize {
+    let printed = &printed[..printed.rfind('\n').map_or(0, |end| end + 1)];
     match format {
         "json" => {
             printed.matches(r#""kv":"#).count() + printed.matches(r#""Canceled":true"#).count()
         }
-        "fields" => printed.matches("\"Type\" : ").count(),
-        _ => printed.lines().filter(|line| ["PUT", "DELETE"].contains(line)).count(),
+        "fields" => printed.matches("\"Lease\" : ").count(),
+        _ => {
+            let lines: Vec<_> = printed.lines().collect();
+            let starts_event = |at: &usize| {
+                matches!(
+                    lines[*at..],
+                    ["PUT", _, _, ..] | ["DELETE", _, "", ..] | ["DELETE", _, _, _, "", ..]
+                )
+            };
+            (0..lines.len()).filter(starts_event).count()
+        }
     }
 }
 
@@ -121,10 +126,9 @@ fn wait_for_keys(client: &Client, count: i64, prefix: &str) -> String {
         ..RangeRequest::default()
     };
     let has_keys = |count| client.call(&request).is_ok_and(|reply| reply.count == count);
-    match e2e::wait_until(TIMEOUT, || has_keys(count).then_some(())) {
-        Some(()) => String::new(),
-        None => format!("(not {count} keys with the prefix {prefix})\n"),
-    }
+    let found = e2e::wait_until(TIMEOUT, || has_keys(count).then_some(()));
+    assert!(found.is_some(), "there are not {count} keys with the prefix {prefix}");
+    String::new()
 }
 
 /// Grants a lease with this ID, which etcdctl cannot do.
