@@ -42,6 +42,10 @@ async function elections(client) {
     await until('the candidate has a key', async () => (await client.get(key)) !== null);
   }
   await elected[0];
+  // A candidate misses a resignation that arrives together with the confirmation of its watch: the
+  // library adds its listener only afterwards.
+  const isWatching = (one) => one.namespace.watchManager.watchers.some(({ id }) => id !== null);
+  await until('the other candidates watch', () => elections.slice(1).every(isWatching));
   show('first', await elections[2].leader());
   const watched = await client.election('post', 60).observe();
   await until('the leader is observed', () => watched.leader() === 'candidate 0');
@@ -71,16 +75,15 @@ async function leases(client) {
   show('revoked', await client.get('leased').string());
   await showError('revoked lease', () => lease.put('leased').value('y').exec());
   show('lost', (await lost)[0].constructor.name, lease.revoked());
-  const short = client.lease(1, { autoKeepAlive: false });
+  // Without its keepalives, this lease would expire before the next one.
+  const kept = client.lease(9);
+  await kept.put('kept').value('x');
+  const short = client.lease(10, { autoKeepAlive: false });
   await short.put('short').value('x');
   const { kvs } = await client.getAll().prefix('short').exec();
   show('has a lease', kvs[0].lease === (await short.grant()));
   await until('the lease has expired', async () => (await client.get('short').string()) === null);
   await showError('expired', () => short.keepaliveOnce());
-  const kept = client.lease(1);
-  await kept.put('kept').value('x');
-  // Keepalives over more than the TTL.
-  for (let turn = 0; turn < 4; turn++) await once(kept, 'keepaliveSucceeded');
   show('kept', await client.get('kept').string());
   await kept.revoke();
   show('revoked', await client.get('kept').string());

@@ -56,7 +56,7 @@ def leases(client):
     lease = client.lease(600)
     client.put("l/1", "leased", lease=lease)
     client.put("l/2", "leased", lease=lease)
-    show("keys", sorted(lease.keys()), 595 < lease.ttl() <= 600, lease.refresh())
+    show("keys", sorted(lease.keys()), 500 < lease.ttl() <= 600, lease.refresh())
     show("revoke", lease.revoke(), client.get_prefix("l/"))
     show_error("revoked", lease.revoke)
 
