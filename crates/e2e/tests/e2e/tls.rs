@@ -7,7 +7,9 @@ mod reload;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{CertificateAuthority, CommandOutput, Member, TempDir};
+use e2e::{CertificateAuthority, CommandOutput, Member, RunningCommand, TempDir};
+
+use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
 /// Returns an authority with a server and a client certificate. Members read its certificate from
 /// `trusted.crt`, which clients do not use.
@@ -28,6 +30,7 @@ fn client_flags(authority: &CertificateAuthority) -> Vec<String> {
         format!("--trusted-ca-file={}", file("trusted.crt")),
         format!("--client-crl-file={}", file("crl.der")),
         "--client-cert-auth".to_owned(),
+        "--unsafe-no-fsync".to_owned(),
     ]
 }
 
@@ -35,29 +38,56 @@ fn as_strs(flags: &[String]) -> Vec<&str> {
     flags.iter().map(String::as_str).collect()
 }
 
-/// Time limit for a command of etcdctl that a member serves.
-const SERVED: &str = "30s";
-/// Time limit for one whose connections are refused: etcdctl tries again until then.
-const REFUSED: &str = "2s";
+/// Returns an etcdctl command over TLS, with this client certificate or none.
+fn etcdctl_command(
+    etcdctl: &Path,
+    member: &Member,
+    authority: &CertificateAuthority,
+    name: Option<&str>,
+) -> Command {
+    let mut command = Command::new(etcdctl);
+    command.env("ETCDCTL_API", "3");
+    command.arg(format!("--endpoints=https://{}", member.endpoint()));
+    command.arg(format!("--cacert={}", authority.file("ca.crt").display()));
+    command.args(ETCDCTL_TIMEOUTS);
+    if let Some(name) = name {
+        command.arg(format!("--cert={}", authority.file(&format!("{name}.crt")).display()));
+        command.arg(format!("--key={}", authority.file(&format!("{name}.key")).display()));
+    }
+    command
+}
 
-/// Runs etcdctl over TLS, with this client certificate or none.
+/// Runs an [`etcdctl_command`] until it ends.
 fn run_etcdctl(
     etcdctl: &Path,
     member: &Member,
     authority: &CertificateAuthority,
     name: Option<&str>,
     words: &[&str],
-    time_limit: &str,
 ) -> CommandOutput {
-    let mut command = Command::new(etcdctl);
-    command.env("ETCDCTL_API", "3");
-    command.arg(format!("--endpoints=https://{}", member.endpoint()));
-    command.arg(format!("--cacert={}", authority.file("ca.crt").display()));
-    command.args(["--command-timeout", time_limit, "--dial-timeout", time_limit]);
-    if let Some(name) = name {
-        command.arg(format!("--cert={}", authority.file(&format!("{name}.crt")).display()));
-        command.arg(format!("--key={}", authority.file(&format!("{name}.key")).display()));
-    }
+    let mut command = etcdctl_command(etcdctl, member, authority, name);
     let output_dir = TempDir::new("etcdctl");
     e2e::run(command.args(words), "", output_dir.path()).unwrap()
+}
+
+/// Asserts that the member rejects the connection of an [`etcdctl_command`], and logs this reason.
+/// etcdctl is then killed, since it would connect again until its time limit.
+fn assert_rejected(
+    etcdctl: &Path,
+    member: &Member,
+    authority: &CertificateAuthority,
+    name: Option<&str>,
+    reason: &str,
+) {
+    let is_rejection =
+        |line: &&str| line.contains("rejected connection on client") && line.contains(reason);
+    let rejections = || member.log().lines().filter(is_rejection).count();
+    let before = rejections();
+    let mut command = etcdctl_command(etcdctl, member, authority, name);
+    let output_dir = TempDir::new("etcdctl");
+    let put =
+        RunningCommand::start(command.args(["put", "a", "x"]), "", output_dir.path()).unwrap();
+    let is_logged = e2e::wait_until(TIMEOUT, || (rejections() > before).then_some(()));
+    assert_eq!(put.stdout(), "", "{} accepts {name:?}", member.name());
+    assert!(is_logged.is_some(), "{} has not logged {reason:?}", member.name());
 }

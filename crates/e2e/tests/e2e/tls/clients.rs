@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use e2e::{Member, Server, TempDir};
 
-use super::{REFUSED, SERVED, as_strs, authority, client_flags, run_etcdctl};
-
-/// Time limit for a log message.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use super::{as_strs, assert_rejected, authority, client_flags, run_etcdctl};
+use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
 #[test]
 #[ignore = "needs etcd"]
@@ -28,32 +26,20 @@ fn client_certificates_are_checked_like_in_etcd() {
         let flags = client_flags(&authority);
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
         for etcdctl in &clients {
-            let run = |authority, name, words: &[&str], time_limit| {
-                run_etcdctl(etcdctl, &member, authority, name, words, time_limit)
-            };
-            let put = run(&authority, Some("client"), &["put", "a", "b"], SERVED);
+            let run = |words| run_etcdctl(etcdctl, &member, &authority, Some("client"), words);
+            let put = run(&["put", "a", "b"]);
             assert_eq!((put.code, put.stdout.as_str()), (0, "OK\n"), "{put:?}");
-            let got = run(&authority, Some("client"), &["get", "a"], SERVED);
-            assert_eq!(got.stdout, "a\nb\n", "{got:?}");
-            for name in [None, Some("late"), Some("revoked")] {
-                let refused = run(&authority, name, &["get", "a"], REFUSED);
-                assert_ne!(refused.code, 0, "{} accepts {name:?}: {refused:?}", server.name);
+            for (authority, name, reason) in [
+                (&authority, None, "tls: client didn't provide a certificate"),
+                (&authority, Some("late"), "x509: certificate has expired or is not yet valid"),
+                (&authority, Some("revoked"), "transport: certificate serial "),
+                // Neither side trusts the other.
+                (&other, Some("client"), "remote error: tls: "),
+            ] {
+                assert_rejected(etcdctl, &member, authority, name, reason);
             }
-            // Neither side trusts the other.
-            assert_ne!(run(&other, Some("client"), &["get", "a"], REFUSED).code, 0);
-        }
-        for reason in [
-            "tls: client didn't provide a certificate",
-            "x509: certificate has expired or is not yet valid",
-            "transport: certificate serial ",
-            "remote error: tls: ",
-        ] {
-            let is_logged = e2e::wait_until(TIMEOUT, || {
-                let log = member.log();
-                let mut lines = log.lines().filter(|line| line.contains(reason));
-                lines.any(|line| line.contains("rejected connection on client")).then_some(())
-            });
-            assert!(is_logged.is_some(), "{} has not logged {reason:?}", server.name);
+            let got = run(&["get", "a"]);
+            assert_eq!(got.stdout, "a\nb\n", "{got:?}");
         }
     }
 }
@@ -62,21 +48,23 @@ fn client_certificates_are_checked_like_in_etcd() {
 #[ignore = "needs etcd"]
 fn host_names_and_cipher_suites_can_be_restricted() {
     let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
-    for (flag, code) in [
-        ("--client-cert-allowed-hostname=localhost", 0),
-        ("--client-cert-allowed-hostname=example.com", 1),
-        ("--tls-min-version=TLS1.3", 0),
-        ("--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", 0),
+    for (flag, is_served) in [
+        ("--client-cert-allowed-hostname=localhost", true),
+        ("--client-cert-allowed-hostname=example.com", false),
+        ("--tls-min-version=TLS1.3", true),
+        ("--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", true),
     ] {
         let temp_dir = TempDir::new("tls-allowed");
         let authority = authority(temp_dir.path());
         let mut flags = client_flags(&authority);
         flags.push(flag.to_owned());
         let member = Member::start(&pintle, temp_dir.path(), &as_strs(&flags)).unwrap();
-        let time_limit = if code == 0 { SERVED } else { REFUSED };
-        let got =
-            run_etcdctl(&etcdctl, &member, &authority, Some("client"), &["get", "a"], time_limit);
-        assert_eq!(got.code, code, "{flag}: {got:?}");
+        if is_served {
+            let got = run_etcdctl(&etcdctl, &member, &authority, Some("client"), &["get", "a"]);
+            assert_eq!(got.code, 0, "{flag}: {got:?}");
+        } else {
+            assert_rejected(&etcdctl, &member, &authority, Some("client"), "certificate");
+        }
     }
 }
 
@@ -93,7 +81,7 @@ fn auto_tls_certificates_serve_clients() {
         member.restart(server).unwrap();
         let mut command = Command::new(&etcdctl);
         command.arg(format!("--endpoints=https://{}", member.endpoint()));
-        command.args(["--insecure-skip-tls-verify", "--command-timeout=30s", "put", "a", "b"]);
+        command.args(ETCDCTL_TIMEOUTS).args(["--insecure-skip-tls-verify", "put", "a", "b"]);
         let put = e2e::run(&mut command, "", temp_dir.path()).unwrap();
         assert_eq!((put.code, put.stdout.as_str()), (0, "OK\n"), "{put:?}");
     }
@@ -119,8 +107,7 @@ fn a_thousand_silent_connections_do_not_block_clients() {
         silent.push(stream);
     }
     let begun = e2e::now();
-    let got =
-        run_etcdctl(&etcdctl, &member, &authority, Some("client"), &["put", "a", "b"], SERVED);
+    let got = run_etcdctl(&etcdctl, &member, &authority, Some("client"), &["put", "a", "b"]);
     assert_eq!(got.code, 0, "{got:?}");
     let took = e2e::now() - begun;
     // Less than the time limit of a handshake.
@@ -157,7 +144,7 @@ fn plain_http_is_refused_on_a_tls_listener() {
         flags.push(format!("--listen-metrics-urls=https://127.0.0.1:{port}"));
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         let mut answer = Vec::new();
         // The connection may be reset, since the server has not read the whole request.
@@ -184,7 +171,7 @@ fn the_common_name_of_a_certificate_is_its_user() {
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
         let run_as = |name, line: &str| {
             let words: Vec<_> = line.split(' ').collect();
-            run_etcdctl(&etcdctl, &member, &authority, Some(name), &words, SERVED)
+            run_etcdctl(&etcdctl, &member, &authority, Some(name), &words)
         };
         for line in [
             "user add root --no-password",

@@ -4,15 +4,10 @@ use e2e::{CertificateAuthority, Cluster, Server, TempDir};
 use proto::etcdserverpb::PutRequest;
 
 use super::authority;
+use crate::timing::STABLE_LEADER;
 
-/// Elections are slow enough for TLS handshakes on a busy machine.
-const FLAGS: [&str; 5] = [
-    "--heartbeat-interval=50",
-    "--election-timeout=500",
-    "--strict-reconfig-check=false",
-    "--snapshot-count=20",
-    "--snapshot-catchup-entries=5",
-];
+const FLAGS: [&str; 3] =
+    ["--strict-reconfig-check=false", "--snapshot-count=20", "--snapshot-catchup-entries=5"];
 
 fn flags(authority: &CertificateAuthority) -> Vec<String> {
     let file = |name| authority.file(name).display().to_string();
@@ -24,7 +19,7 @@ fn flags(authority: &CertificateAuthority) -> Vec<String> {
         "--peer-client-cert-auth".to_owned(),
         "--peer-cert-allowed-cn=server".to_owned(),
     ];
-    flags.extend(FLAGS.map(str::to_owned));
+    flags.extend(FLAGS.into_iter().chain(STABLE_LEADER).map(str::to_owned));
     flags
 }
 
@@ -66,7 +61,7 @@ fn pintle_and_etcd_form_a_cluster_over_mutual_tls() {
 #[ignore = "needs etcd"]
 fn members_with_auto_tls_certificates_form_a_cluster() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let flags = [FLAGS[0], FLAGS[1], "--peer-auto-tls"];
+    let flags = [&STABLE_LEADER[..], &["--peer-auto-tls"]].concat();
     let cluster = Cluster::start("tls-auto-peers", &[&etcd, &pintle, &pintle], &flags).unwrap();
     for at in 0..3 {
         put(&cluster, at, &format!("k{at}"));

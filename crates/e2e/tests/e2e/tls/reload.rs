@@ -1,11 +1,11 @@
 //! Changed certificate files are used for the next connections, without a restart.
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{TryRecvError, channel};
 
 use e2e::{CertificateAuthority, Member, Server, TempDir};
 
-use super::{REFUSED, SERVED, as_strs, authority, client_flags, run_etcdctl};
+use super::{as_strs, assert_rejected, authority, client_flags, run_etcdctl};
 
 #[test]
 #[ignore = "needs etcd"]
@@ -16,17 +16,20 @@ fn certificates_are_reloaded_without_refused_connections() {
     authority.issue("friend", 12).unwrap();
     let flags = client_flags(&authority);
     let member = Member::start(&pintle, temp_dir.path(), &as_strs(&flags)).unwrap();
-    let put = |authority: &CertificateAuthority, name: &str, time_limit| {
-        run_etcdctl(&etcdctl, &member, authority, Some(name), &["put", "a", "b"], time_limit).code
+    let is_served = |authority: &CertificateAuthority, name| {
+        run_etcdctl(&etcdctl, &member, authority, Some(name), &["put", "a", "b"]).code == 0
     };
-    let is_served = |authority: &CertificateAuthority, name| put(authority, name, SERVED) == 0;
-    let is_refused = |authority: &CertificateAuthority, name| put(authority, name, REFUSED) != 0;
-    let (done, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let assert_refused = |authority: &CertificateAuthority, reason| {
+        assert_rejected(&etcdctl, &member, authority, Some("client"), reason);
+    };
+    let serve_friend = || assert!(is_served(&authority, "friend"), "{}", member.log_tail());
     std::thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            while !done.load(Ordering::Relaxed) {
-                assert!(is_served(&authority, "friend"), "{}", member.log_tail());
-                count.fetch_add(1, Ordering::Relaxed);
+        // The load ends when the sender is dropped, also by a failed assertion.
+        let (_running, ended) = channel::<()>();
+        scope.spawn(move || {
+            serve_friend();
+            while ended.try_recv() == Err(TryRecvError::Empty) {
+                serve_friend();
             }
         });
         assert!(is_served(&authority, "client"));
@@ -38,7 +41,7 @@ fn certificates_are_reloaded_without_refused_connections() {
         }
         // Revokes a client certificate, and accepts it again.
         authority.revoke(&[11]).unwrap();
-        assert!(is_refused(&authority, "client"));
+        assert_refused(&authority, "transport: certificate serial ");
         authority.revoke(&[]).unwrap();
         assert!(is_served(&authority, "client"));
         // A truncated bundle is ignored; a complete one with two authorities is used.
@@ -48,16 +51,14 @@ fn certificates_are_reloaded_without_refused_connections() {
         fs::write(next.file("ca.crt"), &whole).unwrap();
         let trusted = authority.file("trusted.crt");
         fs::write(&trusted, &whole[..whole.len() / 2]).unwrap();
-        assert!(is_refused(&next, "client"));
+        assert_refused(&next, "tls: ");
         assert!(is_served(&authority, "client"), "the previous authorities stay trusted");
         fs::write(&trusted, format!("{whole}{}", next.pem())).unwrap();
         assert!(is_served(&next, "client"));
         assert!(is_served(&authority, "client"));
-        done.store(true, Ordering::Relaxed);
-        load.join().unwrap();
     });
     fs::write(authority.file("crl.der"), b"half").unwrap();
-    assert!(is_refused(&authority, "client"), "an invalid revocation list lets nobody in");
-    assert!(count.load(Ordering::Relaxed) > 0);
+    // An invalid revocation list lets nobody in.
+    assert_refused(&authority, "crl.der");
     assert!(member.log().contains("cannot be used; what they said before holds"));
 }
