@@ -1,13 +1,13 @@
 //! The audit log has entries for the selected calls, and for no others.
 
 use std::path::Path;
-use std::time::Duration;
 
 use e2e::{Client, Member, Server, TempDir};
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 use serde_json::{Value, json};
 
 use crate::gateway::http::{Connection, HttpRequest};
+use crate::timing::TIMEOUT;
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
     PutRequest { key: key.into(), value: "secret".into(), lease, ..PutRequest::default() }
@@ -46,7 +46,7 @@ fn calls_are_logged_with_their_keys_and_outcome() {
 
 /// Waits until the log has this number of lines. Returns it as text and as JSON.
 fn wait_for_lines(path: &Path, count: usize) -> (String, Vec<Value>) {
-    let lines = e2e::wait_until(Duration::from_secs(60), || {
+    let lines = e2e::wait_until(TIMEOUT, || {
         let text = std::fs::read_to_string(path).ok()?;
         (text.lines().count() >= count).then_some(text)
     });

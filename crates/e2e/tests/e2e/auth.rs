@@ -2,6 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use e2e::{Client, Cluster, Member, Server, Status, TempDir};
 use proto::authpb::Permission;
@@ -12,7 +13,11 @@ use proto::etcdserverpb::{
     MoveLeaderRequest, PutRequest, RangeRequest, StatusRequest,
 };
 
+use crate::comparison::side_by_side;
+use crate::timing::{STABLE_LEADER, TIMEOUT};
+
 const FLAGS: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4"];
+const CLUSTER_FLAGS: [&str; 3] = [STABLE_LEADER[0], STABLE_LEADER[1], "--bcrypt-cost=4"];
 
 /// Adds `root` and `u`, each with its name as password; `u` may read and write `a..c`.
 macro_rules! set_up_users {
@@ -112,7 +117,7 @@ fn password(round: usize) -> String {
 fn a_token_is_valid_at_every_member() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     for servers in [[&pintle; 3], [&pintle, &etcd, &pintle]] {
-        let mut cluster = Cluster::start("auth", &servers, &FLAGS).unwrap();
+        let mut cluster = Cluster::start("auth", &servers, &CLUSTER_FLAGS).unwrap();
         cluster.wait_for_leader().unwrap();
         set_up_users!(|request| cluster.call(0, request));
         for at in 0..3 {
@@ -137,11 +142,17 @@ fn a_token_is_valid_at_every_member() {
             })
             .collect();
         assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+        let killed =
+            cluster.call_as(&root, 0, &StatusRequest {}).unwrap().header.unwrap().member_id;
         cluster.kill(0).unwrap();
-        e2e::wait_until(std::time::Duration::from_secs(20), || {
-            cluster.call_as(&u, 1, &put("a")).is_ok().then_some(())
-        })
-        .expect("two of three members accept writes with the token");
+        // A write that is forwarded to a dead leader would wait for its time limit.
+        let has_leader = |at| {
+            let status = cluster.call_as(&root, at, &StatusRequest {});
+            status.is_ok_and(|status| ![0, killed].contains(&status.leader))
+        };
+        e2e::wait_until(TIMEOUT, || (1..3).all(has_leader).then_some(()))
+            .expect("two of three members have a leader");
+        cluster.call_as(&u, 1, &put("a")).unwrap();
         cluster.call_as(&u, 2, &get("a")).unwrap();
         cluster.restart(0).unwrap();
         let again = cluster.call(0, &login("u", "u")).unwrap().token;
@@ -168,7 +179,8 @@ fn forward_promotion(cluster: &Cluster, at: usize, learner: u64, token: Option<&
 #[ignore = "needs etcd"]
 fn a_follower_forwards_the_token_with_a_promotion() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let flags = [&FLAGS[..], &["--strict-reconfig-check=false", "--max-learners=3"]].concat();
+    let flags =
+        [&CLUSTER_FLAGS[..], &["--strict-reconfig-check=false", "--max-learners=3"]].concat();
     let mut cluster = Cluster::start("auth-promote", &[&pintle, &etcd, &pintle], &flags).unwrap();
     let ids: Vec<_> = (0..3).map(|at| cluster.id(at).unwrap()).collect();
     let learners: Vec<_> = (0..3)
@@ -194,8 +206,7 @@ fn a_follower_forwards_the_token_with_a_promotion() {
             (0..3).for_each(|at| _ = cluster.call_as(&root, at, &request));
             None
         };
-        e2e::wait_until(std::time::Duration::from_secs(20), move_leadership)
-            .expect("the leadership can be moved");
+        e2e::wait_until(TIMEOUT, move_leadership).expect("the leadership can be moved");
         let request = MemberPromoteRequest { id: learner };
         let promote = |token: &str| cluster.call_as(token, follower, &request);
         assert_eq!(refusal(promote(&u)), DENIED);
@@ -207,7 +218,7 @@ fn a_follower_forwards_the_token_with_a_promotion() {
             }
         }
         // The learner may not have caught up yet.
-        let promoted = e2e::wait_until(std::time::Duration::from_secs(20), || promote(&root).ok());
+        let promoted = e2e::wait_until(TIMEOUT, || promote(&root).ok());
         let members = promoted.expect("root may promote at any member").members;
         assert!(members.iter().any(|member| member.id == learner && !member.is_learner));
         let again = forward_promotion(&cluster, leader, learner, Some(&root));
@@ -219,22 +230,29 @@ fn a_follower_forwards_the_token_with_a_promotion() {
 #[test]
 #[ignore = "needs etcd"]
 fn an_unused_token_expires() {
+    const TTL_SECONDS: u64 = 10;
     let (pintle, etcd) = Server::pintle_and_etcd();
-    for server in [&pintle, &etcd] {
+    side_by_side([&pintle, &etcd], |server| {
         let temp_dir = TempDir::new("auth-ttl");
-        let flags = [&FLAGS[..], &["--auth-token-ttl=3"]].concat();
+        let ttl = format!("--auth-token-ttl={TTL_SECONDS}");
+        let flags = [&FLAGS[..], &[&ttl, "--unsafe-no-fsync"]].concat();
         let member = Member::start(server, temp_dir.path(), &flags).unwrap();
         let client = Client::connect(&member).unwrap();
         set_up_users!(|request| client.call(request));
-        let u = client.call(&login("u", "u")).unwrap().token;
-        let idle = client.call(&login("u", "u")).unwrap().token;
-        let end = e2e::now() + std::time::Duration::from_secs(5);
-        while e2e::now() < end {
-            call_as(&client, &u, &get("a")).unwrap();
-            e2e::sleep(std::time::Duration::from_millis(200));
-        }
-        assert_eq!(refusal(call_as(&client, &idle, &get("a"))), INVALID, "{}", member.name());
-    }
+        let start = e2e::now();
+        let new_token = || client.call(&login("u", "u")).unwrap().token;
+        let used = new_token();
+        // A check would renew a token, so each one is checked only once.
+        let idle: Vec<_> = (0..TIMEOUT.as_secs()).map(|_| new_token()).collect();
+        let refused = idle.iter().find_map(|token| {
+            e2e::sleep(Duration::from_secs(1));
+            let refused = call_as(&client, token, &get("a")).err();
+            call_as(&client, &used, &get("a")).unwrap();
+            refused
+        });
+        assert_eq!(refused.expect("a token expires").message, INVALID, "{}", server.name);
+        assert!((e2e::now() - start).as_secs() >= TTL_SECONDS, "{}", server.name);
+    });
 }
 
 /// pintle and etcd refuse to start with the same errors.
@@ -264,14 +282,10 @@ fn invalid_token_options_are_refused_at_startup() {
             texts
                 .into_iter()
                 .find(|text| refused.contains(text))
-                .unwrap_or_else(|| panic!("{}: {option}: {refused}", server_name(server, &pintle)))
+                .unwrap_or_else(|| panic!("{}: {option}: {refused}", server.name))
         });
         assert_eq!(errors[0], errors[1], "{option}");
     }
-}
-
-fn server_name(server: &Server, pintle: &Server) -> &'static str {
-    if std::ptr::eq(server, pintle) { "pintle" } else { "etcd" }
 }
 
 /// JWTs are not stored, and contain the auth revision. Each server accepts those that the other has

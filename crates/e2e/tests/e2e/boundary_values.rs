@@ -157,7 +157,8 @@ fn leases_and_compactions_with_extreme_numbers_get_the_same_reply() {
         requests.push(Request::LeaseRevoke(LeaseRevokeRequest { id: n }));
     }
     requests.extend(NUMBERS.map(compaction));
-    compare(&[], &requests);
+    // This raises the minimum TTL to 9 s, so that no lease expires between two requests.
+    compare(&["--election-timeout=6000"], &requests);
 }
 
 /// Returns requests of all kinds, to be sent under each alarm.

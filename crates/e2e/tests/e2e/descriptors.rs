@@ -3,11 +3,10 @@
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use e2e::{Server, TempDir, free_port, wait_until};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::timing::TIMEOUT;
 
 /// A server that was started by a shell with resource limits. It is killed on drop.
 struct LimitedServer {

@@ -1,25 +1,20 @@
 //! Downgrade requests get the same answers, and set the same versions in the files.
 
-use std::time::Duration;
-
 use e2e::{Client, Member, Server, Status, TempDir};
 use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse, PutRequest, StatusRequest};
+
+use crate::comparison::side_by_side;
+use crate::timing::TIMEOUT;
 
 const VALIDATE: i32 = 0;
 const ENABLE: i32 = 1;
 const CANCEL: i32 = 2;
-/// etcd checks the versions of the cluster and of its files every four seconds each.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "needs etcd"]
 fn a_downgrade_is_enabled_and_canceled_like_in_etcd() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    // In parallel, since both spend most of the time waiting.
-    let (ours, theirs) = std::thread::scope(|scope| {
-        let theirs = scope.spawn(|| run_downgrade(&etcd));
-        (run_downgrade(&pintle), theirs.join().unwrap())
-    });
+    let [ours, theirs] = side_by_side([&pintle, &etcd], run_downgrade);
     assert_eq!(ours, theirs);
 }
 

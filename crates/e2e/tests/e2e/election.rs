@@ -1,7 +1,5 @@
 //! The election service gives the same answers in pintle and in etcd.
 
-use std::time::Duration;
-
 use e2e::{Call, Client, Member, Rpc as _, Server, TempDir, streams, wait_until};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest,
@@ -13,6 +11,7 @@ use proto::v3electionpb::{
 
 use crate::comparison::{Session, compare_servers, with_timeout};
 use crate::lock::{grant, record_keys_when};
+use crate::timing::TIMEOUT;
 
 fn campaign(value: &'static str, lease: i64) -> CampaignRequest {
     CampaignRequest { name: "e".into(), lease, value: value.into() }
@@ -186,7 +185,7 @@ fn a_candidate_with_a_revoked_lease_does_not_become_leader() {
         let second = scope.spawn(|| client.call(&campaign("second", 2)));
         let candidate_key = RangeRequest { key: "e/2".into(), ..RangeRequest::default() };
         let count = || client.call(&candidate_key).unwrap().count;
-        wait_until(Duration::from_secs(20), || (count() == 1).then_some(()))
+        wait_until(TIMEOUT, || (count() == 1).then_some(()))
             .expect("the second candidate is waiting");
         client.call(&LeaseRevokeRequest { id: 2 }).unwrap();
         client.call(&resign(&first)).unwrap();

@@ -1,5 +1,7 @@
 //! The revision in a reply's header is the revision that was read. Clients that list keys and then
 //! watch from the next revision rely on it: with a higher one they would miss events.
+//!
+//! Long run: `PINTLE_ROUNDS=20 cargo test -p e2e headers:: -- --include-ignored`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use tokio::runtime::Runtime;
 
 const KEY: &[u8] = b"k";
 const WRITERS: usize = 8;
-const READS: u64 = 2000;
+const READS: u64 = 400;
 
 #[test]
 fn header_revisions_of_pintle_match_the_data() {

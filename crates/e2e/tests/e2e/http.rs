@@ -3,9 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Member, Server, TempDir, member_flags};
+
+use crate::timing::TIMEOUT;
 
 const FLAGS: [&str; 4] = [
     "--unsafe-no-fsync",
@@ -102,7 +103,7 @@ fn a_member_does_not_start_on_an_address_in_use() {
 fn answer(to: SocketAddr, request: (&str, &str, &str, &str)) -> String {
     let (host, method, path, origin) = request;
     let mut stream = TcpStream::connect(to).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let origin = if origin.is_empty() { String::new() } else { format!("Origin: {origin}\r\n") };
     write!(
         stream,

@@ -1,7 +1,8 @@
 //! Leases expire, renew and revoke as in etcd.
 //!
 //! etcd looks for expired leases every half second, so an expiry may be that late, and later on a
-//! busy machine. It is never early.
+//! busy machine. It is never early. Upper limits are checked on simulated clocks, by `sim` and by
+//! the tests of `node`.
 
 use std::time::Duration;
 
@@ -17,9 +18,14 @@ use tokio::task::JoinSet;
 use crate::comparison::{Session, compare_servers, sleep_ms, with_timeout};
 use crate::watch::{WatchStream, on_all, revision};
 
-const SECOND: Duration = Duration::from_secs(1);
-/// Longest delay of an expiry.
-const MAX_DELAY: Duration = Duration::from_secs(5);
+/// TTL of leases that expire in a test. The calls that must come first take milliseconds.
+const TTL: i64 = 10;
+
+/// Asserts that the whole TTL has passed since a time before the grant or the last renewal.
+fn assert_ttl_has_passed(since: Duration) {
+    let lifetime = e2e::now() - since;
+    assert!(lifetime.as_secs() >= TTL.unsigned_abs(), "{lifetime:?}");
+}
 
 async fn grant(session: &mut Session, id: i64, ttl: i64) {
     session.record_call(LeaseGrantRequest { id, ttl }).await;
@@ -68,16 +74,15 @@ fn a_lease_expires_after_its_ttl() {
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
         let start = e2e::now();
-        grant(session, 7, 3).await;
+        grant(session, 7, TTL).await;
         for key in ["b", "c", "a"] {
             put_with_lease(session, key, 7).await;
         }
         stream.record_next(session, 3).await;
-        record_lease(session, 7, 0..=3).await;
+        record_lease(session, 7, 0..=TTL).await;
         // All keys of the lease are deleted at one revision, in their order.
         stream.record_next(session, 1).await;
-        let lifetime = e2e::now() - start;
-        assert!(lifetime >= 3 * SECOND && lifetime < 3 * SECOND + MAX_DELAY, "{lifetime:?}");
+        assert_ttl_has_passed(start);
         record_lease(session, 7, -1..=-1).await;
         put_with_lease(session, "late", 7).await;
         session.record_call(LeaseRevokeRequest { id: 7 }).await;
@@ -85,8 +90,8 @@ fn a_lease_expires_after_its_ttl() {
         let renewed = KeepAlive::open(session).await.renew(7).await;
         session.record("renewed", renewed);
         // The ID can be used again.
-        grant(session, 7, 100).await;
-        record_lease(session, 7, 80..=100).await;
+        grant(session, 7, 1000).await;
+        record_lease(session, 7, 900..=1000).await;
     });
 }
 
@@ -96,7 +101,7 @@ fn a_lease_lives_while_it_is_renewed() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
-        grant(session, 7, 3).await;
+        grant(session, 7, TTL).await;
         put_with_lease(session, "a", 7).await;
         stream.record_next(session, 1).await;
         let mut keep_alive = KeepAlive::open(session).await;
@@ -108,8 +113,7 @@ fn a_lease_lives_while_it_is_renewed() {
             sleep_ms(500).await;
         }
         stream.record_next(session, 1).await;
-        let lifetime = e2e::now() - last;
-        assert!(lifetime >= 3 * SECOND && lifetime < 3 * SECOND + MAX_DELAY, "{lifetime:?}");
+        assert_ttl_has_passed(last);
     });
 }
 
@@ -117,19 +121,19 @@ fn a_lease_lives_while_it_is_renewed() {
 #[ignore = "needs etcd"]
 fn the_remaining_ttl_counts_down() {
     compare_servers(&[], async |session| {
-        for (id, ttl) in [(1, 30), (2, 100), (3, 9_000_000_000)] {
+        for (id, ttl) in [(1, 300), (2, 1000), (3, 9_000_000_000)] {
             grant(session, id, ttl).await;
         }
         sleep_ms(1100).await;
-        record_lease(session, 1, 10..=28).await;
-        record_lease(session, 2, 80..=98).await;
-        record_lease(session, 3, 8_999_999_980..=8_999_999_998).await;
+        record_lease(session, 1, 200..=298).await;
+        record_lease(session, 2, 900..=998).await;
+        record_lease(session, 3, 8_999_999_900..=8_999_999_998).await;
         let mut keep_alive = KeepAlive::open(session).await;
         for id in [2, 3, 99, 0, -1, 2] {
             let renewed = keep_alive.renew(id).await;
             session.record("renewed", renewed);
         }
-        record_lease(session, 2, 80..=100).await;
+        record_lease(session, 2, 900..=1000).await;
         keep_alive.0.close().unwrap();
         let ended = with_timeout("the end of a stream", keep_alive.0.finish()).await;
         session.record("ended", ended);
@@ -142,7 +146,7 @@ fn the_remaining_ttl_counts_down() {
 fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
     compare_servers(&[], async |session| {
         let granted = e2e::now();
-        grant(session, 7, 5).await;
+        grant(session, 7, TTL).await;
         grant(session, 8, 1000).await;
         for (key, lease) in [("a", 7), ("b", 8), ("c", 7)] {
             put_with_lease(session, key, lease).await;
@@ -150,16 +154,13 @@ fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
         sleep_ms(1500).await;
         session.member.kill().unwrap();
         session.restart().await;
-        let restarted = e2e::now();
-        record_lease(session, 7, 0..=5).await;
-        record_lease(session, 8, 980..=1000).await;
+        record_lease(session, 7, 0..=TTL).await;
+        record_lease(session, 8, 900..=1000).await;
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
         stream.record_next(session, 1).await;
-        let expired = e2e::now();
-        assert!(expired >= granted + 5 * SECOND, "{:?}", expired - granted);
-        assert!(expired < restarted + 5 * SECOND + MAX_DELAY, "{:?}", expired - restarted);
-        record_lease(session, 8, 980..=1000).await;
+        assert_ttl_has_passed(granted);
+        record_lease(session, 8, 900..=1000).await;
     });
 }
 
@@ -169,7 +170,7 @@ fn an_expired_lease_does_not_return_after_a_restart() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
-        grant(session, 7, 2).await;
+        grant(session, 7, TTL).await;
         put_with_lease(session, "a", 7).await;
         stream.record_next(session, 2).await;
         session.member.kill().unwrap();
@@ -188,13 +189,13 @@ fn lease_ids_and_ttls_are_checked_like_in_etcd() {
         for (id, ttl) in (10..).zip(times) {
             grant(session, id, ttl).await;
         }
-        for id in [-5, i64::MIN, i64::MAX, 10, -5] {
+        for id in [-5, i64::MIN, i64::MAX, 14, -5] {
             grant(session, id, 500).await;
         }
         put_with_lease(session, "a", -5).await;
         put_with_lease(session, "b", i64::MIN).await;
         put_with_lease(session, "c", -6).await;
-        record_lease(session, -5, 480..=500).await;
+        record_lease(session, -5, 400..=500).await;
         // For an ID of 0 the server assigns one.
         let mut chosen = Vec::new();
         for _ in 0..3 {
@@ -215,11 +216,11 @@ fn lease_ids_and_ttls_are_checked_like_in_etcd() {
 #[test]
 #[ignore = "needs etcd"]
 fn the_minimum_ttl_depends_on_the_election_timeout() {
-    compare_servers(&["--heartbeat-interval=300", "--election-timeout=3000"], async |session| {
-        for (id, ttl) in [(1, 1), (2, 5), (3, 6)] {
+    compare_servers(&["--heartbeat-interval=100", "--election-timeout=7000"], async |session| {
+        for (id, ttl) in [(1, 1), (2, 11), (3, 12)] {
             grant(session, id, ttl).await;
         }
-        record_lease(session, 1, 0..=5).await;
+        record_lease(session, 1, 0..=11).await;
     });
 }
 
@@ -228,7 +229,7 @@ fn the_minimum_ttl_depends_on_the_election_timeout() {
 fn a_put_without_the_lease_detaches_the_key() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
-        grant(session, 7, 4).await;
+        grant(session, 7, TTL).await;
         grant(session, 8, 500).await;
         for key in ["bare", "kept", "moved", "deleted"] {
             put_with_lease(session, key, 7).await;
@@ -242,8 +243,8 @@ fn a_put_without_the_lease_detaches_the_key() {
         session.delete("deleted", "").await;
         put_with_lease(session, "deleted", 0).await;
         stream.create(on_all()).await;
-        record_lease(session, 7, 0..=4).await;
-        record_lease(session, 8, 480..=500).await;
+        record_lease(session, 7, 0..=TTL).await;
+        record_lease(session, 8, 400..=500).await;
         stream.record_next(session, 1).await;
         stream.record_no_response(session).await;
         session.record_call(e2e::all_keys(0)).await;
@@ -261,7 +262,7 @@ fn a_thousand_leases_expire_together() {
         let mut grants = JoinSet::new();
         for id in 1..=1000 {
             let grpc = session.grpc.clone();
-            grants.spawn(async move { grpc.call(&LeaseGrantRequest { id, ttl: 5 }).await });
+            grants.spawn(async move { grpc.call(&LeaseGrantRequest { id, ttl: TTL }).await });
         }
         for reply in with_timeout("the grants", grants.join_all()).await {
             reply.unwrap();
@@ -278,8 +279,7 @@ fn a_thousand_leases_expire_together() {
         }
         assert_eq!(stream.events_until(0, 11).await.len(), 1000);
         let mut deleted = stream.events_until(0, 1011).await;
-        let lifetime = e2e::now() - start;
-        assert!(lifetime >= 5 * SECOND && lifetime < 5 * SECOND + 2 * MAX_DELAY, "{lifetime:?}");
+        assert_ttl_has_passed(start);
         assert!(
             deleted.iter().map(revision).eq(12..=1011),
             "each lease is revoked at its own revision"

@@ -10,6 +10,8 @@ use proto::mvccpb::KeyValue;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 
 use crate::comparison::{Session, compare_servers, sleep_ms, with_timeout};
+use crate::timing::ETCDCTL_TIMEOUTS;
+use crate::watch::{WatchStream, on_key};
 
 /// Grants leases with these IDs, which do not expire during the test.
 pub(crate) async fn grant(session: &mut Session, ids: &[i64]) {
@@ -126,9 +128,11 @@ fn canceled_waiters_leave_the_queue() {
         session.record_call(request("a", 1)).await;
         let second = start_lock(session, "a", 2, &[]).await;
         record_keys_when(session, 2).await;
+        let mut third_key = WatchStream::open(&session.grpc).await;
+        third_key.create(on_key("a/3")).await;
         let mut third = start_lock(session, "a", 3, &[("grpc-timeout", "3S")]).await;
-        // Its key must be seen before the deadline.
-        record_keys_when(session, 3).await;
+        // Its key is put, and deleted at the deadline.
+        third_key.record_next(session, 2).await;
         // At the deadline etcd resets the stream, and pintle answers. Clients enforce the deadline
         // themselves.
         with_timeout("a deadline", third.next::<LockResponse>()).await.unwrap_err();
@@ -203,6 +207,7 @@ fn the_revision_of_a_lock_fences_off_earlier_holders() {
             let etcdctl = e2e::etcd_binary("etcdctl");
             let mut command = std::process::Command::new(etcdctl);
             command
+                .args(ETCDCTL_TIMEOUTS)
                 .arg("--endpoints")
                 .arg(session.member.endpoint())
                 .args(["txn", "--interactive=false"]);

@@ -1,7 +1,5 @@
 //! The same requests produce the same log lines as in etcd, which operators may match.
 
-use std::time::Duration;
-
 use e2e::{Client, Member, Server, TempDir};
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -10,6 +8,8 @@ use proto::etcdserverpb::{
     PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use serde_json::{Map, Value};
+
+use crate::timing::TIMEOUT;
 
 /// Flags that log every request as slow.
 const LOG_ALL_FLAGS: [&str; 3] =
@@ -185,7 +185,7 @@ fn log_lines_from_start_to_stop_have_the_fields_of_etcd() {
         client.call(&CompactionRequest { revision: 9, physical: true }).unwrap();
         client.call(&DefragmentRequest {}).unwrap();
         let saved = || member.log().contains("saved snapshot to disk").then_some(());
-        assert!(e2e::wait_until(Duration::from_secs(60), saved).is_some(), "{}", member.log_tail());
+        assert!(e2e::wait_until(TIMEOUT, saved).is_some(), "{}", member.log_tail());
         member.stop().unwrap();
         let log = member.log();
         let first = |message| lines(&log, message).into_iter().next();
@@ -240,7 +240,7 @@ fn the_slow_request_log_shows_the_time_of_each_step() {
         ("\"ReadonlyTxn\"", "confirming the leader: "),
     ];
     for (kind, part) in parts {
-        let is_logged = e2e::wait_until(Duration::from_secs(60), || {
+        let is_logged = e2e::wait_until(TIMEOUT, || {
             let log = member.log();
             let mut lines = log.lines().filter(|line| line.contains("a request took long"));
             lines.any(|line| line.contains(kind) && line.contains(part)).then_some(())

@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 };
 
 use crate::gateway::http::{Connection, HttpRequest};
+use crate::timing::{STABLE_LEADER, TIMEOUT};
 
 /// Families of etcd that pintle does not have, with the reason.
 const MISSING_FAMILIES: &[(&str, &str)] = &[
@@ -240,7 +241,8 @@ fn rows(table: &str) -> impl Iterator<Item = Vec<&str>> {
 /// Returns the metrics of one of three members after reads, writes and a health check, while
 /// another member was down.
 fn metrics_of_a_cluster(pintle: &Server) -> String {
-    let mut cluster = Cluster::start("metrics", &[pintle, pintle, pintle], &ALL).unwrap();
+    let flags = [ALL, STABLE_LEADER].concat();
+    let mut cluster = Cluster::start("metrics", &[pintle, pintle, pintle], &flags).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     let other = (leader + 1) % 3;
     cluster.kill(other).unwrap();
@@ -249,7 +251,7 @@ fn metrics_of_a_cluster(pintle: &Server) -> String {
     cluster.call(leader, &RangeRequest { key: "a".into(), ..Default::default() }).unwrap();
     cluster.member(leader).get("/readyz").unwrap();
     let wanted = ["etcd_network_peer_sent_failures_total{", "etcd_network_peer_round_trip_time_"];
-    let found = e2e::wait_until(std::time::Duration::from_secs(30), || {
+    let found = e2e::wait_until(TIMEOUT, || {
         cluster.call(leader, &put()).unwrap();
         let (_, metrics) = cluster.member(leader).get("/metrics").unwrap();
         wanted.iter().all(|name| metrics.contains(name)).then_some(metrics)
@@ -295,7 +297,7 @@ fn matches_query(line: &str, wanted: &[&str]) -> bool {
 /// Sends a GET request with an additional header. Returns head and body.
 fn scrape(member: &Member, header: &str) -> (String, Vec<u8>) {
     let mut stream = std::net::TcpStream::connect(member.address()).unwrap();
-    stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET /metrics HTTP/1.0\r\nHost: localhost\r\n{header}\r\n").unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).unwrap();

@@ -5,10 +5,11 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Client, Member, RunningCommand, Server, TempDir};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+
+use crate::timing::TIMEOUT;
 
 /// "données" in Latin-1.
 const LATIN_1: &[u8] = b"donn\xe9es";
@@ -55,7 +56,7 @@ fn paths_in_variables_and_flags_keep_their_bytes() {
     command.args(["--listen-client-urls", urls[0], "--advertise-client-urls", urls[1]]);
     command.args(["--listen-peer-urls", urls[0]]);
     let running = RunningCommand::start(&mut command, "", temp_dir.path()).unwrap();
-    let served = e2e::wait_until(Duration::from_secs(30), || {
+    let served = e2e::wait_until(TIMEOUT, || {
         running.stderr().contains("ready to serve client requests").then_some(())
     });
     served.unwrap_or_else(|| panic!("the member does not become ready: {}", running.stderr()));

@@ -1,7 +1,5 @@
 //! Options whose effects are visible only in the files, the log or the health service.
 
-use std::time::Duration;
-
 use e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir, all_keys};
 use proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashRequest, PutRequest,
@@ -11,6 +9,7 @@ use proto::health::{
 };
 
 use crate::gateway::http::{Connection, HttpRequest};
+use crate::timing::TIMEOUT;
 
 const SERVING: i32 = 1;
 /// Number of values that are written and deleted again.
@@ -88,7 +87,7 @@ fn periodic_corruption_checks_raise_no_alarm_on_a_healthy_member() {
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let client = Client::connect(&member).unwrap();
     let put = PutRequest { key: "a".into(), value: "b".into(), ..Default::default() };
-    let checked = e2e::wait_until(Duration::from_secs(60), || {
+    let checked = e2e::wait_until(TIMEOUT, || {
         client.call(&put).unwrap();
         let (_, metrics) = member.get("/metrics").unwrap();
         let count = metrics

@@ -5,9 +5,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::time::Duration;
 
 use e2e::{Member, Proxy, Server, TempDir};
+
+use crate::timing::TIMEOUT;
 
 const GATEWAY_ARGUMENTS: [&[&str]; 14] = [
     &[],
@@ -84,7 +85,7 @@ fn proxy_commands_print_the_same_as_etcd() {
 /// Returns the answer of a member through the proxy.
 fn version(proxy: &Proxy) -> Option<String> {
     let mut stream = TcpStream::connect(proxy.address()).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     stream.write_all(b"GET /version HTTP/1.0\r\nHost: localhost\r\n\r\n").ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;
@@ -110,6 +111,6 @@ fn the_gateway_command_forwards_to_any_live_member() {
     members[1].kill().unwrap();
     assert_eq!(version(&proxy), None);
     members[0].restart(&pintle).unwrap();
-    let is_forwarding = e2e::wait_until(Duration::from_secs(20), || version(&proxy));
+    let is_forwarding = e2e::wait_until(TIMEOUT, || version(&proxy));
     assert!(is_forwarding.is_some(), "the gateway has not connected again");
 }

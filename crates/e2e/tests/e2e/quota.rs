@@ -1,16 +1,14 @@
 //! The space quota: a warning before it is used up, the NOSPACE alarm, and writes after the alarm.
 
-use std::time::Duration;
-
 use e2e::{Client, Member, Server, TempDir, all_keys};
 use proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
     request_op::Request,
 };
 
+use crate::timing::TIMEOUT;
+
 const QUOTA: &str = "--quota-backend-bytes=4194304";
-/// Time limit for a log message.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Puts until the member refuses. Returns the error message.
 fn fill(client: &Client) -> String {

@@ -30,9 +30,10 @@ fn the_recipes_print_what_their_pages_show() {
     // Its installation has downloaded the libraries.
     find_client("go");
     in_path("go");
+    in_path("bash");
     let temp_dir = TempDir::new("recipes");
     let dir = temp_dir.path();
-    let member = Member::start(&pintle, dir, &[]).unwrap();
+    let member = Member::start(&pintle, dir, &["--unsafe-no-fsync"]).unwrap();
     let pages = pages();
     let programs = dir.join("programs");
     std::fs::create_dir(&programs).unwrap();

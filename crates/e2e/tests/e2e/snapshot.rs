@@ -8,10 +8,12 @@ use std::process::Command;
 use e2e::{Client, CommandOutput, Member, Server, TempDir};
 use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashKvRequest, HashKvResponse,
-    LeaseGrantRequest, LeaseLeasesRequest, PutRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, PutRequest, TxnRequest,
 };
 
-const FLAGS: [&str; 2] = ["--heartbeat-interval=10", "--election-timeout=100"];
+use crate::comparison::put_op;
+
+const FLAGS: [&str; 3] = ["--heartbeat-interval=10", "--election-timeout=100", "--unsafe-no-fsync"];
 
 #[test]
 #[ignore = "needs etcd"]
@@ -60,16 +62,19 @@ fn restore_from(from: &Server, to: &Server) {
     member.stop().unwrap();
 }
 
-/// Puts this many keys, some of them with large values; then deletes some, adds a lease and
-/// compacts.
+/// Puts this many keys in 50 revisions, some of them with large values; then deletes some, adds a
+/// lease and compacts.
 fn fill(client: &Client, keys: usize) {
-    for number in 0..keys {
-        let key = format!("key/{number:05}").into();
-        let value = vec![b'v'; if number % 100 == 7 { 9000 } else { number % 60 }].into();
-        client.call(&PutRequest { key, value, ..PutRequest::default() }).unwrap();
-    }
     if keys == 0 {
         return;
+    }
+    let put = |number: usize| {
+        let value = vec![b'v'; if number % 100 == 7 { 9000 } else { number % 60 }];
+        put_op(format!("key/{number:05}"), value)
+    };
+    let puts: Vec<_> = (0..keys).map(put).collect();
+    for puts in puts.chunks(keys.div_ceil(50)) {
+        client.call(&TxnRequest { success: puts.to_vec(), ..TxnRequest::default() }).unwrap();
     }
     let (key, range_end) = ("key/00010".into(), "key/00040".into());
     client.call(&DeleteRangeRequest { key, range_end, prev_kv: false }).unwrap();

@@ -1,7 +1,6 @@
 //! Spans of calls are equal to those of etcd, and belong to the trace of the client.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use e2e::{Client, GrpcClient, Member, Server, SpanCollector, TempDir, streams};
 use proto::Message;
@@ -13,6 +12,8 @@ use proto::etcdserverpb::{
 };
 use proto::opentelemetry::any_value::Value;
 use proto::opentelemetry::{KeyValue, ResourceSpans, Span};
+
+use crate::timing::TIMEOUT;
 
 const PARENT: [u8; 8] = [0xb7, 0xad, 0x6b, 0x71, 0x69, 0x20, 0x33, 0x31];
 
@@ -152,11 +153,7 @@ fn spans_match_etcd_and_join_the_trace_of_the_client() {
         client.block_on(make_all_calls);
         // The span of a call ends a little after its answer.
         let enough = || (spans_by_trace(&collector.spans()).len() >= 12).then_some(());
-        assert!(
-            e2e::wait_until(Duration::from_secs(20), enough).is_some(),
-            "{}",
-            member.log_tail()
-        );
+        assert!(e2e::wait_until(TIMEOUT, enough).is_some(), "{}", member.log_tail());
         member.stop().unwrap();
         let collected = collector.spans();
         let resource: Vec<_> =
@@ -194,7 +191,7 @@ fn requests_succeed_without_a_collector() {
         client.call(&PutRequest { key, ..PutRequest::default() }).unwrap();
     }
     let is_logged = || member.log().contains("failed to send spans").then_some(());
-    assert!(e2e::wait_until(Duration::from_secs(20), is_logged).is_some(), "{}", member.log_tail());
+    assert!(e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
     assert_eq!(member.log().matches("failed to send spans").count(), 1);
     member.stop().unwrap();
 }

@@ -11,6 +11,7 @@ use e2e::{Client, CommandOutput, Member, Server, TempDir, free_port};
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeResponse};
 
 use crate::gateway::http::{Connection, HttpRequest};
+use crate::timing::STABLE_LEADER;
 
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 
@@ -76,7 +77,7 @@ fn three_members_start_from_a_restored_snapshot() {
             saved.restore(&pintle, &dir, &identity);
             let listen = format!("--listen-peer-urls={url}");
             let identity = identity.iter().chain([&listen]).map(String::as_str);
-            let flags: Vec<_> = FLAGS.into_iter().chain(identity).collect();
+            let flags: Vec<_> = STABLE_LEADER.into_iter().chain(identity).collect();
             Member::start(to, &dir, &flags).unwrap()
         };
         let members = std::thread::scope(|scope| {

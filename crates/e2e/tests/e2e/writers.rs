@@ -19,6 +19,8 @@ use proto::etcdserverpb::{
 use proto::mvccpb::KeyValue;
 use tokio::runtime::Runtime;
 
+use crate::timing::TIMEOUT;
+
 const WRITERS: usize = 16;
 const KEYS: u64 = 8;
 const LEASES: i64 = 4;
@@ -108,7 +110,7 @@ impl Writers {
         e2e::sleep(Duration::from_millis(write_ms));
         // On a slow machine, no writer may have started yet.
         let some = || (acknowledged.load(Ordering::Relaxed) > 0).then_some(());
-        e2e::wait_until(Duration::from_secs(30), some).expect("a write is acknowledged");
+        e2e::wait_until(TIMEOUT, some).expect("a write is acknowledged");
         end(member);
         stopped.store(true, Ordering::Relaxed);
         for task in tasks {

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use e2e::{
     CertificateAuthority, GrpcClient, RunningCommand, Server, TempDir, free_port, wait_until,
@@ -13,8 +12,7 @@ use proto::etcdserverpb::RangeRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Runtime;
 
-/// Time limit for the start of a server.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::timing::TIMEOUT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Protocol {

@@ -201,6 +201,11 @@ fn an_expired_token_starts_no_watch_and_cancels_none() {
             (client, stream)
         })
     });
+    // After an event, the proxy has made its last use of the token.
+    server.call_as_root(&put("a", "0"));
+    for (client, stream) in &mut watches {
+        assert_eq!(client.block_on(async |_| stream.next().await).events.len(), 1);
+    }
     e2e::sleep(TTL + Duration::from_millis(100));
     for (client, stream) in &mut watches {
         let refused = client.block_on(async |_| stream.create(on_key("b")).await);

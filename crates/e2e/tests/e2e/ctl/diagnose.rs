@@ -7,11 +7,17 @@ use std::process::Command;
 use e2e::{Cluster, CommandOutput, Member, Server, TempDir};
 
 use crate::gateway::http::{Connection, HttpRequest};
+use crate::timing::{ETCDCTL_TIMEOUTS, STABLE_LEADER};
 
 /// Runs `pintle ctl` for one endpoint.
 fn ctl(server: &Server, endpoint: &str, args: &[&str], dir: &Path) -> CommandOutput {
     let mut command = Command::new(&server.path);
-    command.env_clear().arg("ctl").args(["--endpoints", endpoint]).args(args);
+    command
+        .env_clear()
+        .arg("ctl")
+        .args(["--endpoints", endpoint])
+        .args(ETCDCTL_TIMEOUTS)
+        .args(args);
     e2e::run(&mut command, "", dir).unwrap()
 }
 
@@ -23,8 +29,7 @@ fn lines<'a>(output: &'a CommandOutput, severity: &str) -> Vec<&'a str> {
 #[test]
 fn a_member_that_hangs_or_has_stopped_does_not_hide_the_others() {
     let server = Server::pintle();
-    let flags = ["--heartbeat-interval=50", "--election-timeout=500"];
-    let mut cluster = Cluster::start("diagnose", &[&server; 3], &flags).unwrap();
+    let mut cluster = Cluster::start("diagnose", &[&server; 3], &STABLE_LEADER).unwrap();
     let endpoint = cluster.member(0).endpoint();
     let dir = cluster.temp_dir().path().to_owned();
     let diagnose = |args: &[&str]| ctl(&server, &endpoint, args, &dir);
@@ -36,7 +41,8 @@ fn a_member_that_hangs_or_has_stopped_does_not_hide_the_others() {
     assert_eq!(lines(&healthy, "info: m").len(), 3, "{healthy:?}");
 
     cluster.pause(2).unwrap();
-    let hanging = diagnose(&["diagnose", "--command-timeout=3s"]);
+    // The others need milliseconds to answer.
+    let hanging = diagnose(&["diagnose", "--command-timeout=8s"]);
     cluster.resume(2).unwrap();
     cluster.stop(2).unwrap();
     let stopped = diagnose(&["diagnose"]);

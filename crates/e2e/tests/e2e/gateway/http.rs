@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// Time limit of an answer.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An HTTP request.
 #[derive(Clone)]

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::GatewayMember;
 use super::http::{self, HttpRequest};
+use crate::comparison::side_by_side;
 
 const WATCH: &str = "/v3/watch";
 const KEEP_ALIVE: &str = "/v3/lease/keepalive";
@@ -17,6 +18,7 @@ pub(crate) struct Stream {
     stream: BufReader<TcpStream>,
     status: u16,
     unread: Vec<u8>,
+    is_chunked: bool,
 }
 
 impl Stream {
@@ -32,7 +34,12 @@ impl Stream {
 
     fn from_response(mut stream: BufReader<TcpStream>) -> Self {
         let (reply, _) = http::read_head(&mut stream).expect("the response has a head");
-        Self { stream, status: reply.status, unread: Vec::new() }
+        let is_chunked = reply.header("transfer-encoding") == Some("chunked");
+        let unread = match is_chunked {
+            true => Vec::new(),
+            false => http::read_body(&mut stream, &reply, false).expect("the body is complete"),
+        };
+        Self { stream, status: reply.status, unread, is_chunked }
     }
 
     /// Returns the next line, or `None` at the end.
@@ -44,6 +51,9 @@ impl Stream {
                 http::normalize(&mut line);
                 return Some(line);
             }
+            if !self.is_chunked {
+                return None;
+            }
             self.unread.extend(http::read_chunk(&mut self.stream)?);
         }
     }
@@ -54,9 +64,9 @@ impl Stream {
 }
 
 /// Runs the function on pintle and on etcd. Returns both results, pintle's first.
-fn on_both_servers<T>(ask: impl Fn(&mut GatewayMember) -> T) -> [T; 2] {
+fn on_both_servers<T: Send>(ask: impl Fn(&mut GatewayMember) -> T + Sync) -> [T; 2] {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    [&pintle, &etcd].map(|server| {
+    side_by_side([&pintle, &etcd], |server| {
         let mut server = GatewayMember::start(server);
         for number in 0..3 {
             let body = format!(r#"{{"key":"YQ==","value":"{number}AA=","prev_kv":true}}"#);
@@ -77,10 +87,10 @@ fn watch_lines_are_the_same() {
             stream
         };
         let old = r#"{"create_request":{"key":"YQ==","start_revision":"2","prev_kv":true}}"#;
-        let mut watch = collect(Stream::start(server, &HttpRequest::new(WATCH, old)), 2);
+        let watch = collect(Stream::start(server, &HttpRequest::new(WATCH, old)), 2);
         server.post("/v3/kv/put", r#"{"key":"YQ==","value":"bmV3"}"#);
         server.post("/v3/kv/deleterange", r#"{"key":"YQ=="}"#);
-        collect(take_over(&mut watch), 2);
+        collect(watch, 2);
         let two = " {\"createRequest\":{\"key\":\"Yg==\",\"watchId\":7}}\n{\"create_request\":\
                    {\"key\":\"\",\"range_end\":\"AA==\",\"filters\":[\"NOPUT\",1]}} {nonsense";
         collect(Stream::start(server, &HttpRequest::new(WATCH, two)), 2);
@@ -100,16 +110,6 @@ fn watch_lines_are_the_same() {
     // differ.
     assert_eq!(ours[last]["error"]["code"], theirs[last]["error"]["code"]);
     assert_eq!(ours[last]["error"]["message"], "context deadline exceeded");
-}
-
-/// Returns the stream and leaves a new one on the same connection, so that both can be read in
-/// turn.
-fn take_over(stream: &mut Stream) -> Stream {
-    let other = stream.stream.get_ref().try_clone().unwrap();
-    let mut on = Stream { stream: BufReader::new(other), status: 0, unread: Vec::new() };
-    std::mem::swap(&mut on, stream);
-    on.status = 0;
-    on
 }
 
 #[test]

@@ -9,12 +9,10 @@ use proto::etcdserverpb::{
 };
 
 use super::{get, put, start_with_proxy};
+use crate::timing::{STABLE_LEADER, TIMEOUT};
 use crate::watch::{WatchStream, on_key, on_range, revision};
 
-const FLAGS: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout=500", "--unsafe-no-fsync"];
 const LEASE: i64 = 7;
-/// Time limit for a log message.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time before a refused put is sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -31,11 +29,11 @@ async fn put_with_retries(grpc: &GrpcClient, key: &str, value: &str) -> i64 {
 #[test]
 fn watches_and_lease_renewals_survive_the_loss_of_any_member() {
     let pintle = Server::pintle();
-    let mut cluster = Cluster::start("proxy-failures", &[&pintle; 3], &FLAGS).unwrap();
+    let mut cluster = Cluster::start("proxy-failures", &[&pintle; 3], &STABLE_LEADER).unwrap();
     let endpoints = [0, 1, 2].map(|at| cluster.member(at).endpoint()).join(",");
     let proxy = Proxy::grpc(&pintle, &endpoints, &[]).unwrap();
     let client = Client::connect_to(proxy.address()).unwrap();
-    client.call(&LeaseGrantRequest { id: LEASE, ttl: 60 }).unwrap();
+    client.call(&LeaseGrantRequest { id: LEASE, ttl: 6000 }).unwrap();
     let (mut stream, watch_id, mut renewals) = client.block_on(async |grpc| {
         let mut stream = WatchStream::open(grpc).await;
         let all = WatchCreateRequest { start_revision: 1, ..on_range("k", "l") };
@@ -54,7 +52,7 @@ fn watches_and_lease_renewals_survive_the_loss_of_any_member() {
             }
             renewals.send(&LeaseKeepAliveRequest { id: LEASE }).unwrap();
             let reply: LeaseKeepAliveResponse = renewals.next().await.unwrap().unwrap();
-            assert_eq!((reply.id, reply.ttl), (LEASE, 60));
+            assert_eq!((reply.id, reply.ttl), (LEASE, 6000));
         });
         cluster.restart(killed).unwrap();
     }

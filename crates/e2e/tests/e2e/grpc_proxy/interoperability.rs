@@ -1,7 +1,5 @@
 //! Proxies of pintle in front of etcd, of etcd in front of pintle, and several at the same time.
 
-use std::time::Duration;
-
 use e2e::{Client, Member, Proxy, Server, TempDir, streams};
 use proto::etcdserverpb::{
     HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -11,10 +9,8 @@ use proto::etcdserverpb::{
 
 use super::{get, put, put_with, read_serializable};
 use crate::comparison::put_op;
+use crate::timing::TIMEOUT;
 use crate::watch::{WatchStream, on_key, revision};
-
-/// Time limit for the registration of a proxy.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes calls of all services once.
 fn exercise_api(client: &Client, lease: i64) {

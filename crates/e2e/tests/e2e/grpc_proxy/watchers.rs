@@ -1,17 +1,14 @@
 //! The proxy combines watchers of the same keys into one at the member.
 
-use std::time::Duration;
-
 use e2e::{Client, GrpcClient, Member, Server};
 use proto::etcdserverpb::WatchCreateRequest;
 use proto::mvccpb::Event;
 
 use super::{put_with, start_with_proxy};
+use crate::timing::TIMEOUT;
 use crate::watch::{WatchStream, on_key, on_range, revision};
 
 const WATCHERS: usize = 100;
-/// Time limit for the removal of a watcher at the member.
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn watchers_at(member: &Member) -> f64 {
     let (_, page) = member.get("/metrics").expect("the member returns metrics");

@@ -199,7 +199,8 @@ fn invalid_headers_get_the_same_answer() {
         ] {
             record_response(session, &format!("path {path}"), post(path), whole()).await;
         }
-        for timeout in ["1n", "1S", "99999999H", "1", "S", "-1S", "1x", "123456789S", "1.5S", ""] {
+        for timeout in ["1n", "100S", "99999999H", "1", "S", "-1S", "1x", "123456789S", "1.5S", ""]
+        {
             let request = post(RANGE).header("grpc-timeout", timeout);
             record_response(session, &format!("timeout {timeout}"), request, whole()).await;
         }

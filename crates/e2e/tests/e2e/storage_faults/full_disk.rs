@@ -8,7 +8,10 @@ use std::process::Command;
 use e2e::{Client, Member, Server, TempDir};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-const FLAGS: [&str; 2] = ["--heartbeat-interval=10", "--election-timeout=100"];
+use crate::timing::TIMEOUT;
+
+/// The time limit of requests grows with this, so that a put does not fail for a slow sync.
+const FLAGS: [&str; 1] = ["--election-timeout=30000"];
 const VALUE_BYTES: usize = 512 * 1024;
 /// More puts than fit on any of the disks.
 const MAX_PUTS: usize = 400;
@@ -52,14 +55,12 @@ fn verify(member: &Member, acknowledged: usize) {
     client.call(&PutRequest { key: "more".into(), ..PutRequest::default() }).unwrap();
 }
 
-/// Asserts that the member has logged the cause, and has exited with code 1 if it has ended.
+/// Asserts that the member has logged the cause, and has exited with code 1.
 fn assert_failure_is_logged(member: &mut Member) {
-    let ended = e2e::wait_until(std::time::Duration::from_secs(10), || member.exit_status());
+    let ended = e2e::wait_until(TIMEOUT, || member.exit_status());
     let log = member.log();
     assert!(!log.contains("panicked at"), "{}", member.log_tail());
-    if let Some(status) = ended {
-        assert_eq!(status.code(), Some(1), "{}", member.log_tail());
-    }
+    assert_eq!(ended.and_then(|status| status.code()), Some(1), "{}", member.log_tail());
     let error = super::last_error(&log);
     assert!(error.contains("\"msg\":\"member failed\""), "{}", member.log_tail());
     let reasons = ["File too large", "No space left on device"];

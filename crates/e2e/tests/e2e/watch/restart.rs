@@ -22,7 +22,8 @@ fn a_resumed_watch_neither_misses_nor_repeats_events() {
     let seed = e2e::seed("watch restart");
     let mut random = Random::new(seed);
     let temp_dir = TempDir::new("watch-restart");
-    let flags = ["--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=300"];
+    // The time limit of requests grows with the election timeout.
+    let flags = ["--election-timeout=30000", "--snapshot-count=300"];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime starts");
@@ -38,6 +39,8 @@ fn a_resumed_watch_neither_misses_nor_repeats_events() {
             let writers: Vec<_> = (0..WRITERS)
                 .map(|_| tokio::spawn(write(member.address(), random.next_u64(), stopped.clone())))
                 .collect();
+            // However slow the disk is, each round has a write.
+            resume(&member, 0).await.next().await;
             sleep_ms(write_ms).await;
             member.kill().unwrap();
             stopped.store(true, Ordering::Relaxed);
