@@ -274,7 +274,8 @@ mod tests {
         decoder.feed(&chunk, &mut messages).unwrap();
         assert_eq!(messages.len(), 100);
         assert!(poll(&mut attached.body).is_pending());
-        tokio::time::advance(HEARTBEAT_INTERVAL).await;
+        // The receiver closes a stream that is silent for 5 seconds.
+        tokio::time::advance(Duration::from_secs(2)).await;
         let Poll::Ready(Some(heartbeat)) = poll(&mut attached.body) else { panic!("no heartbeat") };
         decoder.feed(&heartbeat, &mut messages).unwrap();
         assert_eq!(messages.len(), 100, "the heartbeat is not a raft message");

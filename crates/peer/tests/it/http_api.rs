@@ -1,15 +1,14 @@
 //! Responses of the peer URLs, byte for byte where etcd's members depend on it.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use node::Node;
 use proto::Message as _;
 use proto::raftpb;
 use tokio::time::Instant;
 
-use crate::member::{Member, TEST_TIMEOUT, wait_until};
+use crate::member::{Member, SHORT_TIMEOUT, Settings, TEST_TIMEOUT, wait_until};
 
 /// A parsed response.
 #[derive(Debug)]
@@ -50,7 +49,10 @@ pub(crate) fn send_request(
     // The member may refuse the request and close the connection before it has read the body.
     let _ = stream.write_all(body);
     let mut response = Vec::new();
-    stream.read_to_end(&mut response).expect("the member responds and closes the connection");
+    if let Err(error) = stream.read_to_end(&mut response) {
+        // With a part of the body unread, a reset follows the response.
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{request}");
+    }
     parse_response(&response)
 }
 
@@ -103,7 +105,7 @@ fn message(message_type: raftpb::MessageType, to: u64) -> raftpb::Message {
 
 #[test]
 fn responses_are_those_of_etcd() {
-    let member = Member::start_single();
+    let member = Member::start_single(Settings::default());
     let (id, cluster) = (member.node().member_id(), member.node().cluster_id());
     let cluster = format!("{cluster:x}");
     let url = &member.url;
@@ -165,7 +167,7 @@ fn responses_are_those_of_etcd() {
 
 #[test]
 fn unknown_senders_are_refused_without_a_status_that_stops_them() {
-    let member = Member::start_single();
+    let member = Member::start_single(Settings::default());
     let node = member.node();
     let (valid_headers, member_id) = (peer_headers(node), node.member_id());
     let heartbeat = message(raftpb::MessageType::MsgHeartbeat, member_id).encode_to_vec();
@@ -232,7 +234,7 @@ fn received_files(member: &Member) -> Vec<String> {
 
 #[test]
 fn incomplete_and_invalid_snapshots_leave_no_files() {
-    let member = Member::start_single();
+    let member = Member::start_single(Settings::default());
     member.put("k", "v").expect("the member is the leader");
     let node = member.node();
     let valid_headers = peer_headers(node);
@@ -252,7 +254,7 @@ fn incomplete_and_invalid_snapshots_leave_no_files() {
         stream.write_all(&valid_body).expect("the write succeeds");
         wait_until("the received file", || !received_files(&member).is_empty());
         drop(stream);
-        wait_until("the member to stop", || received_files(&member).is_empty());
+        wait_until("the removal of the file", || received_files(&member).is_empty());
     }
     let not_a_db = send_request(&member, request, &valid_headers, &valid_body);
     assert_eq!(not_a_db.status, 500, "{not_a_db:?}");
@@ -279,10 +281,17 @@ fn incomplete_and_invalid_snapshots_leave_no_files() {
 }
 
 #[test]
-fn silent_connections_are_closed_after_the_read_timeout() {
-    let member = Member::start_single();
+fn a_connection_without_a_request_is_closed_after_the_read_timeout() {
+    let member = Member::start_single(Settings::with_short_timeout());
+    let started = Instant::now();
+    assert_eq!(connect(&member).read(&mut [0]).expect("the connection is closed"), 0);
+    assert!(started.elapsed() >= SHORT_TIMEOUT, "{:?}", started.elapsed());
+}
+
+#[test]
+fn an_incomplete_request_fails_after_the_read_timeout() {
+    let member = Member::start_single(Settings::with_short_timeout());
     let valid_headers = peer_headers(member.node());
-    let mut idle = connect(&member);
     let mut incomplete = connect(&member);
     let headers: Vec<_> = valid_headers.iter().map(|(k, v)| format!("{k}: {v}\r\n")).collect();
     let request = format!(
@@ -294,7 +303,5 @@ fn silent_connections_are_closed_after_the_read_timeout() {
     let mut response = Vec::new();
     incomplete.read_to_end(&mut response).expect("the connection is closed");
     assert_eq!(parse_response(&response).body, "error reading raft message\n");
-    assert_eq!(idle.read(&mut [0]).expect("the connection is closed"), 0);
-    let elapsed = started.elapsed();
-    assert!(elapsed > Duration::from_secs(4) && elapsed < Duration::from_secs(10), "{elapsed:?}");
+    assert!(started.elapsed() >= SHORT_TIMEOUT, "{:?}", started.elapsed());
 }

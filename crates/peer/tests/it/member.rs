@@ -10,24 +10,22 @@ use net::{BoundSocket, ConnectionLimit, SocketOptions, Url};
 use node::{Bootstrap, Environment, Node, Options, Running};
 use peer::{Identity, Server, Transport};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
-use testkit::TempDir;
+use testkit::{TempDir, free_port};
 use tokio::time::Instant;
 
-pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Default read and write timeout of connections between members.
-pub(crate) const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The election timeout and the timeouts of the transport. A test fails before they expire, so a
+/// slow machine causes neither elections nor new connections.
+const LONG_TIMEOUT: Duration = TEST_TIMEOUT.saturating_mul(2);
+/// Read and write timeout for tests that wait for it. It is above the default of 5 seconds, so a
+/// lower limit on the waiting time shows that the configured value is used.
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(6);
+const TICK: Duration = Duration::from_millis(50);
 pub(crate) const TOKEN: &str = "a-token";
 
 /// Returns a socket on a free port, and its URL.
 pub(crate) fn bind_free_port() -> (BoundSocket, String) {
-    let any = Url::parse("http://127.0.0.1:0").expect("the URL is valid");
-    let socket = BoundSocket::bind(&any, SocketOptions::default()).expect("a port is free");
-    // Only a listener returns its port, so it is closed and the port is bound again.
-    let runtime = runtime();
-    let _entered = runtime.enter();
-    let listener = socket.listen(ConnectionLimit::new(1)).expect("the member is listening");
-    let url = format!("http://{}", listener.local_address().expect("the socket is bound"));
-    drop(listener);
+    let url = format!("http://127.0.0.1:{}", free_port());
     (bind(&url), url)
 }
 
@@ -44,7 +42,9 @@ fn options(data_dir: &Path, name: &str, bootstrap: Option<Bootstrap>) -> Options
     Options {
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         bootstrap,
-        tick: Duration::from_millis(50),
+        tick: TICK,
+        election_ticks: (LONG_TIMEOUT.as_millis() / TICK.as_millis()) as u32,
+        initial_election_tick_advance: false,
         catchup_entries: 10,
         strict_reconfig_check: false,
         snapshot_count: 20,
@@ -68,7 +68,13 @@ pub(crate) struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { connection_timeout: CONNECTION_TIMEOUT, enable_v2: false }
+        Self { connection_timeout: LONG_TIMEOUT, enable_v2: false }
+    }
+}
+
+impl Settings {
+    pub(crate) fn with_short_timeout() -> Self {
+        Self { connection_timeout: SHORT_TIMEOUT, ..Self::default() }
     }
 }
 
@@ -126,8 +132,8 @@ impl Member {
             member_id: node.member_id(),
             cluster_id: node.cluster_id(),
             urls: vec![url.to_owned()],
-            dial_timeout: Duration::from_secs(2),
-            request_timeout: Duration::from_secs(6),
+            dial_timeout: LONG_TIMEOUT,
+            request_timeout: LONG_TIMEOUT,
             read_timeout: connection_timeout,
             write_timeout: connection_timeout,
         };
@@ -141,10 +147,11 @@ impl Member {
     }
 
     /// Starts a cluster of one member.
-    pub(crate) fn start_single() -> Self {
+    pub(crate) fn start_single(settings: Settings) -> Self {
         let (socket, url) = bind_free_port();
         let bootstrap = Bootstrap::with_new([("m0", [url.clone()])], TOKEN);
-        let member = Self::start("m0", socket, &url, Some(bootstrap), TempDir::new("member"));
+        let member =
+            Self::start_with("m0", socket, &url, Some(bootstrap), TempDir::new("member"), settings);
         runtime().block_on(member.running().publish()).expect("a single member becomes leader");
         member
     }
@@ -206,17 +213,12 @@ impl Drop for Member {
     }
 }
 
-/// Lets other threads run.
-#[expect(clippy::disallowed_methods, reason = "members do not wake their tests")]
-pub(crate) fn sleep_briefly() {
-    std::thread::sleep(Duration::from_millis(5));
-}
-
 /// Waits until the condition is true; panics after [`TEST_TIMEOUT`].
-pub(crate) fn wait_until(description: &str, condition: impl Fn() -> bool) {
+#[expect(clippy::disallowed_methods, reason = "members do not wake their tests")]
+pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
         assert!(started.elapsed() < TEST_TIMEOUT, "timed out waiting for {description}");
-        sleep_briefly();
+        std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -2,8 +2,6 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use node::{Bootstrap, PeerTransport as _};
 use proto::Message as _;
@@ -14,8 +12,7 @@ use tokio::time::Instant;
 use crate::fake_member::FakeMember;
 use crate::http_api::peer_headers;
 use crate::member::{
-    CONNECTION_TIMEOUT, Member, Settings, TEST_TIMEOUT, TOKEN, bind_free_port, runtime,
-    sleep_briefly, wait_until,
+    Member, SHORT_TIMEOUT, Settings, TEST_TIMEOUT, TOKEN, bind_free_port, runtime, wait_until,
 };
 
 /// A member in a cluster with two fake members.
@@ -28,10 +25,10 @@ struct FakeCluster {
 
 impl FakeCluster {
     fn new() -> Self {
-        Self::with_timeout(CONNECTION_TIMEOUT)
+        Self::with(Settings::default())
     }
 
-    fn with_timeout(timeout: Duration) -> Self {
+    fn with(settings: Settings) -> Self {
         let (socket, url) = bind_free_port();
         let fakes = vec![FakeMember::start(), FakeMember::start()];
         let urls = [url.clone(), fakes[0].url.clone(), fakes[1].url.clone()];
@@ -54,7 +51,7 @@ impl FakeCluster {
             &url,
             Some(bootstrap),
             TempDir::new("member"),
-            Settings { connection_timeout: timeout, ..Settings::default() },
+            settings,
         );
         Self { member, fakes, ids }
     }
@@ -173,11 +170,13 @@ fn requests_for_streams_have_the_headers_of_etcd() {
 fn responses_are_posted_until_a_stream_is_connected() {
     let cluster = FakeCluster::new();
     cluster.make_leader(7);
-    let is_response = |message: &Message| {
+    let is_response = |message: &Message, term: u64| {
         message.r#type == Some(MessageType::MsgHeartbeatResp as i32)
-            && (message.term(), message.to()) == (7, cluster.ids[0])
+            && (message.term(), message.to()) == (term, cluster.ids[0])
     };
-    wait_until("a posted response", || cluster.fakes[0].posted_messages().iter().any(is_response));
+    let is_posted =
+        |term| cluster.fakes[0].posted_messages().iter().any(|it| is_response(it, term));
+    wait_until("a posted response", || is_posted(7));
     let posted = cluster.fakes[0].requests("POST /raft");
     let headers = &posted.first().expect("a message was posted").headers;
     let content_type = headers.get("content-type").map(String::as_str);
@@ -185,37 +184,20 @@ fn responses_are_posted_until_a_stream_is_connected() {
     assert_eq!(headers.get("x-peerurls"), Some(&cluster.member.url));
 
     let mut stream = StreamClient::dial(&cluster.member, "message", cluster.ids[0]);
-    let exchange_heartbeat = |stream: &mut StreamClient| {
-        cluster.fakes[0].send_message(&cluster.heartbeat(0, 7));
-        let messages = stream.messages();
-        assert!(messages.iter().any(is_response), "{messages:?}");
-    };
-    // After these, all messages that were being posted have arrived.
-    (0..3).for_each(|_| exchange_heartbeat(&mut stream));
-    let before = cluster.fakes[0].posted_messages().len();
-    (0..3).for_each(|_| exchange_heartbeat(&mut stream));
-    assert_eq!(cluster.fakes[0].posted_messages().len(), before, "no more messages are posted");
+    // The term tells these responses from earlier ones that are still being posted.
+    for _ in 0..6 {
+        assert!(cluster.fakes[0].send_message(&cluster.heartbeat(0, 8)), "the stream is open");
+        wait_until("a response", || stream.messages().iter().any(|it| is_response(it, 8)));
+    }
     // Idle streams send heartbeats.
     let mut idle_stream = StreamClient::dial(&cluster.member, "message", cluster.ids[1]);
     let mut msgapp_stream = StreamClient::dial(&cluster.member, "msgapp", cluster.ids[0]);
-    let is_done = &AtomicBool::new(false);
-    let cluster = &cluster;
-    std::thread::scope(|scope| {
-        let started = Instant::now();
-        scope.spawn(move || {
-            while !is_done.load(Ordering::SeqCst) && started.elapsed() < TEST_TIMEOUT {
-                cluster.fakes[0].send_message(&cluster.heartbeat(0, 7));
-                sleep_briefly();
-            }
-        });
-        let heartbeats = idle_stream.messages();
-        let [heartbeat] = &heartbeats[..] else { panic!("{heartbeats:?}") };
-        assert_eq!(heartbeat.r#type, Some(MessageType::MsgHeartbeat as i32));
-        assert_eq!((heartbeat.from(), heartbeat.to()), (0, 0));
-        assert_eq!(msgapp_stream.chunk(), [0]);
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
-        is_done.store(true, Ordering::SeqCst);
-    });
+    let heartbeats = idle_stream.messages();
+    let [heartbeat] = &heartbeats[..] else { panic!("{heartbeats:?}") };
+    assert_eq!(heartbeat.r#type, Some(MessageType::MsgHeartbeat as i32));
+    assert_eq!((heartbeat.from(), heartbeat.to()), (0, 0));
+    assert_eq!(msgapp_stream.chunk(), [0]);
+    assert!(!is_posted(8), "no more messages are posted");
 
     // A new stream replaces the old one of the same type.
     let mut new_stream = StreamClient::dial(&cluster.member, "message", cluster.ids[0]);
@@ -319,49 +301,27 @@ fn a_closed_or_malformed_stream_is_connected_again() {
 }
 
 #[test]
-fn a_stream_without_heartbeats_is_closed() {
-    let cluster = FakeCluster::new();
+fn a_stream_without_heartbeats_is_closed_after_the_read_timeout() {
+    let started = Instant::now();
+    let cluster = FakeCluster::with(Settings::with_short_timeout());
     let fake = &cluster.fakes[0];
     wait_until("both streams", || fake.has_stream("message") && fake.has_stream("msgapp"));
     let dial_count =
         |stream_type: &str| fake.requests(&format!("GET /raft/stream/{stream_type}/")).len();
-    let started = Instant::now();
-    let before = dial_count("message");
     wait_until("a new stream", || {
         assert!(fake.send_bytes("msgapp", &[0]), "the other stream is open");
-        dial_count("message") > before
+        dial_count("message") > 1
     });
-    let elapsed = started.elapsed();
-    assert!(elapsed > Duration::from_secs(4) && elapsed < Duration::from_secs(8), "{elapsed:?}");
+    assert!(started.elapsed() >= SHORT_TIMEOUT, "{:?}", started.elapsed());
     assert_eq!(dial_count("msgapp"), 1);
 }
 
 #[test]
-fn connections_use_the_configured_timeouts() {
-    let timeout = Duration::from_secs(1);
-    let cluster = FakeCluster::with_timeout(timeout);
+fn a_stream_that_is_not_read_is_closed_after_the_write_timeout() {
+    let cluster = FakeCluster::with(Settings::with_short_timeout());
     let fake = &cluster.fakes[0];
-    let assert_closed_in_time = |started: Instant| {
-        let elapsed = started.elapsed();
-        assert!(elapsed > timeout / 2 && elapsed < CONNECTION_TIMEOUT - timeout / 2, "{elapsed:?}");
-    };
-    // A peer sends nothing on a stream.
-    wait_until("both streams", || fake.has_stream("message") && fake.has_stream("msgapp"));
-    let dial_count = || fake.requests("GET /raft/stream/message/").len();
-    let (started, before) = (Instant::now(), dial_count());
-    wait_until("a new stream", || dial_count() > before);
-    assert_closed_in_time(started);
-
-    // A client connects and sends no request.
-    let mut idle = TcpStream::connect(cluster.member.address()).expect("the member is listening");
-    idle.set_read_timeout(Some(TEST_TIMEOUT)).expect("the timeout can be set");
+    wait_until("a stream", || fake.has_stream("message"));
     let started = Instant::now();
-    let mut rest = Vec::new();
-    idle.read_to_end(&mut rest).expect("the connection is closed");
-    assert_eq!(String::from_utf8_lossy(&rest), "");
-    assert_closed_in_time(started);
-
-    // A peer does not read its stream. When the stream is closed, messages are posted.
     let blocked_stream = StreamClient::dial(&cluster.member, "message", cluster.ids[0]);
     let large = Message {
         r#type: Some(MessageType::MsgHeartbeat as i32),
@@ -371,13 +331,13 @@ fn connections_use_the_configured_timeouts() {
     };
     // More than all buffers of the connection can hold.
     cluster.member.transport().send(&mut vec![large; 64]);
-    let started = Instant::now();
+    // When the stream is closed, messages are posted.
     let small = Message { index: Some(4242), to: Some(cluster.ids[0]), ..Default::default() };
     wait_until("a posted message", || {
         cluster.member.transport().send(&mut vec![small.clone()]);
         fake.posted_messages().iter().any(|posted| posted.index() == 4242)
     });
-    assert_closed_in_time(started);
+    assert!(started.elapsed() >= SHORT_TIMEOUT, "{:?}", started.elapsed());
     drop(blocked_stream);
 }
 
@@ -401,6 +361,7 @@ fn a_renewal_without_a_response_is_repeated_on_a_new_connection() {
     let cluster = FakeCluster::new();
     let (leader, request) = (&cluster.fakes[0], "POST /pintle/leases");
     leader.set_response(request, "");
+    wait_until("a stream", || leader.has_stream("message"));
     let renewal = cluster.member.transport().renew_lease(cluster.ids[0], 7);
     let renewal = std::thread::spawn(|| runtime().block_on(renewal));
     wait_until("a second request", || leader.requests(request).len() == 2);
