@@ -2,10 +2,10 @@
 //! detect. Running all of them takes a quarter of an hour:
 //!
 //! ```text
-//! RAFT_MUTANTS=all cargo test -p raft mutants -- --nocapture
+//! cargo test -p raft mutants -- --ignored --nocapture
 //! ```
 //!
-//! Replace `all` with a part of a description to run only some. They run on a copy of the crate.
+//! Set `RAFT_MUTANTS` to a part of a description to run only some. They run on a copy of the crate.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,6 @@ impl Mutant {
             .current_dir(workspace)
             .env("CARGO_TARGET_DIR", workspace.join("target"))
             .env("RUST_BACKTRACE", "0")
-            .env_remove("RAFT_MUTANTS")
             .output()
             .expect("cargo runs");
         let original = fs::read(root().join(&self.file)).expect(&self.file);
@@ -123,18 +122,24 @@ fn workspace() -> PathBuf {
 }
 
 #[test]
-fn mutants_apply_and_are_detected() {
+fn mutants_apply_to_the_source() {
     let mutants = mutants();
     assert!(mutants.len() > 60, "{} mutants", mutants.len());
     for mutant in &mutants {
         assert_ne!(mutant.apply(), "", "{}", mutant.description);
     }
-    let Ok(filter) = std::env::var("RAFT_MUTANTS") else { return };
+}
+
+#[test]
+#[ignore = "long run: builds and tests the crate once per mutant"]
+fn mutants_are_detected() {
+    let filter = std::env::var("RAFT_MUTANTS").unwrap_or_default();
+    let mut mutants = mutants();
+    mutants.retain(|mutant| mutant.description.contains(&filter));
+    assert!(!mutants.is_empty(), "no description in tests/mutants.txt contains {filter:?}");
     let workspace = workspace();
     let mut undetected = Vec::new();
-    for mutant in
-        mutants.iter().filter(|mutant| filter == "all" || mutant.description.contains(&filter))
-    {
+    for mutant in &mutants {
         let result = mutant.run_tests(&workspace);
         eprintln!("{}: {}", mutant.description, result.as_deref().unwrap_or("detected"));
         undetected.extend(result);
