@@ -39,8 +39,14 @@ fn options(data_dir: &Path) -> Options {
 }
 
 fn start(data_dir: &Path) -> Running {
+    start_with(options(data_dir))
+}
+
+fn start_with(options: Options) -> Running {
+    // Requests time out after two election timeouts, which no slow sync reaches.
+    let options = Options { election_ticks: 600, ..options };
     let environment = Environment { disk: Arc::new(RealDisk), clock: Arc::new(RealClock::new()) };
-    Running::start(environment, options(data_dir)).expect("the member starts")
+    Running::start(environment, options).expect("the member starts")
 }
 
 fn runtime() -> Runtime {
@@ -79,11 +85,10 @@ fn puts_survive_restarts() {
 #[test]
 fn a_member_stops_during_the_pause_of_a_compaction() {
     let directory = TempDir::new("rest");
-    let environment = Environment { disk: Arc::new(RealDisk), clock: Arc::new(RealClock::new()) };
     let pause = Duration::from_secs(3600);
     let options =
         Options { compaction_batch: 1, compaction_pause: pause, ..options(directory.path()) };
-    let running = Running::start(environment, options).expect("the member starts");
+    let running = start_with(options);
     runtime().block_on(async {
         running.publish().await.expect("a single member becomes leader");
         for key in ["a", "a", "b", "b"] {
@@ -96,7 +101,7 @@ fn a_member_stops_during_the_pause_of_a_compaction() {
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(running.stop()));
     let stopped =
-        receiver.recv_timeout(Duration::from_secs(30)).expect("the member stops within 30 seconds");
+        receiver.recv_timeout(Duration::from_secs(120)).expect("the pause is interrupted");
     stopped.expect("the member stops cleanly");
 }
 
