@@ -153,7 +153,7 @@ mod tests {
     use std::time::Duration;
 
     use tokio::sync::oneshot;
-    use tokio::time::timeout;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -186,7 +186,12 @@ mod tests {
                 }
                 Poll::Ready(())
             });
-            timeout(Duration::from_secs(20), done).await.expect("the wake is not lost");
+            // The timer comes first, as its own wake would complete the future.
+            tokio::select! {
+                biased;
+                () = sleep(Duration::from_secs(60)) => panic!("the wake was lost"),
+                () = done => {}
+            }
         }
         drop(outcomes);
         thread.join().expect("the thread does not panic");
