@@ -173,8 +173,7 @@ async fn returns_status_errors_and_keeps_the_connection() {
 
 #[tokio::test]
 async fn tries_the_next_endpoint_after_a_failure() {
-    let (gone, nowhere) = bind().await;
-    drop(gone);
+    let nowhere = format!("127.0.0.1:{}", testkit::free_port());
     let (failing, first) = bind().await;
     let (good, second) = bind().await;
     let servers = [
@@ -318,15 +317,17 @@ async fn a_watch_fails_when_the_server_stops_answering_pings() {
         drop((connection, stream));
     });
     let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
+    let before_connecting = tokio::time::Instant::now();
     let mut watch = client.watch_prefix("k", 5).await.expect("the watch is created");
     fell_silent.send(()).expect("the server is running");
     tokio::time::pause();
-    let begun = tokio::time::Instant::now();
+    let paused = tokio::time::Instant::now();
     let lost = watch.next().await.expect_err("the server does not respond");
     assert!(matches!(lost, Error::Lost(_)), "{lost}");
-    // The minimum ping interval is ten seconds.
-    let took = begun.elapsed();
-    assert!((Duration::from_secs(15)..Duration::from_secs(18)).contains(&took), "{took:?}");
+    // The minimum ping interval is ten seconds. It starts between the two instants.
+    let (at_least, at_most) = (paused.elapsed(), before_connecting.elapsed());
+    assert!(at_most >= Duration::from_secs(15), "{at_most:?}");
+    assert!(at_least < Duration::from_secs(18), "{at_least:?}");
     server.abort();
 }
 
@@ -435,20 +436,26 @@ async fn retries_repeatable_calls_whose_message_was_not_sent() {
 
 #[tokio::test]
 async fn balances_calls_over_reachable_endpoints() {
-    let (gone, nowhere) = bind().await;
-    drop(gone);
+    let nowhere = format!("127.0.0.1:{}", testkit::free_port());
     let (one, other) = (server_that_fails_first(0).await, server_that_fails_first(0).await);
     let channel = channel(&[nowhere.clone(), one.0.clone(), other.0.clone()]);
     let metadata = Metadata::default();
-    // The first calls wait for the first connection.
-    for _ in 0..20 {
-        channel
-            .unary(PUT, &metadata, b"", RetryPolicy::NonRepeatable)
-            .await
-            .expect("the server responds");
+    let put = async || {
+        let response = channel.unary(PUT, &metadata, b"", RetryPolicy::NonRepeatable).await;
+        response.expect("the server responds");
+    };
+    let counts = || [&one.1, &other.1].map(|count| count.load(Ordering::SeqCst));
+    // One endpoint gets all calls until the other is connected, too.
+    let started = tokio::time::Instant::now();
+    while counts().contains(&0) {
+        assert!(started.elapsed() < Duration::from_secs(60), "{:?}", counts());
+        put().await;
     }
-    let counts = [&one.1, &other.1].map(|count| count.load(Ordering::SeqCst));
-    assert!(counts.iter().all(|count| *count >= 5), "{counts:?}");
+    let before = counts();
+    for _ in 0..20 {
+        put().await;
+    }
+    assert!((0..2).all(|at| counts()[at] >= before[at] + 5), "{before:?}, {:?}", counts());
     assert!(
         !channel
             .set_endpoints(&[nowhere, one.0.clone(), other.0])
@@ -456,10 +463,7 @@ async fn balances_calls_over_reachable_endpoints() {
     );
     assert!(channel.set_endpoints(&[one.0]).expect("the endpoints are valid"));
     let before = other.1.load(Ordering::SeqCst);
-    channel
-        .unary(PUT, &metadata, b"", RetryPolicy::NonRepeatable)
-        .await
-        .expect("the server responds");
+    put().await;
     assert_eq!(other.1.load(Ordering::SeqCst), before);
     assert!(channel.set_endpoints(&[]).is_err());
     one.2.abort();

@@ -73,8 +73,8 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_connections_until_it_is_stopped() {
-        let socket = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
-        let address = socket.local_addr().expect("the socket is bound");
+        let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
+        let socket = TcpListener::bind(address).await.expect("the address can be bound");
         let listener = Listener::from_tcp(socket, ConnectionLimit::new(100));
         let (connections, mut accepted) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();

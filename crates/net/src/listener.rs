@@ -350,7 +350,16 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs IPv6"]
     async fn all_ipv4_addresses_include_ipv6() {
+        testkit::require("IPv6", std::net::TcpListener::bind("[::1]:0").is_ok());
+        let listener = listen("http://0.0.0.0:0", 1);
+        let port = tcp_address(&listener).port();
+        assert!(TcpStream::connect(("::1", port)).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn all_ipv4_addresses_include_loopback() {
         let listener = listen("http://0.0.0.0:0", 1);
         let port = tcp_address(&listener).port();
         assert!(TcpStream::connect(("127.0.0.1", port)).await.is_ok());
@@ -358,7 +367,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_unix_socket_replaces_a_stale_file_and_removes_its_own() {
-        let path = std::env::temp_dir().join(format!("pintle-net-{}.sock", std::process::id()));
+        let directory = testkit::TempDir::new("unix");
+        let path = directory.join("socket");
         std::fs::write(&path, b"stale").expect("the write succeeds");
         let listener = listen(&format!("unix://{}", path.display()), 1);
         assert_eq!(

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, Output, Stdio};
 use std::time::Duration;
 
+use testkit::TempDir;
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_pintle");
 
 fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
@@ -119,23 +121,21 @@ fn logs_variables_in_etcds_order() {
 }
 
 /// A file that is removed when this is dropped.
-struct TempFile(PathBuf);
+struct TempFile {
+    path: PathBuf,
+    _directory: TempDir,
+}
 
 impl TempFile {
     fn new(name: &str, text: &str) -> TempFile {
-        let path = std::env::temp_dir().join(format!("pintle-cli-{}-{name}", std::process::id()));
+        let directory = TempDir::new("cli");
+        let path = directory.join(name);
         std::fs::write(&path, text).expect("the file can be written");
-        TempFile(path)
+        TempFile { path, _directory: directory }
     }
 
     fn path(&self) -> &str {
-        self.0.to_str().expect("valid UTF-8")
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        self.path.to_str().expect("valid UTF-8")
     }
 }
 
@@ -223,12 +223,9 @@ fn check_config_prints_the_options_without_a_start() {
 
 #[test]
 fn help_uses_the_name_that_the_program_was_called_by() {
-    let name = std::env::temp_dir().join(format!("pintle-cli-{}", std::process::id())).join("etcd");
-    std::fs::create_dir_all(name.parent().expect("the path has one"))
-        .expect("the directory can be created");
-    std::fs::hard_link(PROGRAM, &name)
-        .or_else(|_| std::fs::copy(PROGRAM, &name).map(|_| ()))
-        .expect("it exists");
+    let directory = TempDir::new("name");
+    let name = directory.join("etcd");
+    std::os::unix::fs::symlink(PROGRAM, &name).expect("the link can be created");
     let output = Command::new(&name).arg("--version").output().expect("the process starts");
     assert!(text(&output.stdout).starts_with("etcd Version: 3.7.1\n"));
     let output = Command::new(&name).arg("--nonsense").output().expect("the process starts");
@@ -242,8 +239,6 @@ fn help_uses_the_name_that_the_program_was_called_by() {
     assert_eq!(messages.matches("unknown flag: --x").count(), 1, "{messages}");
     let output = run(&["grpc-proxy"], &[]);
     assert!(text(&output.stdout).contains("\n  pintle grpc-proxy [command]\n"));
-    std::fs::remove_dir_all(name.parent().expect("the path has one"))
-        .expect("the file can be removed");
 }
 
 #[test]
@@ -273,7 +268,7 @@ fn writes_the_log_to_log_outputs() {
     );
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(text(&output.stderr), "");
-    let text = std::fs::read_to_string(&log.0).expect("it exists");
+    let text = std::fs::read_to_string(log.path()).expect("it exists");
     assert!(text.contains("\tinfo\tpintle/run.rs:"), "{text}");
     assert!(
         text.contains("failed to verify flags\t{\"error\": \"unknown auto-compaction-mode"),
@@ -287,7 +282,7 @@ const SERVING_CLIENTS: &str = "serving client traffic";
 /// A member on free ports. Dropping it kills the process and removes its data.
 struct Member {
     child: Child,
-    data: PathBuf,
+    _data: TempDir,
     log: Lines<BufReader<ChildStderr>>,
 }
 
@@ -299,7 +294,7 @@ impl Member {
         extra_flags: &[&str],
         variables: &[(&str, &str)],
     ) -> Member {
-        let data = std::env::temp_dir().join(format!("pintle-cli-{}-{test}", std::process::id()));
+        let data = TempDir::new(test);
         let any = "http://127.0.0.1:0";
         let mut line: Vec<_> = wrapper.iter().map(|&word| word.to_owned()).collect();
         line.push(PROGRAM.to_owned());
@@ -309,12 +304,12 @@ impl Member {
             ["listen-client-urls", "listen-peer-urls", "advertise-client-urls"]
                 .map(|name| format!("--{name}={any}")),
         );
-        line.push(format!("--data-dir={}", data.display()));
+        line.push(format!("--data-dir={}", data.join("data").display()));
         let mut command = Command::new(&line[0]);
         command.args(&line[1..]).args(extra_flags).env_clear().envs(variables.iter().copied());
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the process starts");
         let log = BufReader::new(child.stderr.take().expect("stderr is piped")).lines();
-        Member { child, data, log }
+        Member { child, _data: data, log }
     }
 
     /// Returns the next log line, or `None` when the process has ended.
@@ -343,7 +338,6 @@ impl Drop for Member {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.data);
     }
 }
 
@@ -379,36 +373,36 @@ fn locked_kilobytes(child: &Child) -> u64 {
 fn starts_below_a_directory_that_it_may_not_list() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let parent = std::env::temp_dir().join(format!("pintle-cli-{}-closed", std::process::id()));
+    let parent = TempDir::new("closed");
     std::fs::create_dir_all(parent.join("data")).expect("the disk works");
-    let set_mode = |mode| std::fs::set_permissions(&parent, std::fs::Permissions::from_mode(mode));
+    let set_mode =
+        |mode| std::fs::set_permissions(parent.path(), std::fs::Permissions::from_mode(mode));
     set_mode(0o111).expect("the directory belongs to this user");
     // Permissions apply to root only without its capabilities.
     let is_root = rustix::process::geteuid().is_root();
     let wrapper =
         if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"][..] } else { &[] };
     let path = std::env::var("PATH").unwrap_or_default();
-    let mut member =
-        Member::start("closed/data", wrapper, &["--unsafe-no-fsync=false"], &[("PATH", &path)]);
+    let data_dir = format!("--data-dir={}", parent.join("data").display());
+    // Requests time out after two election timeouts, which no slow sync reaches.
+    let flags = [&data_dir, "--unsafe-no-fsync=false", "--election-timeout=30000"];
+    let mut member = Member::start("closed", wrapper, &flags, &[("PATH", &path)]);
     let messages = member.messages_until(SERVING_CLIENTS);
     set_mode(0o700).expect("the directory belongs to this user");
-    drop(member);
-    std::fs::remove_dir(&parent).expect("the directory is empty");
     assert!(messages.last().is_some_and(|last| last.starts_with(SERVING_CLIENTS)), "{messages:?}");
 }
 
 #[test]
+#[ignore = "needs root"]
 fn memory_mlock_locks_the_memory() {
+    testkit::require("root", rustix::process::geteuid().is_root());
     let mut plain = Member::start("not-locked", &[], &[], &[]);
     plain.messages_until(SERVING_CLIENTS);
     assert_eq!(locked_kilobytes(&plain.child), 0);
     drop(plain);
     let mut member = Member::start("locked", &[], &["--memory-mlock"], &[]);
     let messages = member.messages_until(SERVING_CLIENTS);
-    if !messages.last().is_some_and(|last| last.starts_with(SERVING_CLIENTS)) {
-        eprintln!("skipped: memory may not be locked here: {messages:?}");
-        return;
-    }
+    assert!(messages.last().is_some_and(|last| last.starts_with(SERVING_CLIENTS)), "{messages:?}");
     // More than the size of the binary, so other memory is locked, too.
     assert!(locked_kilobytes(&member.child) > 4096);
 }
@@ -463,7 +457,8 @@ fn daemon(address: &SocketAddr) -> UnixDatagram {
 #[test]
 fn notifies_systemd_once_clients_are_served() {
     let name = format!("pintle-cli-notify-{}", std::process::id());
-    let file = std::env::temp_dir().join(&name);
+    let directory = TempDir::new("notify");
+    let file = directory.join("socket");
     let file_name = file.to_str().expect("valid UTF-8").to_owned();
     let places = [
         (format!("@{name}"), SocketAddr::from_abstract_name(&name).expect("a valid name")),
@@ -496,7 +491,6 @@ fn notifies_systemd_once_clients_are_served() {
         daemon.set_nonblocking(true).expect("the option can be set");
         assert!(daemon.recv(&mut received).is_err());
     }
-    std::fs::remove_file(&file).expect("the file can be removed");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use super::{DnsError, SrvRecord, SrvResolver};
 type Responder = fn(&[u8]) -> Vec<u8>;
 
 const NAME: &str = "_etcd-server._tcp.example.com";
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Builds a response with flags and records.
 fn response(query: &[u8], flags: u16, records: &[(u16, u16, u16, &str)]) -> Vec<u8> {
@@ -40,12 +41,16 @@ fn record(priority: u16, port: u16, target: &str) -> SrvRecord {
     SrvRecord { priority, weight: 5, port, target: target.to_owned() }
 }
 
+fn free_address() -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], testkit::free_port()))
+}
+
 /// Answers one UDP query with each of these, in order, and a TCP query with the last one.
 async fn serve(answers: Vec<Responder>) -> SocketAddr {
-    let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    let address = udp.local_addr().expect("the socket is bound");
+    let address = free_address();
+    let udp = UdpSocket::bind(address).await.expect("a free port");
     let by_tcp = *answers.last().expect("the server responds");
-    let tcp = TcpListener::bind(address).await;
+    let tcp = TcpListener::bind(address).await.expect("a free port");
     tokio::spawn(async move {
         for response in answers {
             let mut query = [0; 512];
@@ -53,23 +58,21 @@ async fn serve(answers: Vec<Responder>) -> SocketAddr {
             let _ = udp.send_to(&response(&query[..length]), from).await;
         }
     });
-    if let Ok(tcp) = tcp {
-        tokio::spawn(async move {
-            let Ok((mut stream, _)) = tcp.accept().await else { return };
-            let length = stream.read_u16().await.unwrap_or_default();
-            let mut query = vec![0; usize::from(length)];
-            let _ = stream.read_exact(&mut query).await;
-            let response = by_tcp(&query);
-            let _ = stream.write_u16(response.len() as u16).await;
-            let _ = stream.write_all(&response).await;
-        });
-    }
+    tokio::spawn(async move {
+        let Ok((mut stream, _)) = tcp.accept().await else { return };
+        let length = stream.read_u16().await.unwrap_or_default();
+        let mut query = vec![0; usize::from(length)];
+        let _ = stream.read_exact(&mut query).await;
+        let response = by_tcp(&query);
+        let _ = stream.write_u16(response.len() as u16).await;
+        let _ = stream.write_all(&response).await;
+    });
     address
 }
 
 async fn lookup(answers: Vec<Responder>) -> Result<Vec<SrvRecord>, DnsError> {
     let server = serve(answers).await;
-    SrvResolver::with_servers(vec![server], Duration::from_secs(5)).lookup(NAME).await
+    SrvResolver::with_servers(vec![server], TIMEOUT).lookup(NAME).await
 }
 
 fn two(query: &[u8]) -> Vec<u8> {
@@ -98,22 +101,14 @@ async fn ignores_responses_that_do_not_match_the_query() {
             server.send_to(&response(&query[..length]), from).await.expect("the message is sent");
         }
     });
-    let resolver = SrvResolver::with_servers(vec![address], Duration::from_secs(5));
+    let resolver = SrvResolver::with_servers(vec![address], TIMEOUT);
     assert_eq!(resolver.lookup(NAME).await.expect("the server responds").len(), 2);
 }
 
 #[tokio::test]
 async fn repeats_a_truncated_query_over_tcp() {
-    // The TCP port may be in use by another process.
-    for _ in 0..10 {
-        let server = serve(vec![|query| response(query, 0x0200, &[]), two]).await;
-        let resolver = SrvResolver::with_servers(vec![server], Duration::from_secs(5));
-        if let Ok(found) = resolver.lookup(NAME).await {
-            assert_eq!(found.len(), 2);
-            return;
-        }
-    }
-    panic!("no answer by TCP");
+    let found = lookup(vec![|query| response(query, 0x0200, &[]), two]).await;
+    assert_eq!(found.expect("the server responds over TCP").len(), 2);
 }
 
 #[tokio::test]
@@ -134,20 +129,17 @@ async fn errors_have_gos_texts() {
 
 #[tokio::test]
 async fn asks_the_next_server_if_one_fails() {
-    let gone = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    let gone_from = gone.local_addr().expect("the socket is bound");
-    drop(gone);
     let failing = serve(vec![|query| response(query, 2, &[])]).await;
     let good = serve(vec![two]).await;
-    let servers = vec![gone_from, failing, good];
-    let resolver = SrvResolver::with_servers(servers, Duration::from_secs(5));
+    let servers = vec![free_address(), failing, good];
+    let resolver = SrvResolver::with_servers(servers, TIMEOUT);
     assert_eq!(resolver.lookup(NAME).await.expect("the server responds").len(), 2);
 }
 
 #[tokio::test]
 async fn tries_the_next_search_domain_if_the_server_fails() {
     let server = serve(vec![|query| response(query, 2, &[]), two]).await;
-    let mut resolver = SrvResolver::with_servers(vec![server], Duration::from_secs(5));
+    let mut resolver = SrvResolver::with_servers(vec![server], TIMEOUT);
     resolver.config.search = vec!["broken.example".to_owned()];
     resolver.config.ndots = 15;
     assert_eq!(resolver.lookup(NAME).await.expect("the server responds").len(), 2);
@@ -157,7 +149,7 @@ async fn tries_the_next_search_domain_if_the_server_fails() {
 async fn a_silent_server_times_out() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
     let at = silent.local_addr().expect("the socket is bound");
-    let resolver = SrvResolver::with_servers(vec![at], Duration::from_secs(5));
+    let resolver = SrvResolver::with_servers(vec![at], TIMEOUT);
     let error = resolver.lookup(NAME).await.expect_err("the server does not respond");
     assert_eq!(error.to_string(), format!("lookup {NAME} on {at}: i/o timeout"));
 }

@@ -274,8 +274,7 @@ async fn bootstrap_beside(first: &str, state: &str) -> (Result<Bootstrap, String
 
 #[tokio::test]
 async fn a_new_cluster_needs_no_answer_of_the_other_members() {
-    let (listener, url) = bound().await;
-    drop(listener);
+    let url = format!("http://127.0.0.1:{}", testkit::free_port());
     let (outcome, messages) = bootstrap_beside(&url, "new").await;
     let Ok(Bootstrap::New { members }) = outcome else { panic!("{outcome:?}") };
     assert!(members.is_sorted_by_key(|member| member.id));
@@ -285,8 +284,12 @@ async fn a_new_cluster_needs_no_answer_of_the_other_members() {
     assert_eq!(messages, [""; 0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refuses_a_known_member_that_has_lost_its_log() {
+    // A new cluster waits only a second for a response. The paused clock does not advance while a
+    // blocking task runs.
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv());
     // A new cluster identifies members by id, an existing one by name and URL.
     let Bootstrap::New { members } = Bootstrap::with_new([("me", [ME])], "etcd-cluster") else {
         panic!("it is new")
@@ -370,8 +373,7 @@ async fn refuses_to_join_with_etcds_texts() {
 #[tokio::test]
 async fn a_joining_member_needs_one_good_answer() {
     // No other member is reachable.
-    let (listener, silent) = bound().await;
-    drop(listener);
+    let silent = format!("http://127.0.0.1:{}", testkit::free_port());
     let (outcome, messages) = bootstrap_beside(&silent, "existing").await;
     assert_eq!(
         outcome.expect_err("no member responds"),

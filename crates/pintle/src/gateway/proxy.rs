@@ -216,9 +216,7 @@ mod tests {
     #[tokio::test]
     async fn forwards_both_ways_and_skips_endpoints_that_are_down() {
         let member = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
-        let gone = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
-        let gone_port = gone.local_addr().expect("the socket is bound").port();
-        drop(gone);
+        let gone_port = testkit::free_port();
         let port = member.local_addr().expect("the socket is bound").port();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
         let address = listener.local_addr().expect("the socket is bound");

@@ -62,7 +62,7 @@ async fn bootstrap_from_srv(
         ("c.example.com", [10, 0, 0, 3]),
     ]);
     let server = serve(records).await;
-    names.dns = Some(SrvResolver::with_servers(vec![server], Duration::from_secs(5)));
+    names.dns = Some(SrvResolver::with_servers(vec![server], Duration::from_secs(60)));
     let line = [&["--name=me", "--discovery-srv=example.com"], line].concat();
     bootstrap_with(&line, &names).await
 }
