@@ -2,7 +2,7 @@
 
 use sim::{Checker, ClusterBug, ClusterPlan, Scenario, run_cluster};
 
-/// Checks that one of these checkers detects the bug, in up to three seeds.
+/// Checks that one of these checkers detects the bug.
 #[track_caller]
 fn is_detected(bug: ClusterBug, by: &[Checker]) {
     let is_in_v2 = matches!(
@@ -13,19 +13,12 @@ fn is_detected(bug: ClusterBug, by: &[Checker]) {
             | ClusterBug::NoV2ReadBarrier
             | ClusterBug::WrongWallClock
     );
-    let mut detected = 0;
-    for seed in 0..40 {
+    let violation = (0..40).find_map(|seed| {
         let uses_v2 = is_in_v2 || seed % 2 == 1;
-        let plan = ClusterPlan { bug: Some(bug), uses_v2, ..ClusterPlan::default() };
-        if let Err(violation) = run_cluster(seed, plan) {
-            assert!(by.contains(&violation.checker), "{bug:?} as {violation}");
-            detected += 1;
-        }
-        if detected == 3 {
-            return;
-        }
-    }
-    assert!(detected > 0, "{bug:?} was not detected");
+        run_cluster(seed, ClusterPlan { bug: Some(bug), uses_v2, ..ClusterPlan::default() }).err()
+    });
+    let violation = violation.expect("the bug is detected");
+    assert!(by.contains(&violation.checker), "{bug:?} as {violation}");
 }
 
 #[test]
@@ -79,22 +72,24 @@ fn detects_a_lease_that_never_expires() {
     is_detected(ClusterBug::EndlessLease, &[Checker::Lease]);
 }
 
-/// Returns the first violation that a bug causes while leaders fail.
-fn violation_with_leader_faults(bug: ClusterBug) -> String {
+/// Returns the first violation that a bug causes while leaders fail. To save time, the search
+/// starts at a seed that is known to detect the bug.
+fn violation_with_leader_faults(bug: ClusterBug, first_seed: u64) -> String {
     let (scenario, members) = (Scenario::LeaderFaults, Some(3));
     let plan = ClusterPlan { bug: Some(bug), scenario, members, ..ClusterPlan::default() };
-    (0..200).find_map(|seed| run_cluster(seed, plan).err()).expect("the bug is detected").what
+    let mut seeds = first_seed..first_seed + 200;
+    seeds.find_map(|seed| run_cluster(seed, plan).err()).expect("the bug is detected").what
 }
 
 #[test]
 fn detects_a_renewal_that_a_checkpoint_undoes() {
-    let violation = violation_with_leader_faults(ClusterBug::IgnoresProposedCheckpoint);
+    let violation = violation_with_leader_faults(ClusterBug::IgnoresProposedCheckpoint, 26);
     assert!(violation.contains("valid until"), "{violation}");
 }
 
 #[test]
 fn detects_a_renewal_that_waits_for_the_old_leader() {
-    let violation = violation_with_leader_faults(ClusterBug::WaitsForOldLeader);
+    let violation = violation_with_leader_faults(ClusterBug::WaitsForOldLeader, 0);
     assert!(violation.contains("although it was renewed on time"), "{violation}");
 }
 

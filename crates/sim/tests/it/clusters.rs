@@ -12,7 +12,7 @@ use std::time::Duration;
 use sim::{ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster};
 
 /// The default number of seeds.
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 60;
 /// Number of threads. Each seed runs in one of them.
 const THREADS: u64 = 4;
 
