@@ -1,5 +1,5 @@
 // The Go programs that the end-to-end tests run beside ours: etcd 3.7.1, its tools, and bbolt's.
-// Built by .ci/run into target/peers/bin-3.7.1; go.sum pins every byte of them.
+// Built by .ci/install into target/peers/bin-3.7.1; go.sum pins every byte of them.
 module peers
 
 go 1.26

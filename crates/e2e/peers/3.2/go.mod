@@ -1,4 +1,4 @@
-// The newest etcd 3.2, with dependencies of its time. Built by .ci/run into
+// The newest etcd 3.2, with dependencies of its time. Built by .ci/install into
 // target/peers/bin-3.2.32; go.sum pins every byte of it.
 module peers/v32
 

@@ -1,4 +1,4 @@
-// The newest etcd 3.3 that can be had as a Go module, with dependencies of its time. `.ci/run` builds
+// The newest etcd 3.3 that can be had as a Go module, with dependencies of its time. `.ci/install` builds
 // it into target/peers/bin-3.3.27 where PINTLE_ALL_PEERS is set; go.sum pins every byte of it.
 module peers/v33
 

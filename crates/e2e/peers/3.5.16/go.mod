@@ -1,4 +1,4 @@
-// An etcd 3.5 of before 3.5.20: it leaves promoted learners as learners in its db file. `.ci/run`
+// An etcd 3.5 of before 3.5.20: it leaves promoted learners as learners in its db file. `.ci/install`
 // builds it into target/peers/bin-3.5.16 where PINTLE_ALL_PEERS is set; go.sum pins every byte.
 module peers/v3516
 

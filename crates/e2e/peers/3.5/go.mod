@@ -1,4 +1,4 @@
-// The newest etcd 3.5, which a member of 3.7 can join. Built by .ci/run into
+// The newest etcd 3.5, which a member of 3.7 can join. Built by .ci/install into
 // target/peers/bin-3.5.35; go.sum pins every byte of it.
 module peers/v35
 

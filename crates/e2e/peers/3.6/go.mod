@@ -1,4 +1,4 @@
-// The newest etcd 3.6, which can be in one cluster with 3.7. Built by .ci/run into
+// The newest etcd 3.6, which can be in one cluster with 3.7. Built by .ci/install into
 // target/peers/bin-3.6.16; go.sum pins every byte of it.
 module peers/v36
 

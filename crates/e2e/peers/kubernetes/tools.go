@@ -1,7 +1,10 @@
 //go:build tools
 
-// Package kubernetes names the program to build, so that go.mod keeps its version. It is never
+// Package kubernetes names the programs to build, so that go.mod keeps their versions. It is never
 // compiled itself.
 package kubernetes
 
-import _ "k8s.io/kubernetes/cmd/kube-apiserver"
+import (
+	_ "k8s.io/kubernetes/cmd/kube-apiserver"
+	_ "k8s.io/kubernetes/cmd/kubeadm"
+)
