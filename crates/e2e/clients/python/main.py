@@ -15,7 +15,7 @@ def show_error(label, call):
     try:
         show(label, "no error", call())
     except Exception as error:  # pylint: disable=broad-except
-        details = getattr(error, "details", lambda: error)()
+        details = error.details() if hasattr(error, "details") else error
         show(label, type(error).__name__, details)
 
 
