@@ -29,11 +29,16 @@ pub(super) fn build(release: &Release) -> anyhow::Result<()> {
 
 /// Builds a package. `packaging/linux/go.mod` has the version of nfpm.
 fn run_nfpm(release: &Release, tree: &Path, format: &str, time: i64) -> anyhow::Result<()> {
-    let mut go = Command::new("go");
-    go.current_dir(release.root.join("packaging/linux"));
-    go.args(["tool", "nfpm", "package", "--packager", format, "--target"]).arg(&release.output);
-    go.env("PINTLE_ARCHITECTURE", release.architecture.debian_name());
-    go.env("PINTLE_VERSION", &release.version);
+    let installed = release.root.join("target/tools/bin/nfpm");
+    let mut nfpm = Command::new(&installed);
+    if !installed.exists() {
+        nfpm = Command::new("go");
+        nfpm.args(["tool", "nfpm"]);
+    }
+    nfpm.current_dir(release.root.join("packaging/linux"));
+    nfpm.args(["package", "--packager", format, "--target"]).arg(&release.output);
+    nfpm.env("PINTLE_ARCHITECTURE", release.architecture.debian_name());
+    nfpm.env("PINTLE_VERSION", &release.version);
     // nfpm leaves out an empty dependency.
     let (deb, rpm) = match program::glibc_version(&release.program)? {
         Some(minor) => {
@@ -41,9 +46,9 @@ fn run_nfpm(release: &Release, tree: &Path, format: &str, time: i64) -> anyhow::
         }
         None => (String::new(), String::new()),
     };
-    go.env("PINTLE_LIBC_DEB", deb).env("PINTLE_LIBC_RPM", rpm);
-    go.env("PINTLE_TREE", tree).env("SOURCE_DATE_EPOCH", time.to_string());
-    run_command(&mut go)
+    nfpm.env("PINTLE_LIBC_DEB", deb).env("PINTLE_LIBC_RPM", rpm);
+    nfpm.env("PINTLE_TREE", tree).env("SOURCE_DATE_EPOCH", time.to_string());
+    run_command(&mut nfpm)
 }
 
 fn write_tarball(output: &Path, name: &str, time: i64) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! Client programs in Go, Python, Node and Rust print the same against pintle and etcd.
 //!
-//! `crates/e2e/clients/install.sh` builds them. They use puts, gets, txns, leases, watches, locks,
+//! `.ci/install` builds them. They use puts, gets, txns, leases, watches, locks,
 //! compactions and more through the client library of their language.
 
 use std::path::PathBuf;

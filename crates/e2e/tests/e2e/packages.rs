@@ -15,10 +15,7 @@ use testkit::require;
 
 /// Builds the packages from the program under test, in a new directory.
 fn packages() -> TempDir {
-    let mut nfpm = Command::new(e2e::in_path("go"));
-    nfpm.args(["tool", "nfpm", "--version"]).stdout(Stdio::null());
-    nfpm.current_dir(workspace_root().join("packaging/linux"));
-    require("nfpm", nfpm.status().is_ok_and(|status| status.success()));
+    require("nfpm", workspace_root().join("target/tools/bin/nfpm").exists());
     let output = TempDir::new("packages");
     let mut xtask = Command::new(e2e::xtask());
     xtask.args(["dist", "packages", "--program"]).arg(Server::pintle().path);

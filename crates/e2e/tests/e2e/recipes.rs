@@ -87,9 +87,8 @@ fn build_programs(pages: &[(String, Blocks)], address: &str, dir: &Path) {
         let client = e2e::workspace_root().join("crates/e2e/clients/go");
         std::fs::copy(client.join(file), source.join(file)).unwrap();
     }
-    let mut build = Command::new("go");
-    build.args(["build", "-trimpath", "-o", "../programs/go", "."]).current_dir(&source);
-    build.env("GOFLAGS", "-mod=readonly").env("CGO_ENABLED", "0");
+    let mut build = Command::new(e2e::workspace_root().join(".ci/go"));
+    build.args(["build", "-ldflags=-s -w", "-o", "../programs/go", "."]).current_dir(&source);
     let output = e2e::run(&mut build, "", dir).unwrap();
     assert_eq!(output.code, 0, "{}", output.stderr);
 }

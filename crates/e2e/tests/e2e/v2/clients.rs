@@ -1,7 +1,7 @@
 //! Client libraries and programs that use the v2 API.
 //!
 //! Test programs in Python, Java, Go and Bash print the same with three members of pintle and three
-//! of etcd 3.4. `crates/e2e/clients/install.sh` builds them.
+//! of etcd 3.4. `.ci/install` builds them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
