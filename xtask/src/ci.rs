@@ -24,6 +24,7 @@ const STEPS: &[(&str, Step)] = &[
     ("python", |ci| ci.lint("python")),
     ("go", |ci| ci.lint("go")),
     ("javascript", |ci| ci.lint("javascript")),
+    ("c", |ci| ci.lint("c")),
     ("deny", |ci| ci.tool("cargo-deny", "check bans licenses sources")),
     ("advisories", |ci| ci.advisories()),
     ("clippy", |ci| ci.cargo("clippy --workspace --all-targets --locked -- -D warnings")),

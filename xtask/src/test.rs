@@ -32,7 +32,7 @@ use crate::outcome::{Outcome, Prerequisites};
 /// Time limit of a test. It only ends tests that hang.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// Parts of the names of the longest tests. They start first, so that no run ends by waiting for one.
+/// Parts of the names of the longest tests. They start first, so that they overlap with the others.
 const LONGEST: [&str; 2] = ["patroni", "kube_apiserver"];
 
 /// The selection of tests.

@@ -12,7 +12,7 @@ pub(crate) struct TextFile {
 }
 
 /// Extensions of files that are written by hand. Expected outputs and fixtures are not checked.
-const KINDS: [&str; 8] = ["rs", "proto", "toml", "md", "yml", "yaml", "sh", "service"];
+const KINDS: [&str; 9] = ["rs", "c", "proto", "toml", "md", "yml", "yaml", "sh", "service"];
 
 /// Hidden directories that belong to the project.
 const DOTTED: [&str; 3] = [".cargo", ".ci", ".github"];
@@ -46,6 +46,8 @@ fn collect(dir: &Path, prefix: &str, files: &mut Vec<TextFile>) -> anyhow::Resul
 }
 
 fn is_text(path: &str) -> bool {
-    let extension = path.rsplit_once('.').map(|(_, extension)| extension);
-    extension.is_some_and(|extension| KINDS.contains(&extension)) || path == ".ci/run"
+    match Path::new(path).extension() {
+        Some(extension) => KINDS.iter().any(|kind| extension == *kind),
+        None => path.starts_with(".ci/"),
+    }
 }
