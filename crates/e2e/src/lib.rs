@@ -39,11 +39,12 @@
 //! | `PINTLE_ROUND_SEED` | repeats the one round that printed this seed | |
 //! | `PINTLE_ROUNDS` | number of rounds of the randomized tests | depends on the test |
 //!
-//! A long run of all tests: `PINTLE_ROUNDS=500 cargo test --release -p e2e -- --nocapture`.
+//! `docs/testing.md` has the long runs, and the faults that a test can ask of a [`Cluster`].
 //!
 //! Files in reading order: `server`, `member`, `command`, `grpc`, `rpc`, `requests`,
-//! `certificates`, `cluster`, `links`, `hosts`, `dns_server`, `collector`, `proxy`, `time`,
-//! `seeds`. The crate `testkit` has directories, ports and binaries.
+//! `certificates`, `cluster`, `slots`, `links`, `hosts`, `data_files`, `sync_faults`,
+//! `service_user`, `background_client`, `dns_server`, `collector`, `proxy`, `time`, `seeds`. The
+//! crate `testkit` has directories, ports and binaries.
 
 mod background_client;
 mod certificates;

@@ -3,8 +3,8 @@
 //! Other crates use it as a dev-dependency only (`cargo xtask tidy` checks this).
 //!
 //! A test that needs something besides the clone, such as etcd or root, is marked with
-//! `#[ignore = "needs etcd"]` and asks for it with [`require`] or a function that calls it. It never
-//! returns early, so it cannot pass without having run.
+//! `#[ignore = "needs etcd"]` and asks for it with [`require`] or a function that calls it. It
+//! never returns early, so it cannot pass without having run.
 //!
 //! | variable | meaning | default |
 //! |---|---|---|

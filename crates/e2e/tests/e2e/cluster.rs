@@ -1,6 +1,6 @@
 //! Clusters of several members.
 //!
-//! Long run: `PINTLE_ROUNDS=50 cargo test --release -p e2e cluster -- --nocapture`.
+//! Long run: `PINTLE_ROUNDS=50 cargo test --release -p e2e cluster -- --include-ignored`.
 
 mod bad_days;
 mod checker;

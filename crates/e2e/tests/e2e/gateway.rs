@@ -1,6 +1,6 @@
 //! The JSON gateway gives the same answers as etcd to valid and invalid requests.
 //!
-//! Long run: `PINTLE_ROUNDS=100 cargo test --release -p e2e gateway -- --nocapture`.
+//! Long run: `PINTLE_ROUNDS=100 cargo test --release -p e2e gateway -- --include-ignored`.
 
 pub(crate) mod generator;
 pub(crate) mod http;

@@ -1,6 +1,6 @@
 //! pintle and etcd alternate on one data directory.
 //!
-//! Long run: `PINTLE_ROUNDS=50 cargo test --release -p e2e handover -- --nocapture`.
+//! Long run: `PINTLE_ROUNDS=50 cargo test --release -p e2e handover -- --include-ignored`.
 
 use e2e::{Member, Server, TempDir};
 use env::Random;

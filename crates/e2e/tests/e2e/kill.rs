@@ -1,6 +1,6 @@
 //! Acknowledged writes survive a crash of the process, and revisions never go back.
 //!
-//! Long run: `PINTLE_ROUNDS=500 cargo test --release -p e2e kill -- --nocapture`.
+//! Long run: `PINTLE_ROUNDS=500 cargo test --release -p e2e kill -- --include-ignored`.
 
 use std::path::Path;
 

@@ -4,7 +4,7 @@
 //! log to [`state::State`]. Hashes that etcd returned in between are compared too, while
 //! compactions are still running.
 //!
-//! Long run: `PINTLE_ROUNDS=2000 cargo test --release -p e2e replay -- --nocapture`.
+//! Long run: `PINTLE_ROUNDS=2000 cargo test --release -p e2e replay -- --include-ignored`.
 
 mod state_machine;
 

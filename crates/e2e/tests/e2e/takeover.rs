@@ -2,7 +2,7 @@
 //! possible.
 //!
 //! All versions: `PINTLE_VERSIONS=3.2,3.3,3.4,3.5,3.6,3.7 cargo test -p e2e takeover --
-//! --nocapture`.
+//! --ignored`.
 
 pub(crate) mod documented_commands;
 
