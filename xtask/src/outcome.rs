@@ -3,8 +3,10 @@
 use std::process::ExitStatus;
 
 /// The prerequisites that may be missing even with `--require-all`, each with the reason.
-const MAY_BE_MISSING: [(&str, &str); 1] =
-    [("netem", "a kernel option; the links of other tests delay traffic without it")];
+const MAY_BE_MISSING: [(&str, &str); 2] = [
+    ("IPv6", "often turned off in containers"),
+    ("netem", "a kernel option; the links of other tests delay traffic without it"),
+];
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Outcome {
