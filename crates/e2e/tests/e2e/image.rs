@@ -226,9 +226,7 @@ fn prepare(test: &str) -> Option<(TempDir, Images)> {
 /// Builds the images of this program.
 fn build(pintle: &Server, output: &Path) {
     std::fs::create_dir_all(output).unwrap();
-    // Without debug information, a tenth of the file remains.
-    let program = output.join("pintle");
-    shell("strip -o \"$2\" \"$1\" || cp \"$1\" \"$2\"", &[&pintle.path, &program]);
+    let program = crate::packages::stripped(pintle, output);
     let mut command = Command::new(e2e::xtask());
     command.args(["dist", "image", "--program"]).arg(program).arg("--output").arg(output);
     let result = e2e::run(&mut command, "", output).unwrap();

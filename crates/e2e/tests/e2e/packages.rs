@@ -17,10 +17,18 @@ use testkit::require;
 fn packages() -> TempDir {
     require("nfpm", workspace_root().join("target/tools/bin/nfpm").exists());
     let output = TempDir::new("packages");
+    let input = TempDir::new("program");
     let mut xtask = Command::new(e2e::xtask());
-    xtask.args(["dist", "packages", "--program"]).arg(Server::pintle().path);
+    xtask.args(["dist", "packages", "--program"]).arg(stripped(&Server::pintle(), input.path()));
     run(xtask.arg("--output").arg(output.path()));
     output
+}
+
+/// Copies a server into a directory without its debug information, which takes long to compress.
+pub(crate) fn stripped(server: &Server, directory: &Path) -> PathBuf {
+    let copy = directory.join("pintle");
+    run(Command::new("strip").arg("-o").arg(&copy).arg(&server.path));
+    copy
 }
 
 /// Returns the only file in a directory whose name has this beginning and end.
