@@ -26,23 +26,10 @@ mod watch_client;
 
 use std::time::Duration;
 
-use e2e::{Cluster, Rpc};
-
 /// Short elections, which a busy machine can also cause. A test that needs its leader to stay uses
-/// [`Cluster::start_with_stable_leader`].
+/// `Cluster::start_with_stable_leader`.
 const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 
 /// Longest time without writes if nobody waits for the election timeout of
-/// [`Cluster::start_with_stable_leader`], which is 30 s.
+/// `Cluster::start_with_stable_leader`, which is 30 s.
 const MAX_GAP: Duration = Duration::from_secs(10);
-
-/// Sends a request until it succeeds, as a client does during an election. It may be applied twice.
-#[track_caller]
-pub(crate) fn call_until_ok<R: Rpc>(cluster: &Cluster, at: usize, request: &R) -> R::Reply {
-    let mut error = None;
-    let call = || cluster.call(at, request).map_err(|status| error = Some(status)).ok();
-    let Some(reply) = e2e::wait_until(Duration::from_secs(90), call) else {
-        panic!("{} keeps failing at m{at}: {error:?}", R::PATH);
-    };
-    reply
-}

@@ -12,7 +12,7 @@ use proto::etcdserverpb::{
     PutRequest, RangeRequest,
 };
 
-use super::{FLAGS, call_until_ok};
+use super::FLAGS;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Flags of members whose attempts are expected to fail.
@@ -101,9 +101,9 @@ fn pintle_and_etcd_bootstrap_from_a_discovery_service() {
         assert_eq!(names, ["m0", "m1", "m2"]);
         let (key_of_ours, value) = (Bytes::from_static(b"k"), Bytes::from_static(b"v"));
         let put = PutRequest { key: key_of_ours.clone(), value, ..PutRequest::default() };
-        call_until_ok(&cluster, 0, &put);
+        cluster.call_until_ok(0, &put).unwrap();
         let get = RangeRequest { key: key_of_ours, ..RangeRequest::default() };
-        assert_eq!(call_until_ok(&cluster, 2, &get).kvs.len(), 1);
+        assert_eq!(cluster.call_until_ok(2, &get).unwrap().kvs.len(), 1);
         cluster.check_equal_hashes().unwrap();
         // All three are registered by their IDs.
         for member in &members {
@@ -156,7 +156,9 @@ fn members_bootstrap_from_dns_srv_records() {
         assert_eq!(srv_queries(true) > 0, at == tcp_member, "m{at}: {:?}", dns.queries());
     }
     let value = Bytes::from_static(b"v");
-    call_until_ok(&cluster, 0, &PutRequest { key: value.clone(), value, ..PutRequest::default() });
+    cluster
+        .call_until_ok(0, &PutRequest { key: value.clone(), value, ..PutRequest::default() })
+        .unwrap();
     cluster.check_equal_hashes().unwrap();
 }
 
@@ -306,7 +308,7 @@ fn members_bootstrap_from_a_discovery_service_over_mutual_tls() {
             );
             let cluster = cluster.unwrap();
             let key = Bytes::from_static(b"k");
-            call_until_ok(&cluster, 0, &PutRequest { key, ..PutRequest::default() });
+            cluster.call_until_ok(0, &PutRequest { key, ..PutRequest::default() }).unwrap();
             cluster.check_equal_hashes().unwrap();
         };
         start_cluster("e2e", &[]);

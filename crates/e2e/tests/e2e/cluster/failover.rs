@@ -6,7 +6,7 @@ use e2e::{Cluster, GrpcClient, Server, Status, streams};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 
-use super::{MAX_GAP, call_until_ok};
+use super::MAX_GAP;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,7 +31,7 @@ fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)
     let begun = e2e::now();
     end_leader(&mut cluster, old);
     let new = cluster.wait_for_leader().unwrap();
-    call_until_ok(&cluster, new, &PutRequest { key: "k".into(), ..PutRequest::default() });
+    cluster.call_until_ok(new, &PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
     let gap = e2e::now() - begun;
     assert!(gap < MAX_GAP, "no writes for {gap:?}");
 }
@@ -58,7 +58,7 @@ fn watches_that_require_a_leader_are_refused_after_an_election_timeout() {
     cluster.move_leader(0).unwrap();
     let begun = e2e::now();
     // The read shows that the member has a leader after `begun`.
-    call_until_ok(&cluster, 2, &e2e::all_keys(0));
+    cluster.call_until_ok(2, &e2e::all_keys(0)).unwrap();
     cluster.kill(1).unwrap();
     cluster.kill(0).unwrap();
     let refused = e2e::wait_until(TIMEOUT, || watch_requiring_leader(&cluster, 2).err());

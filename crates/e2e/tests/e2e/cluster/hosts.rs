@@ -11,9 +11,9 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
+use super::FLAGS;
 use super::load::Load;
 use super::random_faults::{FaultInjector, HOST_FAULTS, SNAPSHOT_FLAGS};
-use super::{FLAGS, call_until_ok};
 
 #[test]
 #[ignore = "needs network namespaces"]
@@ -195,7 +195,7 @@ fn write_until_exit(cluster: &mut Cluster, full: usize) -> usize {
     let small = PutRequest { key: "big".into(), ..PutRequest::default() };
     let others: Vec<_> = (0..cluster.size()).filter(|at| *at != full).collect();
     let leader = cluster.wait_for_leader_among(&others).unwrap();
-    call_until_ok(cluster, leader, &small);
+    cluster.call_until_ok(leader, &small).unwrap();
     acknowledged << 20
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server, reply_within};
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 
-use super::{FLAGS, call_until_ok};
+use super::FLAGS;
 
 /// A hundred renewal intervals. The simulation checks the exact lifetimes.
 const TTL: i64 = 10;
@@ -36,11 +36,12 @@ fn outlive_leader(fail: MemberAction, repair: MemberAction) {
     let leader = cluster.wait_for_leader().unwrap();
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     let [_renewals, abandoned] = ["renewed", "abandoned"].map(|key| {
-        let lease = call_until_ok(&cluster, leader, &LeaseGrantRequest { ttl: TTL, id: 0 }).id;
+        let lease =
+            cluster.call_until_ok(leader, &LeaseGrantRequest { ttl: TTL, id: 0 }).unwrap().id;
         let renewals = followers
             .map(|at| cluster.runtime().spawn(keep_alive(cluster.member(at).address(), lease)));
         let put = PutRequest { key: key.into(), lease, ..PutRequest::default() };
-        call_until_ok(&cluster, leader, &put);
+        cluster.call_until_ok(leader, &put).unwrap();
         renewals
     });
 
@@ -70,6 +71,9 @@ async fn keep_alive(address: SocketAddr, id: i64) {
 }
 
 fn exists(cluster: &Cluster, at: usize, key: &'static str) -> bool {
-    call_until_ok(cluster, at, &RangeRequest { key: key.into(), ..RangeRequest::default() }).count
+    cluster
+        .call_until_ok(at, &RangeRequest { key: key.into(), ..RangeRequest::default() })
+        .unwrap()
+        .count
         == 1
 }

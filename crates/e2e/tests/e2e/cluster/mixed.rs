@@ -3,9 +3,9 @@
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
+use super::FLAGS;
 use super::load::Load;
 use super::membership::newest_snapshot;
-use super::{FLAGS, call_until_ok};
 
 const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=false"];
 
@@ -190,7 +190,7 @@ fn values_of_a_megabyte_are_replicated_to_etcd() {
         cluster.move_leader(leader).unwrap();
         for at in 0..cluster.size() {
             let (key, value) = (format!("{leader}-{at}").into(), vec![7; 1 << 20].into());
-            call_until_ok(&cluster, at, &PutRequest { key, value, ..PutRequest::default() });
+            cluster.call_until_ok(at, &PutRequest { key, value, ..PutRequest::default() }).unwrap();
         }
         cluster.check_equal_hashes().unwrap();
     }

@@ -26,8 +26,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::call_until_ok;
-
 /// The election timeout keeps the times below far apart. Calls that are answered at once wait for
 /// no sync and no costly hash.
 const FLAGS: [&str; 3] = ["--election-timeout=2500", "--unsafe-no-fsync", "--bcrypt-cost=4"];
@@ -107,7 +105,7 @@ fn answers_without_quorum(server: &Server) -> Vec<String> {
     cluster.call(leader, &grant).unwrap();
     let survivor = (leader + 1) % 3;
     // The survivor has the lease after this read.
-    call_until_ok(&cluster, survivor, &e2e::all_keys(0));
+    cluster.call_until_ok(survivor, &e2e::all_keys(0)).unwrap();
     cluster.check_equal_hashes().unwrap();
     // etcd raises it some seconds after the start.
     let has_current_storage =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::{FLAGS, call_until_ok};
+use super::FLAGS;
 
 const READS: usize = 64;
 
@@ -24,7 +24,7 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
         let leader = cluster.wait_for_leader().unwrap();
         for _ in 0..60 {
             let put = PutRequest { key: "stale".into(), ..PutRequest::default() };
-            call_until_ok(&cluster, leader, &put);
+            cluster.call_until_ok(leader, &put).unwrap();
         }
         let written = cluster.revision(leader).unwrap();
         let reads: Vec<_> =

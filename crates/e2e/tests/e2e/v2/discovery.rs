@@ -8,7 +8,6 @@ use e2e::{Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, free_
 use proto::etcdserverpb::{MemberListRequest, PutRequest};
 
 use super::server::{FLAGS, get};
-use crate::cluster::call_until_ok;
 use crate::cluster::discovery::{LATE_PEER_URL, start_late_member};
 use crate::gateway::http::{Connection, HttpRequest};
 
@@ -83,8 +82,8 @@ fn pintle_and_etcd_bootstrap_from_each_others_v2_keys() {
             Cluster::start_with_v2_discovery("bootstrapped", &servers, &MEMBER_FLAGS, &url)
                 .unwrap();
         // After this read, the member has the names of all others.
-        call_until_ok(&cluster, 0, &e2e::all_keys(0));
-        let members = call_until_ok(&cluster, 0, &MemberListRequest::default()).members;
+        cluster.call_until_ok(0, &e2e::all_keys(0)).unwrap();
+        let members = cluster.call_until_ok(0, &MemberListRequest::default()).unwrap().members;
         let mut registered: Vec<_> = members
             .iter()
             .map(|it| (format!("{:x}", it.id), format!("{}={}", it.name, it.peer_urls[0])))
@@ -93,7 +92,7 @@ fn pintle_and_etcd_bootstrap_from_each_others_v2_keys() {
         assert_eq!(registered.len(), 3);
         assert_eq!(service.members("t"), registered);
         let key = bytes::Bytes::from_static(b"k");
-        call_until_ok(&cluster, 0, &PutRequest { key, ..PutRequest::default() });
+        cluster.call_until_ok(0, &PutRequest { key, ..PutRequest::default() }).unwrap();
         cluster.check_equal_hashes().unwrap();
         let refused = service.run_refused(servers[0], &url, &[]);
         assert_eq!(refused.code, 1, "{}", refused.stderr);

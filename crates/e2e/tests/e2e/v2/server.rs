@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use e2e::{Cluster, Server};
 
-use crate::cluster::call_until_ok;
 use crate::gateway::http::{Connection, HttpRequest, Reply};
 
 /// Elections are short, membership may change without a waiting time, and writes wait for no sync.
@@ -127,7 +126,7 @@ impl V2Cluster {
         }
         // Unlike a read of the v2 API, this one needs no password, whose check is slow.
         for at in 0..self.size() {
-            call_until_ok(&self.cluster, at, &e2e::all_keys(0));
+            self.cluster.call_until_ok(at, &e2e::all_keys(0)).unwrap();
         }
     }
 
