@@ -21,7 +21,7 @@ use crate::outcome::Prerequisites;
 const USAGE: &str = "\
 usage: cargo xtask <task>
 
-  test [--ignored] [FILTER...]
+  test [--ignored] [--require-all] [FILTER...]
                       run the tests that need only this repository, or with --ignored those that
                       need outside programs or root; a filter is a part of 'CRATE TEST'
   ci [--require-all] [STEP...]
@@ -67,7 +67,9 @@ fn run() -> anyhow::Result<()> {
                 dist.part = Some(name.string()?);
             }
             Arg::Long("ignored") if is("test") => ignored = true,
-            Arg::Long("require-all") if is("ci") => prerequisites = Prerequisites::Required,
+            Arg::Long("require-all") if is("test") || is("ci") => {
+                prerequisites = Prerequisites::Required
+            }
             Arg::Long("check") => check = true,
             Arg::Long("program") if is("dist") => dist.program = Some(parser.value()?.into()),
             Arg::Long("target") if is("dist") => dist.target = Some(parser.value()?.string()?),

@@ -55,12 +55,14 @@ pub(crate) fn run(root: &Path, options: &Options) -> anyhow::Result<()> {
 /// Builds and runs the tests. Prints the output of each one that fails.
 pub(crate) fn run_tests(root: &Path, options: &Options) -> anyhow::Result<Report> {
     let catalog = Catalog::build(root)?;
+    for filter in &options.filters {
+        let is_used = catalog.tests.iter().any(|test| test.full_name().contains(filter));
+        ensure!(is_used, "no name of a test contains {filter:?}");
+    }
     let mut report = Report::default();
     let selected = select(&catalog.tests, options, &mut report);
-    ensure!(
-        !selected.is_empty(),
-        "no test to run; --ignored runs those with prerequisites\n{report}"
-    );
+    let hint = if options.ignored { "without" } else { "with" };
+    ensure!(!selected.is_empty(), "no test to run: try {hint} --ignored\n{report}");
     if !options.ignored && options.filters.is_empty() {
         run_doc_tests(root, &mut report)?;
     }

@@ -39,7 +39,7 @@ impl Catalog {
     pub(super) fn build(root: &Path) -> anyhow::Result<Self> {
         let mut build = cargo(root, "test --workspace --locked --tests --no-run");
         let messages = output_of(build.arg("--message-format=json-render-diagnostics"))?;
-        let mut server = std::env::var_os("PINTLE_BIN").map(std::path::absolute).transpose()?;
+        let mut server = std::env::var_os("PINTLE_BIN").map(PathBuf::from);
         let mut tests = Vec::new();
         for line in messages.lines() {
             let message: Value =

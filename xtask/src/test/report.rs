@@ -49,6 +49,9 @@ impl fmt::Display for Report {
         for (reason, names) in &self.skipped {
             writeln!(f, "\n{} skipped, {reason}:\n  {}", names.len(), names.join("\n  "))?;
         }
+        if !self.skipped.is_empty() {
+            writeln!(f, "\nTo run skipped tests, see docs/testing.md.")?;
+        }
         let mut slowest: Vec<_> = self.passed.iter().collect();
         slowest.sort_by_key(|(_, duration)| Reverse(*duration));
         if !slowest.is_empty() {
@@ -83,7 +86,8 @@ mod tests {
         assert!(next.check().is_ok());
         report.continue_with(next);
         assert!(report.check().is_err());
-        let expected = "\n1 skipped, missing: root:\n  c\n\nslowest:\n    2.0 s  b\n\n\
+        let expected = "\n1 skipped, missing: root:\n  c\n\n\
+            To run skipped tests, see docs/testing.md.\n\nslowest:\n    2.0 s  b\n\n\
             FAILED a: signal 9\ntests: 1 passed, 1 failed, 1 skipped\n";
         assert_eq!(report.to_string(), expected);
     }
