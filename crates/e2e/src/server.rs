@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-use testkit::{etcd_binary, require, workspace_root};
+use testkit::{configured_path, etcd_binary, require, workspace_root};
 
 /// A server program: pintle, or an etcd to compare it with.
 #[derive(Debug, Clone)]
@@ -40,10 +40,8 @@ impl Server {
             7 => return Self::etcd(),
             _ => panic!("the tests know etcd 3.2 to 3.7, not 3.{minor}"),
         };
-        let path = match std::env::var_os(format!("PINTLE_PEER_3_{minor}")) {
-            Some(path) => PathBuf::from(path),
-            None => workspace_root().join("target/peers").join(dir).join("etcd"),
-        };
+        let default = PathBuf::from_iter(["target/peers", dir, "etcd"]);
+        let path = configured_path(&format!("PINTLE_PEER_3_{minor}"), default);
         require(name, path.is_file());
         Self { name, path }
     }
@@ -64,7 +62,7 @@ pub fn xtask() -> PathBuf {
 /// in the target directory and profile of the running test.
 fn own_program(package: &str, variable: &str) -> PathBuf {
     if let Some(path) = std::env::var_os(variable) {
-        return PathBuf::from(path);
+        return workspace_root().join(path);
     }
     let test = std::env::current_exe().expect("the path of the test binary is known");
     // target/<profile>/deps/e2e-<hash>

@@ -1,6 +1,6 @@
 //! Outside programs that `.ci/install` provides. A missing one ends the test.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::{require, required, workspace_root};
 
@@ -18,11 +18,7 @@ pub fn kubernetes_binary(name: &str) -> PathBuf {
 /// Looks in the directory that the environment variable names, by default in
 /// `target/peers/DEFAULT`.
 fn binary(name: &str, variable: &str, default: &str) -> PathBuf {
-    let directory = match std::env::var_os(variable) {
-        Some(directory) => PathBuf::from(directory),
-        None => workspace_root().join("target/peers").join(default),
-    };
-    let path = directory.join(name);
+    let path = configured_path(variable, Path::new("target/peers").join(default)).join(name);
     require(name, path.is_file());
     path
 }
@@ -34,4 +30,10 @@ pub fn in_path(name: &str) -> PathBuf {
     let tools = workspace_root().join("target/tools/bin");
     let directories = std::iter::once(tools).chain(std::env::split_paths(&variable));
     required(name, directories.map(|directory| directory.join(name)).find(|path| path.is_file()))
+}
+
+/// Returns the path in an environment variable, or else `default`. Relative paths start at the root
+/// of the workspace, not in the directory of the crate, where tests run.
+pub fn configured_path(variable: &str, default: impl Into<PathBuf>) -> PathBuf {
+    workspace_root().join(std::env::var_os(variable).map_or_else(|| default.into(), PathBuf::from))
 }

@@ -21,7 +21,7 @@ mod temp_dir;
 
 use std::path::{Path, PathBuf};
 
-pub use binaries::{etcd_binary, in_path, kubernetes_binary};
+pub use binaries::{configured_path, etcd_binary, in_path, kubernetes_binary};
 pub use fixtures::{ETCD_DATA, unpack_fixture};
 pub use ports::free_port;
 pub use prerequisites::{require, required};

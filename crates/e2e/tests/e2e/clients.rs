@@ -74,10 +74,7 @@ fn rust_client_prints_the_same() {
 
 /// Returns the folder of the installed clients. The test needs this one.
 pub(crate) fn find_client(name: &str) -> PathBuf {
-    let folder = match std::env::var_os("PINTLE_CLIENTS") {
-        Some(folder) => PathBuf::from(folder),
-        None => e2e::workspace_root().join("target/clients"),
-    };
+    let folder = testkit::configured_path("PINTLE_CLIENTS", "target/clients");
     let is_installed = folder.join(format!("{name}.done")).exists();
     testkit::require(&format!("the client {name}"), is_installed);
     folder

@@ -57,10 +57,7 @@ struct Debian {
 
 impl Debian {
     fn new(name: &str) -> Self {
-        let original = match std::env::var_os("PINTLE_DEBIAN_ROOT") {
-            Some(directory) => PathBuf::from(directory),
-            None => workspace_root().join("target/debian-root"),
-        };
+        let original = testkit::configured_path("PINTLE_DEBIAN_ROOT", "target/debian-root");
         require("root", rustix::process::geteuid().is_root());
         require("a Debian system", original.exists());
         let packages = packages();
