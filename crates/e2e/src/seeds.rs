@@ -12,7 +12,9 @@ pub fn seed(test: &str) -> u64 {
 
 /// Returns the number of rounds of a test: `PINTLE_ROUNDS`, or `default`.
 pub fn rounds(default: u64) -> u64 {
-    number("PINTLE_ROUNDS").unwrap_or(default)
+    let rounds = number("PINTLE_ROUNDS");
+    assert_ne!(rounds, Some(0), "PINTLE_ROUNDS=0 would test nothing");
+    rounds.unwrap_or(default)
 }
 
 /// Returns a seed for each round of a test, and prints it when the round starts.

@@ -26,6 +26,7 @@ const START: &str = "set -e
     exec unshare --root=\"$root\" --wd=\"$directory\" --setgid=0 --setuid=1001 \"$@\"";
 
 #[test]
+#[ignore = "needs BusyBox"]
 fn the_parts_of_an_image_belong_together_and_a_second_build_gives_the_same() {
     let pintle = Server::pintle();
     let dir = TempDir::new("image-parts");
@@ -46,7 +47,7 @@ fn the_parts_of_an_image_belong_together_and_a_second_build_gives_the_same() {
         check_parts(&image);
         names.push(name);
     }
-    assert!(!names.is_empty());
+    assert_eq!(names.len(), 2, "{names:?}");
 }
 
 /// Checks the digests and sizes in the files of an image, and that Docker's manifest names the same
@@ -225,6 +226,7 @@ fn prepare(test: &str) -> Option<(TempDir, Images)> {
 
 /// Builds the images of this program.
 fn build(pintle: &Server, output: &Path) {
+    e2e::in_path("busybox");
     std::fs::create_dir_all(output).unwrap();
     let program = crate::packages::stripped(pintle, output);
     let mut command = Command::new(e2e::xtask());

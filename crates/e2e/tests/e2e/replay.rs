@@ -41,6 +41,7 @@ type Hashes = HashMap<u64, Vec<HashKvResponse>>;
 fn replay(etcd: &Server, seed: u64) {
     let temp_dir = TempDir::new("replay");
     let hashes = run_requests(etcd, temp_dir.path(), seed);
+    assert!(!hashes.is_empty(), "seed {seed}: etcd has returned no hash");
     let theirs = temp_dir.join("data/member/snap/db");
     let ours = temp_dir.join("db");
     let mut state_machine = StateMachine::open(&ours, Random::new(seed));

@@ -88,10 +88,10 @@ fn writes_continue_with_packet_loss_and_low_bandwidth() {
 #[ignore = "needs netem"]
 fn writes_continue_with_delayed_packets() {
     let pintle = Server::pintle();
-    testkit::require("netem", has_netem());
     if !e2e::rerun_in_namespaces("cluster::hosts::writes_continue_with_delayed_packets", &pintle) {
         return;
     }
+    testkit::require("netem", has_netem());
     let cluster = Cluster::start_on_hosts("hosts-delay", &[&pintle; 3], &FLAGS).unwrap();
     let hosts = cluster.hosts().expect("the cluster was started on hosts");
     for seed in e2e::round_seeds("cluster hosts delay", 1) {
@@ -110,7 +110,6 @@ fn writes_continue_with_delayed_packets() {
 /// Returns whether the kernel can delay packets in a new network namespace.
 fn has_netem() -> bool {
     let mut command = Command::new("unshare");
-    command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));
     command.args("--net tc qdisc add dev lo root netem delay 1ms".split(' '));
     command.status().is_ok_and(|status| status.success())
 }
