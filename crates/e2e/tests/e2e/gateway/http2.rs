@@ -34,7 +34,9 @@ impl Http2 {
 
     async fn post(&mut self, path: &str, body: String) -> (u16, Value) {
         let (response, mut stream) = self.start_request(path).await;
-        stream.send_data(Bytes::from(body), true).unwrap();
+        // This fails if the server has already answered and closed the stream, as it may for an
+        // unknown path (RFC 9113, section 8.1). The response shows any other cause.
+        let _ = stream.send_data(Bytes::from(body), true);
         let response =
             timeout(TIMEOUT, response).await.expect("a response arrives in time").unwrap();
         let status = response.status().as_u16();
