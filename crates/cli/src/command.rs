@@ -33,7 +33,7 @@ pub enum Parsed {
 }
 
 /// A flag that every command has.
-static HELP: Flag = flag("help", FlagKind::Bool, "", "");
+static HELP: Flag = flag("help", FlagKind::Bool, "", "explain this command");
 
 /// Returns the name that the program was called by, without its path: `etcd` or `pintle`.
 pub fn program_name() -> String {
@@ -68,10 +68,10 @@ impl Command {
     fn group_usage(&self, program: &str) -> String {
         let Self { group, name, short, .. } = self;
         format!(
-            "{group} related command\n\nUsage:\n  {program} {group} [command]\n\n\
+            "Usage:\n  {program} {group} [command]\n\n\
              Available Commands:\n  {name:11} {short}\n\n\
-             Flags:\n  -h, --help   help for {group}\n\n\
-             Use \"{program} {group} [command] --help\" for more information about a command.\n"
+             Flags:\n  -h, --help   explain this command\n\n\
+             See \"{program} {group} [command] --help\" for its flags.\n"
         )
     }
 
@@ -80,7 +80,7 @@ impl Command {
         let Self { group, name, .. } = self;
         let mut rows: Vec<_> =
             self.flags.iter().map(|flag| (flag.name, flag.usage_columns())).collect();
-        rows.push((HELP.name, ("  -h, --help".to_owned(), format!("help for {name}"))));
+        rows.push((HELP.name, ("  -h, --help".to_owned(), HELP.usage.to_owned())));
         rows.sort_by_key(|(name, _)| *name);
         let width = rows.iter().map(|(_, (left, _))| left.len()).max().unwrap_or_default();
         let mut text = format!("Usage:\n  {program} {group} {name} [flags]\n\nFlags:\n");
@@ -188,7 +188,7 @@ mod tests {
         short: "start the gateway",
         flags: &[
             flag("endpoints", FlagKind::List, "127.0.0.1:2379", "comma separated endpoints"),
-            flag("insecure-discovery", FlagKind::Bool, "", "accept insecure SRV records"),
+            flag("insecure-discovery", FlagKind::Bool, "", "also use records without TLS"),
             flag("listen-addr", FlagKind::Text, "127.0.0.1:23790", "listen address"),
             flag("retry-delay", FlagKind::Duration, "1m0s", "delay before a retry"),
         ],
@@ -271,8 +271,8 @@ mod tests {
             "Usage:\n  etcd gateway start [flags]\n\nFlags:\n\
              \x20     --endpoints strings      comma separated endpoints \
              (default [127.0.0.1:2379])\n\
-             \x20 -h, --help                   help for start\n\
-             \x20     --insecure-discovery     accept insecure SRV records\n\
+             \x20 -h, --help                   explain this command\n\
+             \x20     --insecure-discovery     also use records without TLS\n\
              \x20     --listen-addr string     listen address (default \"127.0.0.1:23790\")\n\
              \x20     --retry-delay duration   delay before a retry (default 1m0s)\n"
         );

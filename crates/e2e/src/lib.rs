@@ -84,6 +84,7 @@ pub use seeds::{round_seeds, rounds, seed};
 pub use server::{Server, xtask};
 pub use service_user::ServiceUser;
 pub use testkit::{
-    TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_examples, workspace_root,
+    TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_descriptions,
+    workspace_root,
 };
 pub use time::{now, sleep, wait_until};

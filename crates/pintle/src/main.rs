@@ -46,7 +46,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments: Vec<_> = std::env::args_os().collect();
+    let arguments = programs::resolve_aliases(std::env::args_os().collect());
     if let Some(exit_code) = programs::run(&arguments) {
         return exit_code;
     }

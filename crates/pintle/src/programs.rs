@@ -10,9 +10,25 @@ use std::sync::Arc;
 use env::RealClock;
 
 use crate::logging::{LogConfig, Logger};
+use crate::run::print;
 
 /// The names under which `pintle install-links` installs the program.
 const LINKS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
+const LINKS_USAGE: &str = "usage: pintle install-links DIR\n";
+
+/// Replaces the commands `help` and `version` by their flags: `pintle help ctl get` becomes
+/// `pintle ctl get --help`. The client and the offline tool have such commands themselves.
+pub(crate) fn resolve_aliases(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let flag = match arguments.get(1).and_then(|command| command.to_str()) {
+        _ if matches!(cli::program_name().as_str(), "etcdctl" | "etcdutl") => return arguments,
+        Some("help") => "--help",
+        Some("version") => "--version",
+        _ => return arguments,
+    };
+    arguments.remove(1);
+    arguments.push(flag.into());
+    arguments
+}
 
 /// Runs the client or the offline tool, if `arguments` (with the program's name) ask for it.
 pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
@@ -46,8 +62,12 @@ fn run_utl(arguments: &[OsString]) -> ExitCode {
 fn install_links(arguments: &[OsString]) -> ExitCode {
     let directory = match arguments {
         [directory] if !directory.as_encoded_bytes().starts_with(b"-") => Path::new(directory),
+        [flag] if flag == "--help" => {
+            print(LINKS_USAGE);
+            return ExitCode::SUCCESS;
+        }
         _ => {
-            eprintln!("usage: pintle install-links DIR");
+            eprint!("{LINKS_USAGE}");
             return ExitCode::from(2);
         }
     };

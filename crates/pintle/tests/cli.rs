@@ -48,11 +48,21 @@ fn version_prints_etcds_four_lines_and_ours() {
     let text = text(&output.stdout);
     assert!(text.starts_with("etcd Version: 3.7.1\nGit SHA: "), "{text}");
     assert_eq!(text.lines().count(), 5);
+    assert_eq!(run(&["version"], &[]), output);
+}
+
+#[test]
+fn help_explains_a_command() {
+    for command in [&["ctl", "get"][..], &["utl"], &["gateway", "start"], &["install-links"]] {
+        let output = run(&[&["help"], command].concat(), &[]);
+        assert_eq!(output.status.code(), Some(0));
+        assert!(text(&output.stdout).contains(&command.join(" ")), "{output:?}");
+    }
 }
 
 #[test]
 fn help_prints_the_usage_to_stderr_and_the_flags_to_stdout() {
-    for flag in ["-h", "--help", "-help"] {
+    for flag in ["-h", "--help", "-help", "help"] {
         let output = run(&[flag], &[]);
         assert_eq!(output.status.code(), Some(0));
         assert!(text(&output.stderr).starts_with("Usage:\n"));

@@ -15,6 +15,7 @@
 
 mod binaries;
 mod fixtures;
+mod help;
 mod ports;
 mod prerequisites;
 mod temp_dir;
@@ -23,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 pub use binaries::{configured_path, etcd_binary, in_path, kubernetes_binary};
 pub use fixtures::{ETCD_DATA, unpack_fixture};
+pub use help::without_descriptions;
 pub use ports::free_port;
 pub use prerequisites::{require, required};
 pub use temp_dir::TempDir;
@@ -30,13 +32,4 @@ pub use temp_dir::TempDir;
 /// Returns the root directory of the workspace.
 pub fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-/// Returns a help text without its section of examples, which are not those of etcd's programs.
-pub fn without_examples(help: &str) -> String {
-    let Some((before, examples)) = help.split_once("\n\nExamples:\n") else {
-        return help.to_owned();
-    };
-    let (_, after) = examples.split_once("\n\n").unwrap_or_default();
-    format!("{before}\n\n{after}")
 }

@@ -38,9 +38,7 @@ impl<R: 'static> Program<R> {
         text.push_str(&self.command_lists(command));
         text.push_str(&self.flag_lists(path, command));
         if !command.commands.is_empty() {
-            text.push_str(&format!(
-                "\n\nUse \"{full_name} [command] --help\" for more information about a command."
-            ));
+            text.push_str(&format!("\n\nSee \"{full_name} [command] --help\" for its flags."));
         }
         text.push('\n');
         text
@@ -87,8 +85,7 @@ impl<R: 'static> Program<R> {
         let mut inherited: Vec<_> = inherited.into_iter().map(columns).collect();
         let mut own: Vec<_> = own.into_iter().map(columns).collect();
         if !is_root || self.shows_global_flags {
-            let name = command.name();
-            own.push((HELP.name, ("  -h, --help".to_owned(), format!("help for {name}"))));
+            own.push((HELP.name, ("  -h, --help".to_owned(), HELP.usage.to_owned())));
         }
         let global = self.global_flags.iter().map(columns);
         let mut text = String::new();

@@ -214,7 +214,7 @@ fn the_help_has_the_layout_of_cobra() {
                    Examples:\n  tool get color\n\n\
                    Keys\n  get         Gets a key\n  lease       Lease related commands\n\n\
                    Other\n  help        Help about any command\n  shell       For a shell\n\n\
-                   Use \"tool [command] --help\" for more information about a command.\n\
+                   See \"tool [command] --help\" for its flags.\n\
                    See `tool options`.\n";
     for line in ["--help", "-h", "help", "--debug"] {
         assert_eq!(help(line), program, "{line}");
@@ -222,7 +222,7 @@ fn the_help_has_the_layout_of_cobra() {
     let get = "Gets a key\n\nUsage:\n  tool get [options] <key> [flags]\n\nExamples:\n\
                \x20 tool get color\n\
                \x20 tool get --prefix 'my services'  # all with this prefix\n\nFlags:\n\
-               \x20 -h, --help        help for get\n\
+               \x20 -h, --help        explain this command\n\
                \x20     --limit int   Maximum number of results\n\
                \x20 -p, --prefix      Get keys with matching prefix\n\
                See `tool options`.\n";
@@ -232,8 +232,8 @@ fn the_help_has_the_layout_of_cobra() {
     let lease = "Lease related commands\n\nUsage:\n  tool lease [command]\n\n\
                  Examples:\n  tool lease grant 30 --id 1\n  tool lease list             # all\n\n\
                  Available Commands:\n  grant       Creates\n  list        Lists\n\n\
-                 Flags:\n  -h, --help   help for lease\n\n\
-                 Use \"tool lease [command] --help\" for more information about a command.\n\
+                 Flags:\n  -h, --help   explain this command\n\n\
+                 See \"tool lease [command] --help\" for its flags.\n\
                  See `tool options`.\n";
     for line in ["lease", "lease nosuch", "help lease nosuch"] {
         assert_eq!(help(line), lease, "{line}");
@@ -264,13 +264,13 @@ fn the_help_may_list_global_flags() {
     assert_eq!(
         help(&[]),
         "Usage:\n  tool [command]\n\nAvailable Commands:\n  list        Lists\n\nFlags:\n\
-         \x20 -h, --help               help for tool\n\
+         \x20 -h, --help               explain this command\n\
          \x20     --timeout duration   The limit (default 10s)\n\n\
-         Use \"tool [command] --help\" for more information about a command.\n"
+         See \"tool [command] --help\" for its flags.\n"
     );
     assert_eq!(
         help(&["list", "--help"]),
-        "Usage:\n  tool list [flags]\n\nFlags:\n  -h, --help   help for list\n\n\
+        "Usage:\n  tool list [flags]\n\nFlags:\n  -h, --help   explain this command\n\n\
          Global Flags:\n      --timeout duration   The limit (default 10s)\n"
     );
 }
@@ -316,7 +316,7 @@ fn the_help_lists_flags_of_the_command_above_as_global() {
         text,
         "Prints hashes\n\nUsage:\n  tool endpoint hashkv [flags]\n\nExamples:\n\
          \x20 tool endpoint hashkv --rv=3\n\nFlags:\n\
-         \x20 -h, --help      help for hashkv\n\
+         \x20 -h, --help      explain this command\n\
          \x20     --rev int   The revision\n\n\
          Global Flags:\n      --cluster   All members\n"
     );

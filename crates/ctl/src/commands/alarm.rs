@@ -10,19 +10,18 @@ use crate::{Client, Context, Error};
 /// `alarm`.
 pub(super) const COMMAND: Command = Command {
     usage: "alarm <subcommand>",
-    short: "Alarm related commands. Use `etcdctl alarm --help` to see subcommands",
-    long: "Alarm related commands",
+    short: "Shows and clears alarms about full or corrupt members",
     group: MAINTENANCE,
     commands: &[
         Command {
             usage: "disarm",
-            short: "Disarms all alarms",
+            short: "Clears the alarms of all members; one returns if its cause remains",
             run: Some(|context| Box::pin(disarm(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list",
-            short: "Lists all alarms",
+            short: "Shows which members have raised NOSPACE or CORRUPT",
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },

@@ -19,25 +19,24 @@ const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
 /// `auth`.
 pub(super) const COMMAND: Command = Command {
     usage: "auth <enable or disable>",
-    short: "Enable or disable authentication. Use `etcdctl auth --help` to see subcommands",
-    long: "Enable or disable authentication",
+    short: "Turns the check of users and permissions on or off",
     group: AUTHENTICATION,
     commands: &[
         Command {
             usage: "enable",
-            short: "Enables authentication",
+            short: "Makes clients log in; needs a user root with the role root",
             run: Some(|context| Box::pin(enable(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "disable",
-            short: "Disables authentication",
+            short: "Lets every client do everything; users and roles are kept",
             run: Some(|context| Box::pin(disable(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "status",
-            short: "Returns authentication status",
+            short: "Shows whether clients must log in",
             run: Some(|context| Box::pin(status(context))),
             ..Command::EMPTY
         },

@@ -8,13 +8,13 @@ use crate::{Context, Error};
 /// `compaction`.
 pub(super) const COMMAND: Command = Command {
     usage: "compaction [options] <revision>",
-    short: "Compacts the event history in etcd",
+    short: "Discards the history of all keys before a revision",
     group: KEY_VALUE,
     flags: &[flag(
         "physical",
         FlagKind::Bool,
         "",
-        "'true' to wait for compaction to physically remove all old revisions",
+        "return only when the history has left the db file",
     )],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

@@ -16,18 +16,18 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// `del`.
 pub(super) const COMMAND: Command = Command {
     usage: "del [options] <key> [range_end]",
-    short: "Removes the specified key or range of keys [key, range_end)",
+    short: "Deletes one key, or all from <key> up to but not including range_end",
     group: KEY_VALUE,
     flags: &[
+        flag("from-key", FlagKind::Bool, "", "delete <key> and every key that sorts after it"),
+        flag("prefix", FlagKind::Bool, "", "delete every key that begins with <key>"),
+        flag("prev-kv", FlagKind::Bool, "", "print the keys and values that were deleted"),
         flag(
-            "from-key",
+            "range",
             FlagKind::Bool,
             "",
-            "delete keys that are greater than or equal to the given key using byte compare",
+            "confirm that a range is meant, and skip the warning with its delay",
         ),
-        flag("prefix", FlagKind::Bool, "", "delete keys with matching prefix"),
-        flag("prev-kv", FlagKind::Bool, "", "return deleted key-value pairs"),
-        flag("range", FlagKind::Bool, "", "delete range of keys"),
     ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

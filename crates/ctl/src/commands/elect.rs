@@ -20,9 +20,11 @@ const TTL: i64 = 60;
 /// `elect`.
 pub(super) const COMMAND: Command = Command {
     usage: "elect <election-name> [proposal]",
-    short: "Observes and participates in leader election",
+    short: "Runs for leader of an election, or follows its leaders",
     group: CONCURRENCY,
-    flags: &[flag("listen", FlagKind::Bool, "", "observation mode").letter('l')],
+    flags: &[
+        flag("listen", FlagKind::Bool, "", "print each new leader instead of running").letter('l')
+    ],
     run: Some(|context| Box::pin(elect(context))),
     ..Command::EMPTY
 };

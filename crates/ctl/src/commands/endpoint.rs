@@ -20,44 +20,41 @@ const PERMISSION_DENIED: u32 = 7;
 
 /// `--cluster`.
 pub(super) const CLUSTER: Flag =
-    flag("cluster", FlagKind::Bool, "", "use all endpoints from the cluster member list");
+    flag("cluster", FlagKind::Bool, "", "ask every member of the cluster, not only --endpoints");
 
 /// `endpoint`.
 pub(super) const COMMAND: Command = Command {
     usage: "endpoint <subcommand>",
-    short: "Endpoint related commands. Use `etcdctl endpoint --help` to see subcommands",
-    long: "Endpoint related commands",
+    short: "Asks single members about their health and state",
     group: MAINTENANCE,
     flags: &[CLUSTER],
     commands: &[
         Command {
             usage: "health",
-            short: "Checks the healthiness of endpoints specified in `--endpoints` flag",
+            short: "Tests whether each endpoint can serve a read and has no alarm",
             flags: &[CLUSTER],
             run: Some(|context| Box::pin(health(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "status",
-            short: "Prints out the status of endpoints specified in `--endpoints` flag",
-            long: "When --write-out is set to simple, this command prints out comma-separated \
-                   status lists for each endpoint.
-The items in the lists are endpoint, ID, version, db size, is leader, is learner, raft term, \
-                   raft index, raft applied index, errors.",
+            short: "Shows version, size and raft state of each endpoint",
+            long: "Shows version, size and raft state of each endpoint, one per line.\n\
+                   With -w table, the columns have headings.",
             flags: &[CLUSTER],
             run: Some(|context| Box::pin(status(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "hashkv",
-            short: "Prints the KV history hash for each endpoint in --endpoints",
+            short: "Shows a hash of each endpoint's keys and history, to compare members",
             flags: &[
                 CLUSTER,
                 flag(
                     "rev",
                     FlagKind::Int,
                     "",
-                    "maximum revision to hash (default: latest revision)",
+                    "hash the history up to this revision; 0 is the current one",
                 ),
             ],
             run: Some(|context| Box::pin(hash_kv(context))),

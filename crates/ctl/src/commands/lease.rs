@@ -20,44 +20,38 @@ use crate::{Context, Error};
 /// `lease`.
 pub(super) const COMMAND: Command = Command {
     usage: "lease <subcommand>",
-    short: "Lease related commands. Use `etcdctl lease --help` to see subcommands",
-    long: "Lease related commands",
+    short: "Manages leases, whose keys are deleted when they expire",
     group: KEY_VALUE,
     commands: &[
         Command {
             usage: "grant <ttl>",
-            short: "Creates leases",
+            short: "Starts a lease of <ttl> seconds and prints its ID",
             run: Some(|context| Box::pin(grant(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "revoke <leaseID>",
-            short: "Revokes leases",
+            short: "Ends a lease and deletes its keys",
             run: Some(|context| Box::pin(revoke(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "timetolive <leaseID> [options]",
-            short: "Get lease information",
-            flags: &[flag("keys", FlagKind::Bool, "", "Get keys attached to this lease")],
+            short: "Shows how many seconds a lease has left",
+            flags: &[flag("keys", FlagKind::Bool, "", "also list the lease's keys")],
             run: Some(|context| Box::pin(time_to_live(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list",
-            short: "List all active leases",
+            short: "Prints the ID of each lease",
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "keep-alive [options] <leaseID>",
-            short: "Keeps leases alive (renew)",
-            flags: &[flag(
-                "once",
-                FlagKind::Bool,
-                "",
-                "Resets the keep-alive time to its original value and cobrautl.Exits immediately",
-            )],
+            short: "Renews a lease until interrupted",
+            flags: &[flag("once", FlagKind::Bool, "", "renew one time, then exit")],
             run: Some(|context| Box::pin(keep_alive(context))),
             ..Command::EMPTY
         },

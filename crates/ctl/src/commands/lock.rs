@@ -26,9 +26,14 @@ const KILLED: u8 = 255;
 /// `lock`.
 pub(super) const COMMAND: Command = Command {
     usage: "lock <lockname> [exec-command arg1 arg2 ...]",
-    short: "Acquires a named lock",
+    short: "Waits for a lock, and holds it until interrupted or a command ends",
     group: CONCURRENCY,
-    flags: &[flag("ttl", FlagKind::Int, "10", "timeout for session")],
+    flags: &[flag(
+        "ttl",
+        FlagKind::Int,
+        "10",
+        "seconds until the lock is released if this program dies or is cut off",
+    )],
     run: Some(|context| Box::pin(lock(context))),
     ..Command::EMPTY
 };

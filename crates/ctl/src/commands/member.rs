@@ -17,20 +17,24 @@ use crate::{Context, Error};
 /// `member`.
 pub(super) const COMMAND: Command = Command {
     usage: "member <subcommand>",
-    short: "Membership related commands. Use `etcdctl member --help` to see subcommands",
-    long: "Membership related commands",
+    short: "Shows and changes the members of the cluster",
     group: MAINTENANCE,
     commands: &[
         Command {
             usage: "add <memberName> [options]",
-            short: "Adds a member into the cluster",
+            short: "Announces a new member, and prints the settings to start it with",
             flags: &[
-                flag("learner", FlagKind::Bool, "", "indicates if the new member is raft learner"),
+                flag(
+                    "learner",
+                    FlagKind::Bool,
+                    "",
+                    "let it catch up without a vote until `member promote`",
+                ),
                 flag(
                     "peer-urls",
                     FlagKind::Text,
                     "",
-                    "comma separated peer URLs for the new member.",
+                    "URLs at which the other members reach it, separated by commas",
                 ),
             ],
             run: Some(|context| Box::pin(add(context))),
@@ -38,41 +42,40 @@ pub(super) const COMMAND: Command = Command {
         },
         Command {
             usage: "remove <memberID>",
-            short: "Removes a member from the cluster",
+            short: "Takes the member with this ID out of the cluster for good",
             run: Some(|context| Box::pin(remove(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "update <memberID> [options]",
-            short: "Updates a member in the cluster",
+            short: "Changes the peer URLs of a member",
             flags: &[flag(
                 "peer-urls",
                 FlagKind::Text,
                 "",
-                "comma separated peer URLs for the updated member.",
+                "URLs at which the other members reach it, separated by commas",
             )],
             run: Some(|context| Box::pin(update(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list",
-            short: "Lists all members in the cluster",
-            long: "When --write-out is set to simple, this command prints out comma-separated \
-                   member lists for each endpoint.
-The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is Learner.",
+            short: "Shows ID, name and URLs of each member",
+            long: "Shows one line for each member: its ID, whether it has started, its name, peer \
+                   URLs and\n\
+                   client URLs, and whether it is a learner.",
             flags: &[flag(
                 "consistency",
                 FlagKind::Text,
                 "l",
-                "Linearizable(l) or Serializable(s)",
+                "l: confirmed by a quorum; s: from the member alone, possibly outdated",
             )],
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "promote <memberID>",
-            short: "Promotes a non-voting member in the cluster",
-            long: "Promotes a non-voting learner member to a voting one in the cluster.",
+            short: "Gives a vote to a learner that has caught up",
             run: Some(|context| Box::pin(promote(context))),
             ..Command::EMPTY
         },

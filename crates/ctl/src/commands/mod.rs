@@ -44,11 +44,11 @@ use crate::{Context, Error};
 /// ```text
 /// const COMMAND: Command = Command {
 ///     usage: "auth <enable or disable>",
-///     short: "Enable or disable authentication.",
+///     short: "Turns the check of users and permissions on or off",
 ///     group: AUTHENTICATION,
 ///     commands: &[Command {
 ///         usage: "enable",
-///         short: "Enables authentication",
+///         short: "Makes clients log in; needs a user root with the role root",
 ///         run: Some(|context| Box::pin(enable(context))),
 ///         ..Command::EMPTY
 ///     }],
@@ -72,7 +72,7 @@ const UTILITY: &str = "Utility commands";
 pub(crate) static PROGRAM: Program<Run> = Program {
     root: Command {
         usage: "etcdctl",
-        short: "A simple command line client for etcd3.",
+        short: "Reads and writes the keys of a running cluster, and manages it.",
         commands: &[
             get::COMMAND,
             put::COMMAND,
@@ -103,9 +103,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             options::COMMAND,
             Command {
                 usage: "help [command]",
-                short: "Help about any command",
-                long: "Help provides help for any command in the application.\nSimply type etcdctl \
-                       help [path to command] for full details.",
+                short: "Explains a command",
                 group: UTILITY,
                 ..Command::EMPTY
             },
@@ -116,7 +114,6 @@ pub(crate) static PROGRAM: Program<Run> = Program {
     global_flags: GLOBAL_FLAGS,
     shows_global_flags: false,
     shows_description: true,
-    help_footer: "Use \"etcdctl options\" for a list of global command-line options (applies to \
-                  all commands).",
+    help_footer: "See \"etcdctl options\" for the flags that all commands share.",
     examples: include_str!("examples.txt"),
 };

@@ -5,7 +5,7 @@ use crate::{Context, Error};
 /// `options`.
 pub(super) const COMMAND: Command = Command {
     usage: "options",
-    short: "Show the global command-line flags",
+    short: "Lists the flags that all commands share",
     group: UTILITY,
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
@@ -15,7 +15,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let flags = PROGRAM.global_flag_list();
     let is_own = |line: &&str| OWN_FLAGS.iter().any(|flag| line.contains(&format!(" --{flag} ")));
     let (own, flags): (Vec<_>, Vec<_>) = flags.split_inclusive('\n').partition(is_own);
-    let title = "The following options can be passed to any command:";
+    let title = "Flags of all commands:";
     context.write(format!("{title}\n\n{}", flags.concat()).as_bytes())?;
     context.write(format!("\nOptions that etcdctl does not have:\n\n{}", own.concat()).as_bytes())
 }

@@ -9,38 +9,21 @@ use crate::{Context, Error};
 
 /// `put`.
 pub(super) const COMMAND: Command = Command {
-    usage: "put [options] <key> <value> (<value> can also be given from stdin)",
-    short: "Puts the given key into the store",
-    long: "
-Puts the given key into the store.
-
-When <value> begins with '-', <value> is interpreted as a flag.
-Insert '--' for workaround:
-
-$ put <key> -- <value>
-$ put -- <key> <value>
-
-If <value> isn't given as a command line argument and '--ignore-value' is not specified,
-this command tries to read the value from standard input.
-
-If <lease> isn't given as a command line argument and '--ignore-lease' is not specified,
-this command tries to read the value from standard input.
-
-For example,
-$ cat file | put <key>
-will store the content of the file to <key>.
-",
+    usage: "put [options] <key> <value>",
+    short: "Writes a value to a key",
+    long: "Writes a value to a key. Without <value>, all of standard input is the value.\n\
+           Write -- in front of a key or value that begins with a dash.",
     group: KEY_VALUE,
     flags: &[
-        flag("ignore-lease", FlagKind::Bool, "", "updates the key using its current lease"),
-        flag("ignore-value", FlagKind::Bool, "", "updates the key using its current value"),
-        flag("lease", FlagKind::Text, "0", "lease ID (in hexadecimal) to attach to the key"),
+        flag("ignore-lease", FlagKind::Bool, "", "keep the lease of the key, which must exist"),
+        flag("ignore-value", FlagKind::Bool, "", "keep the value of the key, which must exist"),
         flag(
-            "prev-kv",
-            FlagKind::Bool,
-            "",
-            "return the previous key-value pair before modification",
+            "lease",
+            FlagKind::Text,
+            "0",
+            "delete the key when the lease with this hexadecimal ID ends",
         ),
+        flag("prev-kv", FlagKind::Bool, "", "also print the value that was replaced"),
     ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

@@ -19,62 +19,69 @@ use crate::{Context, Error};
 /// `role`.
 pub(super) const COMMAND: Command = Command {
     usage: "role <subcommand>",
-    short: "Role related commands. Use `etcdctl role --help` to see subcommands",
-    long: "Role related commands",
+    short: "Manages roles, which are named sets of permissions",
     group: AUTHENTICATION,
     commands: &[
         Command {
             usage: "add <role name>",
-            short: "Adds a new role",
+            short: "Creates a role without permissions",
             run: Some(|context| Box::pin(add(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "delete <role name>",
-            short: "Deletes a role",
+            short: "Removes a role, also from its users",
             run: Some(|context| Box::pin(delete(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "get <role name>",
-            short: "Gets detailed information of a role",
+            short: "Shows the keys that a role may read and write",
             run: Some(|context| Box::pin(get(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list",
-            short: "Lists all roles",
+            short: "Prints the name of each role",
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "grant-permission [options] <role name> <permission type> <key> [endkey]",
-            short: "Grants a key to a role",
+            short: "Lets a role read, write or readwrite a key or a range",
             flags: &[
                 flag(
                     "from-key",
                     FlagKind::Bool,
                     "",
-                    "grant a permission of keys that are greater than or equal to the given key \
-                     using byte compare",
+                    "the permission is for <key> and every key that sorts after it",
                 ),
-                flag("prefix", FlagKind::Bool, "", "grant a prefix permission"),
+                flag(
+                    "prefix",
+                    FlagKind::Bool,
+                    "",
+                    "the permission is for every key that begins with <key>",
+                ),
             ],
             run: Some(|context| Box::pin(grant_permission(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "revoke-permission <role name> <key> [endkey]",
-            short: "Revokes a key from a role",
+            short: "Takes back the permission for exactly this key or range",
             flags: &[
                 flag(
                     "from-key",
                     FlagKind::Bool,
                     "",
-                    "revoke a permission of keys that are greater than or equal to the given key \
-                     using byte compare",
+                    "the permission is for <key> and every key that sorts after it",
                 ),
-                flag("prefix", FlagKind::Bool, "", "revoke a prefix permission"),
+                flag(
+                    "prefix",
+                    FlagKind::Bool,
+                    "",
+                    "the permission is for every key that begins with <key>",
+                ),
             ],
             run: Some(|context| Box::pin(revoke_permission(context))),
             ..Command::EMPTY

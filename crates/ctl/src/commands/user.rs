@@ -16,31 +16,32 @@ use crate::{Context, Error};
 /// `user`.
 pub(super) const COMMAND: Command = Command {
     usage: "user <subcommand>",
-    short: "User related commands. Use `etcdctl user --help` to see subcommands",
-    long: "User related commands",
+    short: "Manages users, their passwords and their roles",
     group: AUTHENTICATION,
     commands: &[
         Command {
             usage: "add <user name or user:password> [options]",
-            short: "Adds a new user",
+            short: "Creates a user without roles",
             flags: &[
                 flag(
                     "interactive",
                     FlagKind::Bool,
                     "true",
-                    "Read password from stdin instead of interactive terminal",
+                    "ask for the password twice on the terminal; if false, take it from standard \
+                     input",
                 ),
                 flag(
                     "new-user-password",
                     FlagKind::Text,
                     "",
-                    "Supply password from the command line flag",
+                    "use this password; other users of the machine can see it in the process list",
                 ),
                 flag(
                     "no-password",
                     FlagKind::Bool,
                     "",
-                    "Create a user without password (CN based auth only)",
+                    "set no password: the user logs in with a client certificate of that common \
+                     name",
                 ),
             ],
             run: Some(|context| Box::pin(add(context))),
@@ -48,49 +49,44 @@ pub(super) const COMMAND: Command = Command {
         },
         Command {
             usage: "delete <user name>",
-            short: "Deletes a user",
+            short: "Removes the user with this name",
             run: Some(|context| Box::pin(delete(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "get <user name> [options]",
-            short: "Gets detailed information of a user",
-            flags: &[flag(
-                "detail",
-                FlagKind::Bool,
-                "",
-                "Show permissions of roles granted to the user",
-            )],
+            short: "Shows the roles of a user",
+            flags: &[flag("detail", FlagKind::Bool, "", "also show what each role permits")],
             run: Some(|context| Box::pin(get(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list",
-            short: "Lists all users",
+            short: "Prints the name of each user",
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "passwd <user name> [options]",
-            short: "Changes password of user",
+            short: "Sets a new password for a user",
             flags: &[flag(
                 "interactive",
                 FlagKind::Bool,
                 "true",
-                "If true, read password from stdin instead of interactive terminal",
+                "ask for the password twice on the terminal; if false, take it from standard input",
             )],
             run: Some(|context| Box::pin(change_password(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "grant-role <user name> <role name>",
-            short: "Grants a role to a user",
+            short: "Gives a user the permissions of a role",
             run: Some(|context| Box::pin(grant_role(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "revoke-role <user name> <role name>",
-            short: "Revokes a role from a user",
+            short: "Takes a role away from a user",
             run: Some(|context| Box::pin(revoke_role(context))),
             ..Command::EMPTY
         },

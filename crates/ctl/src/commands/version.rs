@@ -8,7 +8,7 @@ const API_VERSION: &str = "3.7";
 /// `version`.
 pub(super) const COMMAND: Command = Command {
     usage: "version",
-    short: "Prints the version of etcdctl",
+    short: "Shows which version of etcd this program is compatible with",
     group: UTILITY,
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

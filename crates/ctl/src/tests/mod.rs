@@ -1,6 +1,7 @@
-//! Help texts and errors, compared with recorded output of etcdctl 3.7.1.
+//! Errors and other output, compared with recorded output of etcdctl 3.7.1.
 
 mod contexts;
+mod help;
 mod make_mirror;
 mod other_commands;
 
@@ -9,7 +10,6 @@ use std::io::{self, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::commands::PROGRAM;
 use crate::{Streams, run_with};
 
 /// Standard output or error of a test.
@@ -33,8 +33,8 @@ impl Write for Buffer {
     }
 }
 
-/// Runs the program, and returns exit code, output without examples, and errors. The endpoint is a
-/// socket of the test that nobody answers on, so that no test can reach a server.
+/// Runs the program, and returns exit code, output (help without descriptions) and errors. The
+/// endpoint is a socket of the test that nobody answers on, so that no test can reach a server.
 fn run(words: &[&str], variables: &[(&str, &str)], input: &'static str) -> (u8, String, String) {
     let nobody = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
     let address = nobody.local_addr().expect("the socket is bound").to_string();
@@ -48,51 +48,7 @@ fn run(words: &[&str], variables: &[(&str, &str)], input: &'static str) -> (u8, 
         errors: Box::new(errors.clone()),
     };
     let code = run_with(&words, variables, streams);
-    (code, testkit::without_examples(&output.text()), errors.text())
-}
-
-#[test]
-fn help_texts_are_those_of_etcdctl() {
-    for (command, expected) in [
-        ("compaction", include_str!("help/compaction.txt")),
-        ("completion", include_str!("help/completion.txt")),
-        ("del", include_str!("help/del.txt")),
-        ("get", include_str!("help/get.txt")),
-        ("help", include_str!("help/help.txt")),
-        ("options", include_str!("help/options.txt")),
-        ("put", include_str!("help/put.txt")),
-        ("txn", include_str!("help/txn.txt")),
-        ("version", include_str!("help/version.txt")),
-        ("watch", include_str!("help/watch.txt")),
-    ] {
-        let expected = (0, expected.to_owned(), String::new());
-        assert_eq!(run(&[command, "--help"], &[], ""), expected, "{command}");
-        assert_eq!(run(&["help", command], &[], ""), expected, "{command}");
-    }
-    let (code, flags, errors) = run(&["options"], &[], "");
-    let own = flags.strip_prefix(include_str!("help/global_flags.txt")).expect(&flags);
-    let own: Vec<_> = own.lines().map(|line| line.split(' ').nth(6).unwrap_or(line)).collect();
-    assert_eq!(own, ["", "Options that etcdctl does not have:", "", "--context", "--decode"]);
-    assert_eq!((code, errors), (0, String::new()));
-}
-
-#[test]
-fn lists_the_commands_of_etcdctl() {
-    let expected = include_str!("help/etcdctl.txt").to_owned();
-    let is_own = |line: &str| {
-        ["  context ", "  diagnose ", "  takeover "].iter().any(|own| line.starts_with(own))
-    };
-    for words in [&["--help"][..], &["help"], &[]] {
-        let (code, output, errors) = run(words, &[], "");
-        let lines = output.split_inclusive('\n').filter(|line| !is_own(line));
-        let output = lines.collect::<String>();
-        assert_eq!((code, output, errors), (0, expected.clone(), String::new()), "{words:?}");
-    }
-}
-
-#[test]
-fn each_command_has_valid_examples() {
-    assert_eq!(PROGRAM.check_examples(), [""; 0]);
+    (code, testkit::without_descriptions(&output.text()), errors.text())
 }
 
 #[test]

@@ -2,19 +2,6 @@
 
 use super::run;
 
-/// Help texts of etcdctl 3.7.1, each after a line with its command.
-const HELP: &str = include_str!("help/other_commands.txt");
-
-#[test]
-fn help_texts_are_those_of_etcdctl() {
-    for record in HELP.split("$ etcdctl ").skip(1) {
-        let (command, expected) = record.split_once('\n').expect("the first line is the command");
-        let words: Vec<_> = command.split(' ').collect();
-        let expected = (0, testkit::without_examples(expected), String::new());
-        assert_eq!(run(&words, &[], ""), expected, "{command}");
-    }
-}
-
 /// Each line has the arguments, the exit code and standard error of etcdctl 3.7.1.
 const ERRORS: &[(&[&str], u8, &str)] = &[
     (&["lease", "grant"], 128, "lease grant command needs TTL argument"),

@@ -9,17 +9,17 @@ use crate::{Context, Error};
 
 pub(super) const COMMAND: Command = Command {
     usage: "auth",
-    short: "overall auth controls",
+    short: "Turns the check of v2 users and permissions on or off",
     commands: &[
         Command {
             usage: "enable  ",
-            short: "enable auth access controls",
+            short: "Checks permissions from here on; needs a user root",
             run: Some(|context| Box::pin(switch(context, Method::PUT, "Authentication Enabled"))),
             ..Command::EMPTY
         },
         Command {
             usage: "disable  ",
-            short: "disable auth access controls",
+            short: "Lets every client do everything; users and roles are kept",
             run: Some(|context| {
                 Box::pin(switch(context, Method::DELETE, "Authentication Disabled"))
             }),

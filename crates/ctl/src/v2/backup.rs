@@ -13,13 +13,23 @@ use crate::{Context, Error};
 
 pub(super) const COMMAND: Command = Command {
     usage: "backup  ",
-    short: "backup an etcd directory",
+    short: "Copies a data directory, for a start with --force-new-cluster",
     flags: &[
-        flag("data-dir", FlagKind::Path, "", "Path to the etcd data dir"),
-        flag("wal-dir", FlagKind::Path, "", "Path to the etcd wal dir"),
-        flag("backup-dir", FlagKind::Path, "", "Path to the backup dir"),
-        flag("backup-wal-dir", FlagKind::Path, "", "Path to the backup wal dir"),
-        flag("with-v3", FlagKind::Bool, "", "Backup v3 backend data"),
+        flag("data-dir", FlagKind::Path, "", "the member's data directory"),
+        flag(
+            "wal-dir",
+            FlagKind::Path,
+            "",
+            "the member's log directory, if it is not in --data-dir",
+        ),
+        flag("backup-dir", FlagKind::Path, "", "directory to create the copy in"),
+        flag(
+            "backup-wal-dir",
+            FlagKind::Path,
+            "",
+            "directory for the copy's log, if it is not to be in --backup-dir",
+        ),
+        flag("with-v3", FlagKind::Bool, "", "also copy the keys of the v3 API"),
     ],
     run: Some(|context| Box::pin(async move { back_up(context) })),
     ..Command::EMPTY

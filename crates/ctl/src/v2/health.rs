@@ -20,14 +20,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) const COMMAND: Command = Command {
     usage: "cluster-health  ",
-    short: "check the health of the etcd cluster",
-    flags: &[flag(
-        "forever",
-        FlagKind::Bool,
-        "",
-        "forever check the health every 10 second until CTRL+C",
-    )
-    .letter('f')],
+    short: "Asks each member whether it is healthy",
+    flags: &[flag("forever", FlagKind::Bool, "", "repeat every 10 seconds until interrupted")
+        .letter('f')],
     run: Some(|context| Box::pin(until_interrupt(check(context)))),
     ..Command::EMPTY
 };

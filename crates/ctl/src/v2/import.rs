@@ -16,11 +16,11 @@ const MIN_TTL: i64 = 300;
 
 pub(super) const COMMAND: Command = Command {
     usage: "import  ",
-    short: "import a snapshot to a cluster",
+    short: "Writes the keys from a snapshot of etcd 0.4",
     flags: &[
-        flag("snap", FlagKind::Path, "", "Path to the valid etcd 0.4.x snapshot."),
-        flag("hidden", FlagKind::List, "", "Hidden key spaces to import from snapshot"),
-        flag("c", FlagKind::Int, "10", "Number of concurrent clients to import the data"),
+        flag("snap", FlagKind::Path, "", "the snapshot file"),
+        flag("hidden", FlagKind::List, "", "hidden directories to include"),
+        flag("c", FlagKind::Int, "10", "how many writes to send at a time"),
     ],
     run: Some(|context| Box::pin(import(context))),
     ..Command::EMPTY

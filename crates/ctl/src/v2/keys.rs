@@ -9,16 +9,22 @@ use super::{failed, reply};
 use crate::commands::Command;
 use crate::{Context, Error};
 
-const TTL: Flag = flag("ttl", FlagKind::Int, "", "key time-to-live in seconds");
-const SORT: Flag = flag("sort", FlagKind::Bool, "", "returns result in sorted order");
+const TTL: Flag = flag("ttl", FlagKind::Int, "", "delete it after this many seconds; 0 keeps it");
+const SORT: Flag = flag("sort", FlagKind::Bool, "", "sort by key");
 const QUORUM: Flag =
-    flag("quorum", FlagKind::Bool, "", "require quorum for get request").letter('q');
+    flag("quorum", FlagKind::Bool, "", "have a quorum confirm that the result is current")
+        .letter('q');
 
 pub(super) const MK: Command = Command {
     usage: "mk <key> <value>",
-    short: "make a new key with a given value",
+    short: "Creates a key; fails if it exists",
     flags: &[
-        flag("in-order", FlagKind::Bool, "", "create in-order key under directory <key>"),
+        flag(
+            "in-order",
+            FlagKind::Bool,
+            "",
+            "treat <key> as a directory, and name the new key with a rising number",
+        ),
         TTL,
     ],
     run: Some(|context| Box::pin(mk(context))),
@@ -27,7 +33,7 @@ pub(super) const MK: Command = Command {
 
 pub(super) const MKDIR: Command = Command {
     usage: "mkdir <key>",
-    short: "make a new directory",
+    short: "Creates a directory; fails if it exists",
     flags: &[TTL],
     run: Some(|context| Box::pin(write_dir(context, &[("prevExist", "false")]))),
     ..Command::EMPTY
@@ -35,23 +41,18 @@ pub(super) const MKDIR: Command = Command {
 
 pub(super) const RM: Command = Command {
     usage: "rm <key>",
-    short: "remove a key or a directory",
+    short: "Deletes a key; directories need --dir or --recursive",
     flags: &[
-        flag(
-            "dir",
-            FlagKind::Bool,
-            "",
-            "removes the key if it is an empty directory or a key-value pair",
-        ),
+        flag("dir", FlagKind::Bool, "", "also accept an empty directory"),
         flag(
             "recursive",
             FlagKind::Bool,
             "",
-            "removes the key and all child keys(if it is a directory)",
+            "also accept a directory, and delete everything in it",
         )
         .letter('r'),
-        flag("with-value", FlagKind::Text, "", "previous value"),
-        flag("with-index", FlagKind::Int, "", "previous index"),
+        flag("with-value", FlagKind::Text, "", "only if the key has this value"),
+        flag("with-index", FlagKind::Int, "", "only if the key was last changed at this index"),
     ],
     run: Some(|context| Box::pin(rm(context))),
     ..Command::EMPTY
@@ -59,14 +60,14 @@ pub(super) const RM: Command = Command {
 
 pub(super) const RMDIR: Command = Command {
     usage: "rmdir <key>",
-    short: "removes the key if it is an empty directory or a key-value pair",
+    short: "Deletes an empty directory or a key",
     run: Some(|context| Box::pin(remove(context, &[("dir", "true")]))),
     ..Command::EMPTY
 };
 
 pub(super) const GET: Command = Command {
     usage: "get <key>",
-    short: "retrieve the value of a key",
+    short: "Prints a key's value",
     flags: &[SORT, QUORUM],
     run: Some(|context| Box::pin(get(context))),
     ..Command::EMPTY
@@ -74,17 +75,11 @@ pub(super) const GET: Command = Command {
 
 pub(super) const LS: Command = Command {
     usage: "ls [key]",
-    short: "retrieve a directory",
+    short: "Lists the keys in a directory",
     flags: &[
         SORT,
-        flag(
-            "recursive",
-            FlagKind::Bool,
-            "",
-            "returns all key names recursively for the given path",
-        )
-        .letter('r'),
-        flag("p", FlagKind::Bool, "", "append slash (/) to directories"),
+        flag("recursive", FlagKind::Bool, "", "also list the directories below it").letter('r'),
+        flag("p", FlagKind::Bool, "", "mark directories with a final /"),
         QUORUM,
     ],
     run: Some(|context| Box::pin(ls(context))),
@@ -93,13 +88,17 @@ pub(super) const LS: Command = Command {
 
 pub(super) const SET: Command = Command {
     usage: "set <key> <value>",
-    short: "set the value of a key",
-    long: "Set sets the value of a key.\n\n   When <value> begins with '-', <value> is interpreted \
-           as a flag.\n   Insert '--' for workaround:\n\n   $ set -- <key> <value>",
+    short: "Writes a value to a key, which may exist or not",
+    long: "Write -- in front of the key if the value begins with a dash.",
     flags: &[
         TTL,
-        flag("swap-with-value", FlagKind::Text, "", "previous value"),
-        flag("swap-with-index", FlagKind::Int, "", "previous index"),
+        flag("swap-with-value", FlagKind::Text, "", "only if the key has this value"),
+        flag(
+            "swap-with-index",
+            FlagKind::Int,
+            "",
+            "only if the key was last changed at this index",
+        ),
     ],
     run: Some(|context| Box::pin(set(context))),
     ..Command::EMPTY
@@ -107,7 +106,7 @@ pub(super) const SET: Command = Command {
 
 pub(super) const SETDIR: Command = Command {
     usage: "setdir <key>",
-    short: "create a new directory or update an existing directory TTL",
+    short: "Creates a directory, in place of a key if there is one",
     flags: &[TTL],
     run: Some(|context| Box::pin(write_dir(context, &[]))),
     ..Command::EMPTY
@@ -115,7 +114,7 @@ pub(super) const SETDIR: Command = Command {
 
 pub(super) const UPDATE: Command = Command {
     usage: "update <key> <value>",
-    short: "update an existing key with a given value",
+    short: "Changes a key's value; fails if there is no such key",
     flags: &[TTL],
     run: Some(|context| Box::pin(write(context, Method::PUT, &[("prevExist", "true")]))),
     ..Command::EMPTY
@@ -123,7 +122,7 @@ pub(super) const UPDATE: Command = Command {
 
 pub(super) const UPDATEDIR: Command = Command {
     usage: "updatedir <key> <value>",
-    short: "update an existing directory",
+    short: "Changes the TTL of a directory",
     flags: &[TTL],
     run: Some(|context| Box::pin(write_dir(context, &[("prevExist", "true")]))),
     ..Command::EMPTY

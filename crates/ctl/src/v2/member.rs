@@ -12,29 +12,29 @@ use crate::{Context, Error};
 
 pub(super) const COMMAND: Command = Command {
     usage: "member",
-    short: "member add, remove and list subcommands",
+    short: "Shows and changes the members of the cluster",
     commands: &[
         Command {
             usage: "list  ",
-            short: "enumerate existing cluster members",
+            short: "Shows ID, name and URLs of each member",
             run: Some(|context| Box::pin(list(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "add <name> <peerURL>",
-            short: "add a new member to the etcd cluster",
+            short: "Announces a new member, and prints the settings to start it with",
             run: Some(|context| Box::pin(add(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "remove <memberID>",
-            short: "remove an existing member from the etcd cluster",
+            short: "Takes the member with this ID out of the cluster for good",
             run: Some(|context| Box::pin(remove(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "update <memberID> <peerURLs>",
-            short: "update an existing member in the etcd cluster",
+            short: "Changes the peer URLs of a member",
             run: Some(|context| Box::pin(update(context))),
             ..Command::EMPTY
         },

@@ -42,7 +42,7 @@ use parse::Usage;
 /// The program with all its commands, in the order of the help.
 static PROGRAM: Command = Command {
     usage: "etcdctl",
-    short: "A simple command line client for etcd.",
+    short: "Reads and writes the keys of the v2 API.",
     flags: global_flags::GLOBAL_FLAGS,
     commands: &[
         backup::COMMAND,
@@ -64,11 +64,7 @@ static PROGRAM: Command = Command {
         user::COMMAND,
         role::COMMAND,
         auth::COMMAND,
-        Command {
-            usage: "help [command]",
-            short: "Shows a list of commands or help for one command",
-            ..Command::EMPTY
-        },
+        Command { usage: "help [command]", short: "Explains a command", ..Command::EMPTY },
     ],
     ..Command::EMPTY
 };

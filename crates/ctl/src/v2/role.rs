@@ -13,52 +13,52 @@ use crate::{Context, Error};
 
 pub(super) const COMMAND: Command = Command {
     usage: "role",
-    short: "role add, grant and revoke subcommands",
+    short: "Manages roles, which are named sets of permissions",
     commands: &[
         Command {
             usage: "add <role> ",
-            short: "add a new role for the etcd cluster",
+            short: "Creates a role without permissions",
             run: Some(|context| Box::pin(add(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "get <role>",
-            short: "get details for a role",
+            short: "Shows the keys that a role may read and write",
             run: Some(|context| Box::pin(get(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list  ",
-            short: "list all roles",
+            short: "Prints the name of each role",
             run: Some(|context| Box::pin(list(context, "roles", "role"))),
             ..Command::EMPTY
         },
         Command {
             usage: "remove <role>",
-            short: "remove a role from the etcd cluster",
+            short: "Deletes the role with this name",
             run: Some(|context| Box::pin(remove(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "grant <role>",
-            short: "grant path matches to an etcd role",
+            short: "Lets a role read or write a path",
             flags: &[
-                flag("path", FlagKind::Text, "", "Path granted for the role to access"),
-                flag("read", FlagKind::Bool, "", "Grant read-only access"),
-                flag("write", FlagKind::Bool, "", "Grant write-only access"),
-                flag("readwrite", FlagKind::Bool, "", "Grant read-write access"),
+                flag("path", FlagKind::Text, "", "the key; a final * stands for any ending"),
+                flag("read", FlagKind::Bool, "", "the permission to read"),
+                flag("write", FlagKind::Bool, "", "the permission to write"),
+                flag("readwrite", FlagKind::Bool, "", "both permissions"),
             ],
             run: Some(|context| Box::pin(change_permission(context, "grant"))),
             ..Command::EMPTY
         },
         Command {
             usage: "revoke <role>",
-            short: "revoke path matches for an etcd role",
+            short: "Takes back a role's permission for a path",
             flags: &[
-                flag("path", FlagKind::Text, "", "Path revoked for the role to access"),
-                flag("read", FlagKind::Bool, "", "Revoke read access"),
-                flag("write", FlagKind::Bool, "", "Revoke write access"),
-                flag("readwrite", FlagKind::Bool, "", "Revoke read-write access"),
+                flag("path", FlagKind::Text, "", "the key; a final * stands for any ending"),
+                flag("read", FlagKind::Bool, "", "the permission to read"),
+                flag("write", FlagKind::Bool, "", "the permission to write"),
+                flag("readwrite", FlagKind::Bool, "", "both permissions"),
             ],
             run: Some(|context| Box::pin(change_permission(context, "revoke"))),
             ..Command::EMPTY

@@ -10,53 +10,53 @@ use super::refused;
 use crate::commands::Command;
 use crate::{Context, Error};
 
-const ROLES: &[Flag] = &[flag("roles", FlagKind::List, "", "List of roles to grant or revoke")];
+const ROLES: &[Flag] = &[flag("roles", FlagKind::List, "", "names of roles, separated by commas")];
 
 pub(super) const COMMAND: Command = Command {
     usage: "user",
-    short: "user add, grant and revoke subcommands",
+    short: "Manages users, their passwords and their roles",
     commands: &[
         Command {
             usage: "add <user>",
-            short: "add a new user for the etcd cluster",
+            short: "Creates a user without roles",
             run: Some(|context| Box::pin(add(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "get <user>",
-            short: "get details for a user",
+            short: "Shows the roles of a user",
             run: Some(|context| Box::pin(get(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "list <user>",
-            short: "list all current users",
+            short: "Prints the name of each user",
             run: Some(|context| Box::pin(list(context, "users", "user"))),
             ..Command::EMPTY
         },
         Command {
             usage: "remove <user>",
-            short: "remove a user for the etcd cluster",
+            short: "Removes the user with this name",
             run: Some(|context| Box::pin(remove(context))),
             ..Command::EMPTY
         },
         Command {
             usage: "grant <user>",
-            short: "grant roles to an etcd user",
+            short: "Gives a user the permissions of roles",
             flags: ROLES,
             run: Some(|context| Box::pin(change_roles(context, "grant"))),
             ..Command::EMPTY
         },
         Command {
             usage: "revoke <user>",
-            short: "revoke roles for an etcd user",
+            short: "Takes roles away from a user",
             flags: ROLES,
             run: Some(|context| Box::pin(change_roles(context, "revoke"))),
             ..Command::EMPTY
         },
         Command {
             usage: "passwd <user>",
-            short: "change password for a user",
+            short: "Sets a new password for a user",
             run: Some(|context| Box::pin(passwd(context))),
             ..Command::EMPTY
         },

@@ -14,16 +14,17 @@ use super::{failed, refused, reply};
 use crate::commands::Command;
 use crate::{Context, Error};
 
-const AFTER_INDEX: Flag = flag("after-index", FlagKind::Int, "", "watch after the given index");
+const AFTER_INDEX: Flag =
+    flag("after-index", FlagKind::Int, "", "begin with the first change that follows this index");
 
 pub(super) const WATCH: Command = Command {
     usage: "watch <key>",
-    short: "watch a key for changes",
+    short: "Waits for a key to change, and prints the change",
     flags: &[
-        flag("forever", FlagKind::Bool, "", "forever watch a key until CTRL+C").letter('f'),
+        flag("forever", FlagKind::Bool, "", "go on after the first change, until interrupted")
+            .letter('f'),
         AFTER_INDEX,
-        flag("recursive", FlagKind::Bool, "", "returns all values for key and child keys")
-            .letter('r'),
+        flag("recursive", FlagKind::Bool, "", "include the keys below it").letter('r'),
     ],
     run: Some(|context| Box::pin(until_interrupt(watch(context)))),
     ..Command::EMPTY
@@ -31,11 +32,10 @@ pub(super) const WATCH: Command = Command {
 
 pub(super) const EXEC_WATCH: Command = Command {
     usage: "exec-watch <key> <command> [args...]",
-    short: "watch a key for changes and exec an executable",
+    short: "Runs a command for each change of a key",
     flags: &[
         AFTER_INDEX,
-        flag("recursive", FlagKind::Bool, "", "watch all values for key and child keys")
-            .letter('r'),
+        flag("recursive", FlagKind::Bool, "", "include the keys below it").letter('r'),
     ],
     run: Some(|context| Box::pin(until_interrupt(exec_watch(context)))),
     ..Command::EMPTY

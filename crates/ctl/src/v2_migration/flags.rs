@@ -11,21 +11,26 @@ use super::Failure;
 pub(crate) const COMMAND: Command = Command {
     group: "v2-migration",
     name: "start",
-    short: "copy the keys of the v2 API to v3 keys, and follow their changes",
+    short: "Copies the keys of the v2 API to v3 keys, and follows their changes",
     flags: &[
-        flag("cacert", FlagKind::Path, "", "verify the source's certificate using this CA bundle"),
-        flag("cert", FlagKind::Path, "", "identify to the source using this TLS certificate file"),
+        flag(
+            "cacert",
+            FlagKind::Path,
+            "",
+            "file with the CAs that may sign the source's certificate",
+        ),
+        flag("cert", FlagKind::Path, "", "file with the client certificate for the source"),
         flag(
             "dest-cacert",
             FlagKind::Path,
             "",
-            "verify the destination's certificate using this CA bundle",
+            "file with the CAs that may sign the destination's certificate",
         ),
         flag(
             "dest-cert",
             FlagKind::Path,
             "",
-            "identify to the destination using this TLS certificate file",
+            "file with the client certificate for the destination",
         ),
         flag(
             "dest-endpoints",
@@ -39,7 +44,7 @@ pub(crate) const COMMAND: Command = Command {
             "",
             "skip verification of the destination's certificate",
         ),
-        flag("dest-key", FlagKind::Path, "", "identify to the destination using this TLS key file"),
+        flag("dest-key", FlagKind::Path, "", "file with the private key of --dest-cert"),
         flag(
             "dest-prefix",
             FlagKind::Text,
@@ -71,7 +76,7 @@ pub(crate) const COMMAND: Command = Command {
             "",
             "skip verification of the source's certificate",
         ),
-        flag("key", FlagKind::Path, "", "identify to the source using this TLS key file"),
+        flag("key", FlagKind::Path, "", "file with the private key of --cert"),
         flag("prefix", FlagKind::Text, "/", "the v2 directory to copy"),
         flag(
             "quiet-time",

@@ -127,9 +127,8 @@ impl ScriptTarget for CtlTarget<'_> {
         let CommandOutput { code, stdout, stderr } = outcome;
         let places =
             [(self.member.endpoint(), "ENDPOINT"), (format!("{}", self.folder().display()), "DIR")];
-        // The examples in help texts are pintle's own.
-        let stdout = mask(&e2e::without_examples(stdout), &places, args);
-        let mut stderr = mask::logs(&mask(&e2e::without_examples(stderr), &places, args));
+        let stdout = mask(&e2e::without_descriptions(stdout), &places, args);
+        let mut stderr = mask::logs(&mask(&e2e::without_descriptions(stderr), &places, args));
         for message in LIBRARY_LOGS {
             let lines = stderr.split_inclusive('\n');
             stderr = lines.filter(|line| !line.contains(message)).collect();

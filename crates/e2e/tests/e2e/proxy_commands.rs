@@ -65,7 +65,7 @@ fn proxy_commands_print_the_same_as_etcd() {
             // Help texts contain the name of the program.
             let mut program = Command::new(&server.path);
             let output = program.arg0("etcd").arg(command).args(*arguments).output().unwrap();
-            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+            let text = |bytes: &[u8]| e2e::without_descriptions(&String::from_utf8_lossy(bytes));
             // Log lines may follow an output that has no line end.
             let stderr = text(&output.stderr);
             let stderr = stderr.lines().filter_map(|line| line.split("{\"level\"").next());

@@ -288,15 +288,15 @@ fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
     names.into_iter().map(read).collect()
 }
 
-/// Removes the log, whose lines begin with the time, from the standard error. Examples and the flag
-/// `--safe` in help texts are pintle's own.
+/// Removes the log, whose lines begin with the time, from the standard error. Descriptions and the
+/// flag `--safe` in help texts are pintle's own.
 fn comparable(output: CommandOutput) -> CommandOutput {
     let is_log = |line: &str| line.starts_with("20") && line.contains('\t');
     let is_same = |line: &&str| !is_log(line) && !line.starts_with("      --safe ");
     let stderr: String = output.stderr.split_inclusive('\n').filter(is_same).collect();
     CommandOutput {
-        stdout: e2e::without_examples(&output.stdout),
-        stderr: e2e::without_examples(&stderr),
+        stdout: e2e::without_descriptions(&output.stdout),
+        stderr: e2e::without_descriptions(&stderr),
         ..output
     }
 }

@@ -14,11 +14,11 @@ Usage:
   {program} [flags]
     Run a member.
 
-  {program} --version
+  {program} version | --version
     Print the version.
 
-  {program} -h | --help
-    Print this and all flags.
+  {program} help [command] | -h | --help
+    Print this and all flags, or the help of a command below.
 
   {program} --config-file FILE
     Run a member with the options of a YAML or JSON file; other flags and the environment

@@ -12,7 +12,7 @@ pub(super) const COMMAND: Command = Command {
         "wal-dir",
         FlagKind::Path,
         "",
-        "Path to the WAL directory (use the data directory if none given)",
+        "directory of the log, if it is not in the data directory",
     )],
     run: Some(run),
     ..Command::EMPTY

@@ -4,7 +4,7 @@ use super::{Command, Context, Failure, PROGRAM};
 
 pub(super) const COMMAND: Command = Command {
     usage: "completion [bash|zsh|fish|powershell]",
-    short: "Generate completion script",
+    short: "Prints a script with which a shell completes commands and flags",
     valid_arguments: SHELLS,
     run: Some(run),
     ..Command::EMPTY

@@ -6,14 +6,10 @@ use super::{Command, Context, Failure};
 
 pub(super) const COMMAND: Command = Command {
     usage: "defrag",
-    short: "Defragments the storage of the etcd",
-    flags: &[flag(
-        "data-dir",
-        FlagKind::Path,
-        "",
-        "Required. Defragments a data directory not in use by etcd.",
-    )
-    .required()],
+    short: "Rewrites the db file of a stopped member without its free space",
+    flags: &[
+        flag("data-dir", FlagKind::Path, "", "the member's data directory (required)").required()
+    ],
     run: Some(run),
     ..Command::EMPTY
 };

@@ -11,20 +11,25 @@ pub(super) const COMMAND: Command = Command {
     commands: &[
         Command {
             usage: "list-bucket <data dir or db file>",
-            short: "Lists all buckets",
+            short: "Prints the name of each bucket",
             run: Some(list_bucket),
             ..Command::EMPTY
         },
         Command {
             usage: "iterate-bucket <data dir or db file> <bucket>",
-            short: "Lists key-value pairs in reverse order",
+            short: "Prints the records of a bucket, the last one first",
             flags: &[
-                flag("decode", FlagKind::Bool, "", "true to decode Protocol Buffer encoded data"),
+                flag(
+                    "decode",
+                    FlagKind::Bool,
+                    "",
+                    "show the fields of records instead of their bytes",
+                ),
                 flag(
                     "limit",
                     FlagKind::Uint(64),
                     "",
-                    "max number of key-value pairs to iterate (0 to iterate all)",
+                    "print at most this many records; 0 prints all",
                 ),
             ],
             run: Some(iterate_bucket),
@@ -44,7 +49,7 @@ pub(super) const COMMAND: Command = Command {
         },
         Command {
             usage: "hash <data dir or db file>",
-            short: "Computes the hash of a db file",
+            short: "Prints a checksum of all buckets",
             run: Some(hash),
             ..Command::EMPTY
         },

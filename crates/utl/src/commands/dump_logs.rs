@@ -11,39 +11,37 @@ pub(crate) const FLAGS: &[Flag] = &[
         "end-index",
         FlagKind::Uint(64),
         "18446744073709551615",
-        "The index to stop dumping (exclusive)",
+        "end before the entry with this index",
     ),
     flag(
         "entry-type",
         FlagKind::Text,
         DEFAULT_TYPES,
-        "If set, filters output by entry type. Must be one or more than one of: ConfigChange, \
-         Normal, Request, InternalRaftRequest, IRRRange, IRRPut, IRRDeleteRange, IRRTxn, \
-         IRRCompaction, IRRLeaseGrant, IRRLeaseRevoke, IRRLeaseCheckpoint",
+        "print only these kinds of entries, separated by commas: Normal, ConfigChange, Request, \
+         InternalRaftRequest, IRRPut, IRRRange, IRRTxn, IRRDeleteRange, IRRCompaction, \
+         IRRLeaseGrant, IRRLeaseCheckpoint, IRRLeaseRevoke",
     ),
-    flag("raw", FlagKind::Bool, "", "Read the logs in the low-level form"),
+    flag(
+        "raw",
+        FlagKind::Bool,
+        "",
+        "print every record of the files, also checksums and overwritten entries",
+    ),
     flag(
         "start-index",
         FlagKind::Uint(64),
         "",
-        "The index to start dumping (inclusive). If unspecified, dumps from the index of the last \
-         snapshot.",
+        "begin at the entry with this index instead of after the newest snapshot",
     ),
-    flag("start-snap", FlagKind::Text, "", "The base name of snapshot file to start dumping"),
+    flag("start-snap", FlagKind::Text, "", "begin after the .snap file with this name"),
     flag(
         "stream-decoder",
         FlagKind::Text,
         "",
-        "The name of an executable decoding tool. It gets a line of hexadecimal digits for each \
-         entry, and must answer each with a line STATUS|TEXT.",
+        "program that gets each entry as a line of hexadecimal digits, and answers with a line \
+         STATUS|TEXT",
     ),
-    flag(
-        "wal-dir",
-        FlagKind::Path,
-        "",
-        "If set, dumps WAL from the informed path, rather than following the standard \
-         'data_dir/member/wal/' location",
-    ),
+    flag("wal-dir", FlagKind::Path, "", "directory of the log, if it is not in the data directory"),
 ];
 
 const DEFAULT_TYPES: &str = "Normal,ConfigChange";

@@ -6,8 +6,13 @@ use super::{Command, Context, Failure};
 
 pub(super) const COMMAND: Command = Command {
     usage: "hashkv <filename>",
-    short: "Prints the KV history hash of a given file",
-    flags: &[flag("rev", FlagKind::Int, "", "maximum revision to hash (default: latest revision)")],
+    short: "Shows a hash of the keys and history in a db file, to compare members",
+    flags: &[flag(
+        "rev",
+        FlagKind::Int,
+        "",
+        "hash the history up to this revision; 0 is the current one",
+    )],
     run: Some(run),
     ..Command::EMPTY
 };

@@ -10,22 +10,20 @@ const OLDEST: Version = Version::new(3, 5);
 
 pub(super) const COMMAND: Command = Command {
     usage: "migrate",
-    short: "Migrates schema of etcd data dir files to make them compatible with different etcd \
-            version",
+    short: "Converts the files of a stopped member for another version of etcd",
     flags: &[
-        flag("data-dir", FlagKind::Path, "", "Path to the etcd data dir").required(),
+        flag("data-dir", FlagKind::Path, "", "the member's data directory").required(),
         flag(
             "force",
             FlagKind::Bool,
             "",
-            "Ignore migration failure and forcefully override storage version. Not recommended.",
+            "set the version even if the data does not fit it; etcd may then fail to start",
         ),
         flag(
             "target-version",
             FlagKind::Text,
             "",
-            "Target etcd version to migrate contents of data dir. Minimal value 3.5. Format \
-             \"X.Y\" for example 3.6.",
+            "the version to convert to, as MAJOR.MINOR: 3.5 or later",
         )
         .required(),
     ],

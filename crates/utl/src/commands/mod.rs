@@ -35,12 +35,12 @@ pub const RESTORE_FLAGS: &[Flag] = restore::COMMAND.flags;
 pub(crate) static PROGRAM: Program<Run> = Program {
     root: Command {
         usage: "etcdutl",
-        short: "An administrative command line tool for etcd3.",
+        short: "Works on backups and on the files of stopped members.",
         commands: &[
             defrag::COMMAND,
             Command {
                 usage: "snapshot <subcommand>",
-                short: "Manages etcd node snapshots",
+                short: "Works with backups of a member's db file",
                 commands: &[restore::COMMAND, status::COMMAND],
                 ..Command::EMPTY
             },
@@ -51,7 +51,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             dump_logs::COMMAND,
             dump_db::COMMAND,
             check::COMMAND,
-            Command { usage: "help [command]", short: "Help about any command", ..Command::EMPTY },
+            Command { usage: "help [command]", short: "Explains a command", ..Command::EMPTY },
         ],
         ..Command::EMPTY
     },
@@ -61,13 +61,13 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             "timeout",
             FlagKind::Duration,
             "10s",
-            "time to wait to obtain a file lock on db file, 0 to block indefinitely",
+            "how long to wait while another program has locked the db file; 0 has no limit",
         ),
         flag(
             "write-out",
             FlagKind::Text,
             "simple",
-            "set the output format (fields, json, protobuf, simple, table)",
+            "print as simple, table, json, fields or protobuf",
         )
         .letter('w'),
     ],

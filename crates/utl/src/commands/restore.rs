@@ -14,67 +14,65 @@ const SAFE_BUMP: u64 = 1_000_000_000;
 
 pub(super) const COMMAND: Command = Command {
     usage: "restore <filename> --data-dir {output dir} [options]",
-    short: "Restores an etcd member snapshot to an etcd directory",
+    short: "Makes the data directory of a new cluster's member from a backup",
     flags: &[
         flag(
             "bump-revision",
             FlagKind::Uint(64),
             "",
-            "How much to increase the latest revision after restore",
+            "add this to the revision, so that clients never see it go back",
         ),
-        flag("data-dir", FlagKind::Path, "", "Path to the output data directory"),
+        flag("data-dir", FlagKind::Path, "", "directory to restore into; NAME.etcd if empty"),
         flag(
             "initial-advertise-peer-urls",
             FlagKind::Text,
             "http://localhost:2380",
-            "List of this member's peer URLs to advertise to the rest of the cluster",
+            "URLs at which the other members reach this one, separated by commas",
         ),
         flag(
             "initial-cluster",
             FlagKind::Text,
             "default=http://localhost:2380",
-            "Initial cluster configuration for restore bootstrap",
+            "all members of the new cluster, as NAME=PEER_URL separated by commas",
         ),
         flag(
             "initial-cluster-token",
             FlagKind::Text,
             "etcd-cluster",
-            "Initial cluster token for the etcd cluster during restore bootstrap",
+            "text from which the new IDs are derived; use the same for all members",
         ),
         // It has no effect: the db file is not mapped into memory.
         flag(
             "initial-memory-map-size",
             FlagKind::Uint(64),
             "10737418240",
-            "Initial memory map size of the database in bytes. It uses the default value if not \
-             defined or defined to 0",
+            "has no effect: the db file is not mapped into memory",
         ),
         flag(
             "mark-compacted",
             FlagKind::Bool,
             "",
-            "Mark the latest revision after restore as the point of scheduled compaction (required \
-             if --bump-revision > 0, disallowed otherwise)",
+            "make watchers read all keys again; goes together with --bump-revision",
         ),
-        flag("name", FlagKind::Text, "default", "Human-readable name for this member"),
+        flag("name", FlagKind::Text, "default", "this member's name in --initial-cluster"),
         flag(
             "safe",
             FlagKind::Bool,
             "",
-            "Choose what Kubernetes and other clients need that watch or cache keys: \
+            "choose what Kubernetes and other clients need that watch or cache keys: \
              --mark-compacted, and --bump-revision 1000000000 unless it is given",
         ),
         flag(
             "skip-hash-check",
             FlagKind::Bool,
             "",
-            "Ignore snapshot integrity hash value (required if copied from data directory)",
+            "accept a missing or wrong checksum; a plain copy of a db file has none",
         ),
         flag(
             "wal-dir",
             FlagKind::Path,
             "",
-            "Path to the WAL directory (use --data-dir if none given)",
+            "directory for the log, if it is not to be in --data-dir",
         ),
     ],
     run: Some(run),

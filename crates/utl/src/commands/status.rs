@@ -4,9 +4,7 @@ use super::{Command, Context, Failure};
 
 pub(super) const COMMAND: Command = Command {
     usage: "status <filename>",
-    short: "Gets backend snapshot status of a given file",
-    long: "When --write-out is set to simple, this command prints out comma-separated status lists \
-           for each endpoint.\nThe items in the lists are hash, revision, total keys, total size.",
+    short: "Checks a backup, and prints its hash, revision, number of keys and size",
     run: Some(run),
     ..Command::EMPTY
 };

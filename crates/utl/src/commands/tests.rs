@@ -10,23 +10,19 @@ use testkit::TempDir;
 
 use crate::fixture::Fixture;
 
-const GLOBAL_FLAGS: &str = "
-Global Flags:
-      --timeout duration   time to wait to obtain a file lock on db file, 0 to block indefinitely \
-                           (default 10s)
-  -w, --write-out string   set the output format (fields, json, protobuf, simple, table) \
-                           (default \"simple\")
+const GLOBAL_FLAGS: &str = "Global Flags:
+  --timeout duration  (default 10s)
+  -w, --write-out string  (default \"simple\")
 ";
 
 const HASHKV_USAGE: &str = "Usage:
-  etcdutl hashkv <filename> [flags]
-
+  etcdutl hashkv <filename>
 Flags:
-  -h, --help      help for hashkv
-      --rev int   maximum revision to hash (default: latest revision)
+  -h, --help
+  --rev int
 ";
 
-/// The result of a command. Help texts are without their examples.
+/// The result of a command. Help texts are without their descriptions.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
     code: u8,
@@ -42,7 +38,8 @@ fn run_on(disk: Arc<dyn Disk>, arguments: &str) -> Outcome {
     let arguments: Vec<_> = arguments.split_whitespace().map(OsString::from).collect();
     let (mut output, mut errors) = (Vec::new(), Vec::new());
     let code = crate::run_with(&arguments, disk, &mut output, &mut errors);
-    let text = |bytes| testkit::without_examples(&String::from_utf8(bytes).expect("valid UTF-8"));
+    let text =
+        |bytes| testkit::without_descriptions(&String::from_utf8(bytes).expect("valid UTF-8"));
     Outcome { code, output: text(output), errors: text(errors) }
 }
 
@@ -125,7 +122,7 @@ fn the_usage_follows_errors_of_the_command_line() {
         ("hashkv --x", "Error: unknown flag: --x"),
         ("hashkv -z", "Error: unknown shorthand flag: 'z' in -z"),
     ] {
-        let text = format!("{error}\n{usage}\n{error}\n");
+        let text = format!("{error}\n{usage}{error}\n");
         assert_eq!(run(&disk, arguments), failure(1, &text), "{arguments}");
     }
     let error = "Error: unknown command \"nosuch\" for \"etcdutl\"\n";
@@ -145,15 +142,14 @@ fn each_command_has_valid_examples() {
 #[test]
 fn completes_commands_in_each_shell() {
     let disk = Fixture::new().disk;
-    let usage = "Usage:\n  etcdutl completion [bash|zsh|fish|powershell]\n\nFlags:\n  \
-                 -h, --help   help for completion\n";
+    let usage = "Usage:\n  etcdutl completion [bash|zsh|fish|powershell]\nFlags:\n  -h, --help\n";
     assert_eq!(run(&disk, "completion -h"), success(&format!("{usage}{GLOBAL_FLAGS}")));
     for shell in ["bash", "zsh", "fish", "powershell"] {
         let script = run(&disk, &format!("completion {shell}"));
         assert!(script.code == 0 && script.output.contains("restore"), "{script:?}");
     }
     let error = "Error: invalid argument \"zz\" for \"etcdutl completion\"";
-    let text = format!("{error}\n{usage}{GLOBAL_FLAGS}\n{error}\n");
+    let text = format!("{error}\n{usage}{GLOBAL_FLAGS}{error}\n");
     assert_eq!(run(&disk, "completion zz"), failure(1, &text));
 }
 

@@ -7,7 +7,7 @@ const API_VERSION: &str = "3.7";
 
 pub(super) const COMMAND: Command = Command {
     usage: "version",
-    short: "Prints the version of etcdutl",
+    short: "Shows which version of etcd this program is compatible with",
     run: Some(run),
     ..Command::EMPTY
 };

@@ -17,25 +17,18 @@ const MEMORY: &str = "process_resident_memory_bytes";
 /// `check datascale`.
 pub(super) const COMMAND: Command = Command {
     usage: "datascale [options]",
-    short: "Check the memory usage of holding data for different workloads on a given server \
-            endpoint.",
-    long: "If no endpoint is provided, localhost will be used. If multiple endpoints are provided, \
-           first endpoint will be used.",
+    short: "Measures how much memory a member needs for a number of keys",
+    long: "Writes test keys, reports how much the member's memory has grown, and deletes them.\n\
+           Only the first of --endpoints is measured.",
     flags: &[
         AUTO_COMPACT,
         AUTO_DEFRAG,
-        flag(
-            "load",
-            FlagKind::Text,
-            "s",
-            "The datascale check's workload model. Accepted workloads: s(small), m(medium), \
-             l(large), xl(xLarge)",
-        ),
+        flag("load", FlagKind::Text, "s", "number of test keys, in rising order: s, m, l or xl"),
         flag(
             "prefix",
             FlagKind::Text,
             "/etcdctl-check-datascale/",
-            "The prefix for writing the datascale check's keys.",
+            "put the test keys under this prefix, which must be unused",
         ),
     ],
     run: Some(|context| Box::pin(run(context))),

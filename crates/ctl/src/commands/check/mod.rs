@@ -23,17 +23,15 @@ const AUTO_COMPACT: Flag = flag(
     "auto-compact",
     FlagKind::Bool,
     "",
-    "Compact storage with last revision after test is finished.",
+    "afterwards, discard the history of all keys, not only that of the test keys",
 );
 const AUTO_DEFRAG: Flag =
-    flag("auto-defrag", FlagKind::Bool, "", "Defragment storage after test is finished.");
+    flag("auto-defrag", FlagKind::Bool, "", "afterwards, shrink the db files");
 
 /// `check`.
 pub(super) const COMMAND: Command = Command {
     usage: "check <subcommand>",
-    short: "commands for checking properties of the etcd cluster. Use `etcdctl check --help` to \
-            see subcommands",
-    long: "commands for checking properties of the etcd cluster",
+    short: "Measures speed or memory by writing test keys",
     group: UTILITY,
     commands: &[datascale::COMMAND, perf::COMMAND],
     ..Command::EMPTY

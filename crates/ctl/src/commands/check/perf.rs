@@ -18,7 +18,7 @@ const MAX_DEVIATION: f64 = 0.1;
 /// `check perf`.
 pub(super) const COMMAND: Command = Command {
     usage: "perf [options]",
-    short: "Check the performance of the etcd cluster",
+    short: "Writes for a minute, and judges rate and latency",
     flags: &[
         AUTO_COMPACT,
         AUTO_DEFRAG,
@@ -26,15 +26,13 @@ pub(super) const COMMAND: Command = Command {
             "load",
             FlagKind::Text,
             "s",
-            "The performance check's workload model. Accepted workloads: s(small), m(medium), \
-             l(large), xl(xLarge). Different workload models use different configurations in terms \
-             of number of clients and expected throughput.",
+            "number of clients and rate of writes, in rising order: s, m, l or xl",
         ),
         flag(
             "prefix",
             FlagKind::Text,
             "/etcdctl-check-perf/",
-            "The prefix for writing the performance check's keys.",
+            "put the test keys under this prefix, which must be unused",
         ),
     ],
     run: Some(|context| Box::pin(run(context))),

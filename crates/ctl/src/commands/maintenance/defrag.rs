@@ -9,7 +9,7 @@ use crate::{Context, Error};
 /// `defrag`.
 pub(in crate::commands) const DEFRAG: Command = Command {
     usage: "defrag",
-    short: "Defragments the storage of the etcd members with given endpoints",
+    short: "Returns the free space in members' db files to the file system",
     group: MAINTENANCE,
     // Up to 3.5, etcdctl could also defragment the data directory of a stopped member.
     flags: &[CLUSTER, flag("data-dir", FlagKind::Path, "", "")],

@@ -8,25 +8,24 @@ use crate::{Context, Error};
 /// `downgrade`.
 pub(in crate::commands) const DOWNGRADE: Command = Command {
     usage: "downgrade <TARGET_VERSION>",
-    short: "Downgrade related commands. Use `etcdctl downgrade --help` to see subcommands",
-    long: "Downgrade related commands",
+    short: "Prepares a cluster for the previous minor version",
     group: MAINTENANCE,
     commands: &[
         Command {
             usage: "validate <TARGET_VERSION>",
-            short: "Validate downgrade capability before starting downgrade",
+            short: "Tests whether the cluster can go to a version, and changes nothing",
             run: Some(|context| Box::pin(downgrade(context, DowngradeAction::Validate))),
             ..Command::EMPTY
         },
         Command {
             usage: "enable <TARGET_VERSION>",
-            short: "Start a downgrade action to cluster",
+            short: "Lowers the cluster's version, so that older members can start",
             run: Some(|context| Box::pin(downgrade(context, DowngradeAction::Enable))),
             ..Command::EMPTY
         },
         Command {
             usage: "cancel",
-            short: "Cancel the ongoing downgrade action to cluster",
+            short: "Calls off a downgrade that was enabled",
             run: Some(|context| Box::pin(downgrade(context, DowngradeAction::Cancel))),
             ..Command::EMPTY
         },

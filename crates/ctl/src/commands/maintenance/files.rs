@@ -15,8 +15,8 @@ use crate::{Context, Error, environment};
 /// `snapshot restore`.
 pub(super) const RESTORE: Command = Command {
     usage: "restore <filename> [options]",
-    long: "Restores an etcd member snapshot to an etcd directory. Use `etcdutl snapshot restore` \
-           instead.",
+    long: "Deprecated name of `etcdutl snapshot restore`, which makes a data directory from a \
+           backup.",
     flags: utl::RESTORE_FLAGS,
     run: Some(|context| Box::pin(async move { run(context, "snapshot restore") })),
     ..Command::EMPTY
@@ -25,7 +25,7 @@ pub(super) const RESTORE: Command = Command {
 /// `snapshot status`.
 pub(super) const STATUS: Command = Command {
     usage: "status <filename>",
-    long: "Gets backend snapshot status of a given file. Use `etcdutl snapshot status` instead.",
+    long: "Deprecated name of `etcdutl snapshot status`, which checks a backup.",
     run: Some(|context| Box::pin(async move { run(context, "snapshot status") })),
     ..Command::EMPTY
 };

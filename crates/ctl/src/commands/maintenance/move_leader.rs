@@ -9,7 +9,7 @@ use crate::{Context, Error};
 /// `move-leader`.
 pub(in crate::commands) const MOVE_LEADER: Command = Command {
     usage: "move-leader <transferee-member-id>",
-    short: "Transfers leadership to another etcd cluster member.",
+    short: "Makes the member with this ID the leader",
     group: MAINTENANCE,
     run: Some(|context| Box::pin(move_leader(context))),
     ..Command::EMPTY

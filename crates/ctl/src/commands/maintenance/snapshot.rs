@@ -28,12 +28,12 @@ const QUEUE_LENGTH: usize = 16;
 /// `snapshot`.
 pub(in crate::commands) const SNAPSHOT: Command = Command {
     usage: "snapshot <subcommand>",
-    short: "Manages etcd node snapshots",
+    short: "Works with backups of a member's db file",
     group: MAINTENANCE,
     commands: &[
         Command {
             usage: "save <filename>",
-            short: "Stores an etcd node backend snapshot to a given file",
+            short: "Downloads a backup of one member's db file",
             run: Some(|context| Box::pin(save(context))),
             ..Command::EMPTY
         },

@@ -54,72 +54,64 @@ use crate::{Context, Error};
 /// `make-mirror`.
 pub(super) const COMMAND: Command = Command {
     usage: "make-mirror [options] <destination>",
-    short: "Makes a mirror at the destination etcd cluster",
+    short: "Copies keys to another cluster, and follows their changes",
     group: UTILITY,
     flags: &[
         flag(
             "dest-cacert",
             FlagKind::Path,
             "",
-            "Verify certificates of TLS enabled secure servers using this CA bundle",
+            "file with the CAs that may sign the destination's certificate",
         ),
         flag(
             "dest-cert",
             FlagKind::Path,
             "",
-            "Identify secure client using this TLS certificate file for the destination cluster",
+            "file with the client certificate for the destination",
         ),
         flag(
             "dest-insecure-transport",
             FlagKind::Bool,
             "true",
-            "Disable transport security for client connections",
+            "reach the destination without TLS, unless its URL or certificates ask for it",
         ),
-        flag("dest-key", FlagKind::Path, "", "Identify secure client using this TLS key file"),
+        flag("dest-key", FlagKind::Path, "", "file with the private key of --dest-cert"),
         flag(
             "dest-password",
             FlagKind::Text,
             "",
-            "Destination password for authentication (if this option is used, --user option \
-             shouldn't include password)",
+            "password of --dest-user, which is then taken as a name only",
         ),
-        flag(
-            "dest-prefix",
-            FlagKind::Text,
-            "",
-            "destination prefix to mirror a prefix to a different prefix in the destination \
-             cluster",
-        ),
+        flag("dest-prefix", FlagKind::Text, "", "replace --prefix with this in the copied keys"),
         flag(
             "dest-user",
             FlagKind::Text,
             "",
-            "Destination username[:password] for authentication (prompt if password is not \
-             supplied)",
+            "log in at the destination as name or name:password; asks for a missing password",
         ),
-        flag("drain", FlagKind::Bool, "", "Copy all changes that exist at the start, and exit"),
+        flag("drain", FlagKind::Bool, "", "copy all changes that exist at the start, and exit"),
         flag(
             "max-txn-ops",
             FlagKind::Uint(64),
             "128",
-            "Maximum number of operations permitted in a transaction during syncing updates.",
+            "most changes to send in one transaction; keep it within the destination's limit",
         ),
-        flag(
-            "no-dest-prefix",
-            FlagKind::Bool,
-            "",
-            "mirror key-values to the root of the destination cluster",
-        ),
-        flag("prefix", FlagKind::Text, "", "Key-value prefix to mirror"),
+        flag("no-dest-prefix", FlagKind::Bool, "", "remove --prefix from the copied keys"),
+        flag("prefix", FlagKind::Text, "", "copy only keys that begin with this"),
         flag(
             "resync",
             FlagKind::Bool,
             "",
-            "Overwrite and delete copies even if the source was wiped or restored",
+            "overwrite and delete copies even if the source was wiped or restored",
         ),
-        flag("rev", FlagKind::Int, "", "Specify the kv revision to start to mirror"),
-        flag("skip-hidden", FlagKind::Bool, "", "Let --v2 --drain succeed without hidden keys"),
-        flag("v2", FlagKind::Bool, "", "Mirror the keys of the v2 API; --prefix is a directory"),
+        flag(
+            "rev",
+            FlagKind::Int,
+            "",
+            "skip the first full copy, and follow changes from this revision on",
+        ),
+        flag("skip-hidden", FlagKind::Bool, "", "let --v2 --drain succeed without hidden keys"),
+        flag("v2", FlagKind::Bool, "", "mirror the keys of the v2 API; --prefix is a directory"),
     ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

@@ -12,34 +12,18 @@ use crate::{Context, Error};
 /// `txn`.
 pub(super) const COMMAND: Command = Command {
     usage: "txn [options]",
-    short: "Txn processes all the requests in one transaction",
-    long: "Txn reads multiple etcd requests from standard input and applies them as a single \
-           atomic transaction.
-
-A transaction consists of three components:
-1) a list of conditions,
-2) a list of requests to apply if all the conditions are true,
-3) a list of requests to apply if any condition is false.
-
-Example interactive stdin usage:
-
----
-etcdctl txn -i
-# compares:
-mod(\"key1\") > \"0\"
-
-# success requests (get, put, delete):
-put key1 \"overwrote-key1\"
-
-# failure requests (get, put, delete):
-put key1 \"created-key1\"
-put key2 \"some extra key\"
----
-
-Refer to https://github.com/etcd-io/etcd/blob/main/etcdctl/README.md#txn-options.",
+    short: "Runs requests atomically, depending on comparisons",
+    long: "Runs requests atomically, depending on comparisons. Standard input has three\n\
+           sections, each ended by an empty line: the comparisons, the requests (get, put,\n\
+           del) for the case that all hold, and those for the other case.\n\n  \
+           value(\"owner\") = \"a\"\n\n  \
+           put owner b\n\n  \
+           get owner\n\n\
+           A comparison tests value, version, create, mod or lease of a key with =, !=, < or >.",
     group: KEY_VALUE,
-    flags: &[flag("interactive", FlagKind::Bool, "", "Input transaction in interactive mode")
-        .letter('i')],
+    flags: &[
+        flag("interactive", FlagKind::Bool, "", "print a prompt before each section").letter('i')
+    ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY
 };

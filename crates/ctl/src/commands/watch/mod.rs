@@ -16,24 +16,30 @@ use crate::{Context, Error};
 /// `watch`.
 pub(super) const COMMAND: Command = Command {
     usage: "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-    short: "Watches events stream on keys or prefixes",
+    short: "Prints changes of keys as they happen, or runs a command for each",
     group: KEY_VALUE,
     flags: &[
-        flag("interactive", FlagKind::Bool, "", "Interactive mode").letter('i'),
-        flag("prefix", FlagKind::Bool, "", "Watch on a prefix if prefix is set"),
         flag(
-            "prev-kv",
+            "interactive",
             FlagKind::Bool,
             "",
-            "get the previous key-value pair before the event happens",
-        ),
+            "read `watch` and `progress` requests from standard input, one per line",
+        )
+        .letter('i'),
+        flag("prefix", FlagKind::Bool, "", "follow every key that begins with the given one"),
+        flag("prev-kv", FlagKind::Bool, "", "also print the value before each change"),
         flag(
             "progress-notify",
             FlagKind::Bool,
             "",
-            "get periodic watch progress notification from server",
+            "report the current revision from time to time while nothing changes",
         ),
-        flag("rev", FlagKind::Int, "", "Revision to start watching"),
+        flag(
+            "rev",
+            FlagKind::Int,
+            "",
+            "begin with the changes of this revision; 0 begins with the next change",
+        ),
     ],
     run: Some(|context| Box::pin(run(context))),
     ..Command::EMPTY

@@ -47,7 +47,7 @@ fn commands_print_the_same_as_those_of_etcdctl() {
     assert!(count == 0, "{count} steps differ\n{}", differences.join("\n"));
 }
 
-/// Hides the version, the id of an added member, the command `import` in the help, and the
+/// Hides the version, the id of an added member, descriptions and `import` in the help, and the
 /// complaints of `stty`, which etcdctl runs before it reads a password.
 fn comparable(transcript: String) -> String {
     let transcript = transcript.replace("3.4.23", "VERSION").replace("3.7.1", "VERSION");
@@ -59,5 +59,5 @@ fn comparable(transcript: String) -> String {
             None => line.to_owned(),
         })
         .collect();
-    lines.replace("[stderr]\n[exit", "[stderr]\n\n[exit")
+    e2e::without_descriptions(&lines.replace("[stderr]\n[exit", "[stderr]\n\n[exit"))
 }
