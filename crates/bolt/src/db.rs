@@ -188,6 +188,11 @@ impl Shared {
         self.state().current
     }
 
+    /// Returns whether a reader of a state before this txid is open.
+    pub(crate) fn has_reader_before(&self, txid: u64) -> bool {
+        self.state().readers.range(..txid).next().is_some()
+    }
+
     /// Removes a reader of this txid.
     pub(crate) fn close_reader(&self, txid: u64) {
         let mut state = self.state();

@@ -30,7 +30,7 @@
 //!
 //! Files in reading order: `page` and `meta` (the format), `pager`, `cache`, `cursor`, `read`;
 //! `node`, `write`, `rebalance`, `spill`, `page_runs`, `freelist`, `commit`; `db`, `open`, `walk`;
-//! `check`, `image`, `vacuum`, `repack`.
+//! `check`, `image`, `vacuum`, `shrink`, `repack`.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -54,6 +54,7 @@ mod pager;
 mod read;
 mod rebalance;
 mod repack;
+mod shrink;
 mod spill;
 mod vacuum;
 mod walk;
@@ -65,5 +66,6 @@ pub use db::{Db, FreePageSearch, Options};
 pub use error::{Error, OpenError};
 pub use read::{Bucket, Range, ReadTx};
 pub use repack::Repack;
+pub use shrink::{Shrink, ShrinkStep};
 pub use vacuum::VacuumStep;
 pub use write::{WriteRange, WriteTx};

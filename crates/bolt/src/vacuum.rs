@@ -35,13 +35,13 @@ impl Db {
     /// the file until a step after they are closed.
     ///
     /// Pages of nested buckets are not moved. Neither is a page with many overflow pages if no long
-    /// enough run can be freed.
+    /// enough run can be freed; [`Db::shrink`] moves those.
     pub fn vacuum(&self, max_pages: usize) -> Result<VacuumStep, Error> {
         let mut tx = self.write();
         let mut pages = tx.highest_pages(max_pages.max(1))?;
         let highest = pages.last_key_value().map(|(page, _)| *page);
         while let Some(lowest) = pages.first_key_value().map(|(page, _)| *page) {
-            match tx.move_below(lowest, pages.values()) {
+            match tx.move_pages(Placement::Below(lowest), pages.values()) {
                 Ok(moved_pages) => {
                     tx.reset_vacuum_attempts();
                     let truncated_bytes = tx.truncate(false)?;
@@ -70,14 +70,14 @@ impl Db {
 
 /// The position of a page in the trees.
 #[derive(Debug)]
-struct PageLocation {
+pub(crate) struct PageLocation {
     page: u64,
     /// The bucket, or `None` for the root bucket.
     bucket: Option<Bytes>,
     key: Bytes,
 }
 
-type PagesById = BTreeMap<u64, PageLocation>;
+pub(crate) type PagesById = BTreeMap<u64, PageLocation>;
 
 impl WriteTx {
     /// Returns up to `count` movable pages with the highest ids.
@@ -100,7 +100,7 @@ impl WriteTx {
     }
 
     /// Visits all pages that can be moved. It reads only branch pages.
-    fn visit_movable_pages(
+    pub(crate) fn visit_movable_pages(
         &self,
         visit: &mut impl FnMut(u64, &dyn Fn() -> PageLocation),
     ) -> Result<(), Error> {
@@ -175,7 +175,7 @@ impl WriteTx {
         })?;
         let Some(writer) = self.writer.as_mut() else { return Ok(None) };
         let reserved = writer.freelist.free.take_within(hole);
-        let moved = self.move_below(page, locations.iter());
+        let moved = self.move_pages(Placement::Below(page), locations.iter());
         if let Some(writer) = self.writer.as_mut() {
             for run in reserved {
                 // The run was taken from the free pages above, so adding it cannot fail.
@@ -189,10 +189,10 @@ impl WriteTx {
         }
     }
 
-    /// Writes these pages again at positions before `page`. Returns the number of pages written.
-    fn move_below<'a>(
+    /// Writes these pages again. Returns the number of pages written.
+    pub(crate) fn move_pages<'a>(
         &mut self,
-        page: u64,
+        placement: Placement,
         locations: impl Iterator<Item = &'a PageLocation>,
     ) -> Result<u64, Error> {
         for location in locations {
@@ -207,7 +207,7 @@ impl WriteTx {
             }
             tree.changed = true;
         }
-        Ok(self.force_commit(Placement::Below(page))?.pages_written)
+        Ok(self.force_commit(placement)?.pages_written)
     }
 
     /// Frees the unused pages at the end of the file by lowering the high water mark. Returns
@@ -227,7 +227,7 @@ impl WriteTx {
 
     /// Truncates the file after the last used page and returns the number of bytes removed. Unless
     /// `all` is set, it keeps `grow_bytes` for growth.
-    fn truncate(&mut self, all: bool) -> Result<u64, Error> {
+    pub(crate) fn truncate(&mut self, all: bool) -> Result<u64, Error> {
         let Some(writer) = &mut self.writer else { return Ok(0) };
         // A crash may restore a failed commit, which then needs its pages.
         let uncertain = writer.uncertain_end * self.shared.pager.page_size as u64;

@@ -210,18 +210,19 @@ impl DbWorker {
             return Ok(OPEN_FILE_INTERVAL);
         }
         if !self.callers.is_empty() {
-            self.defragment()?;
-        } else if wait.is_zero() {
+            return self.defragment();
+        }
+        if wait.is_zero() {
             self.vacuum.step(db, || self.clock.now())?;
         }
         Ok(wait)
     }
 
-    fn defragment(&mut self) -> Result<(), bolt::Error> {
+    fn defragment(&mut self) -> Result<Duration, bolt::Error> {
         let job = self.defragmentation.get_or_insert_with(|| Defragmentation::new(&self.backend));
         let outcome = match job.step() {
-            Ok(true) => return Ok(()),
-            Ok(false) => Ok(()),
+            Ok(Some(pause)) => return Ok(pause),
+            Ok(None) => Ok(()),
             Err(error) if error.is_write_failure() && !error.is_disk_full() => return Err(error),
             Err(error) => Err(error.to_string()),
         };
@@ -230,7 +231,7 @@ impl DbWorker {
             // The caller may have gone away.
             let _ = caller.send(outcome.clone());
         }
-        Ok(())
+        Ok(Duration::ZERO)
     }
 
     fn commit(&self) -> Result<(), Ended> {

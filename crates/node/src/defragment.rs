@@ -3,30 +3,43 @@
 //! It frees what etcd's copy of the file frees, the empty parts of pages included, but needs no
 //! space for a second file. Pages that a snapshot in progress reads are left for later.
 
+use std::time::Duration;
+
+use bolt::ShrinkStep;
 use mvcc::Backend;
 
 use crate::vacuum::step_pages;
 use crate::{Error, Node, human_bytes, metrics};
 
+/// The pause after a step that a reader has blocked.
+const READER_PAUSE: Duration = Duration::from_millis(10);
+/// The number of such pauses in a row after which the pages are left to the reader. A range ends
+/// sooner, while a snapshot takes as long as its receiver likes.
+const MAX_READER_PAUSES: u32 = 300;
+
 /// A defragmentation in progress. It fills the pages, then moves them to the start of the file.
 pub(crate) struct Defragmentation {
     db: bolt::Db,
     repack: Option<bolt::Repack>,
+    shrink: Option<bolt::Shrink>,
+    reader_pauses: u32,
 }
 
 impl Defragmentation {
     pub(crate) fn new(backend: &Backend) -> Self {
         metrics::DEFRAG_INFLIGHT.set(1);
-        Self { db: backend.db().clone(), repack: Some(backend.repack()) }
+        Self {
+            db: backend.db().clone(),
+            repack: Some(backend.repack()),
+            shrink: None,
+            reader_pauses: 0,
+        }
     }
 
-    /// Runs one small transaction. Returns whether another step is needed.
-    pub(crate) fn step(&mut self) -> Result<bool, bolt::Error> {
+    /// Runs one small transaction. Returns the time until the next step, or `None` at the end.
+    pub(crate) fn step(&mut self) -> Result<Option<Duration>, bolt::Error> {
         let pages = step_pages(&self.db);
-        let Some(repack) = &mut self.repack else {
-            // The file is not truncated if another program has opened it during the step.
-            return Ok(self.db.vacuum(pages)?.more || self.db.is_open_elsewhere());
-        };
+        let Some(repack) = &mut self.repack else { return self.move_pages(pages) };
         match repack.step(pages) {
             Ok(true) => {}
             Ok(false) => self.repack = None,
@@ -36,7 +49,28 @@ impl Defragmentation {
             }
             Err(error) => return Err(error),
         }
-        Ok(true)
+        Ok(Some(Duration::ZERO))
+    }
+
+    fn move_pages(&mut self, pages: usize) -> Result<Option<Duration>, bolt::Error> {
+        let step = self.shrink.get_or_insert_with(|| self.db.shrink()).step(pages)?;
+        // The file is not truncated if another program has opened it during the step.
+        if step == ShrinkStep::More || self.db.is_open_elsewhere() {
+            self.reader_pauses = 0;
+            return Ok(Some(Duration::ZERO));
+        }
+        if step == ShrinkStep::Blocked && self.reader_pauses < MAX_READER_PAUSES {
+            self.reader_pauses += 1;
+            return Ok(Some(READER_PAUSE));
+        }
+        if !self.db.is_shrunk() {
+            let reason = match step {
+                ShrinkStep::Blocked => "a snapshot or another long read uses them",
+                _ => "the disk has no room to move large values, or writes keep freeing pages",
+            };
+            tracing::warn!(reason, "free pages remain in the db file; defragment again later");
+        }
+        Ok(None)
     }
 }
 

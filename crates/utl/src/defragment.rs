@@ -47,7 +47,7 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
                 return Err(error);
             }
             tracing::warn!(%error, "no space for a second db file; shrinking this one in place");
-            while db.vacuum(PAGES_PER_STEP)?.more {}
+            db.shrink().finish(PAGES_PER_STEP)?;
             (db.size(), db.size_in_use())
         }
     };
@@ -84,7 +84,7 @@ fn rewrite(
         bolt::Options { page_size: db.page_size(), no_sync: true, ..bolt::Options::default() };
     let new = bolt::Db::open(Arc::clone(disk), temporary, options)?;
     copy_records(&db.read(), &new)?;
-    while new.vacuum(PAGES_PER_STEP)?.more {}
+    new.shrink().finish(PAGES_PER_STEP)?;
     let sizes = (new.size(), new.size_in_use());
     drop(new);
 

@@ -8,5 +8,6 @@ mod crash;
 mod image;
 mod model;
 mod peers;
+mod shrink;
 mod threads;
 mod vacuum;

@@ -52,7 +52,7 @@ struct Shared {
     commit_lock: Mutex<()>,
     /// The number of sealed buffers committed to the db file.
     commits: AtomicU64,
-    /// Whether new records have extended the file since records were last deleted.
+    /// Whether new records have extended the file since the last deletion or defragmentation.
     is_growing: AtomicBool,
 }
 
@@ -177,6 +177,8 @@ impl Backend {
 
     /// Begins to fill the pages that compactions have left partly empty.
     pub fn repack(&self) -> bolt::Repack {
+        // A defragmentation may extend the file for a while, which must not use up the quota.
+        self.shared.is_growing.store(false, Ordering::Relaxed);
         self.shared.db.repack(KEY_BUCKET, RECORD_PAGE_FILL_PERCENT)
     }
 
