@@ -4,6 +4,7 @@
 mod auth;
 mod kv;
 
+use std::any::Any;
 use std::fmt::Debug;
 
 use env::Random;
@@ -70,7 +71,7 @@ macro_rules! requests {
                         let reply = grpc.call(request).await;
                         let header = reply.as_ref().ok().and_then(|reply| reply.header.as_ref());
                         let revision = header.map_or(0, |header| header.revision);
-                        NormalizedReply { text: normalized_text(reply), revision }
+                        NormalizedReply { text: normalized_text(request, reply), revision }
                     })*
                     Self::RangeStream(request) => range_stream(grpc, request).await,
                     Self::KeepAlive(request) => keep_alive(grpc, request).await,
@@ -112,9 +113,13 @@ requests! {
 }
 
 /// Formats a reply without the parts that differ between two servers.
-fn normalized_text<Reply: Debug + 'static>(reply: Result<Reply, Status>) -> String {
+fn normalized_text<Reply: Debug + 'static>(
+    request: &dyn Any,
+    reply: Result<Reply, Status>,
+) -> String {
     let reply = reply.map(|mut reply| {
         kv::normalize(&mut reply);
+        kv::remove_omitted_leases(request, &mut reply);
         reply
     });
     format!("{reply:?}")
@@ -289,7 +294,7 @@ async fn range_stream(grpc: &GrpcClient, request: &RangeRequest) -> NormalizedRe
         }
         Ok::<_, Status>(joined)
     };
-    NormalizedReply { text: normalized_text(joined.await), revision: 0 }
+    NormalizedReply { text: normalized_text(request, joined.await), revision: 0 }
 }
 
 async fn keep_alive(grpc: &GrpcClient, request: &LeaseKeepAliveRequest) -> NormalizedReply {
@@ -301,5 +306,5 @@ async fn keep_alive(grpc: &GrpcClient, request: &LeaseKeepAliveRequest) -> Norma
         call.finish().await?;
         Ok::<_, Status>(reply)
     };
-    NormalizedReply { text: normalized_text(reply.await), revision: 0 }
+    NormalizedReply { text: normalized_text(request, reply.await), revision: 0 }
 }

@@ -60,7 +60,7 @@ pub struct Range {
     pub limit: i64,
     /// Return only the number of keys. Limit and filters are ignored then.
     pub count_only: bool,
-    /// Return rows without values. Unless sorted by value, they have no lease either.
+    /// Return rows without values.
     pub keys_only: bool,
     /// The sort order.
     pub order: SortOrder,
@@ -136,15 +136,12 @@ impl Range {
     }
 
     /// Returns the number of rows to read. This is the limit plus one, to find out whether there
-    /// are more rows. It is all rows if they are sorted or filtered afterwards. With a sort target
-    /// but without a sort order etcd sorts only the rows within the limit, so that case is limited,
-    /// too.
+    /// are more rows. It is all rows if they are sorted or filtered afterwards.
     fn rows_to_fetch(&self) -> usize {
-        let sorts = self.sort_target_and_direction().is_some() && self.order != SortOrder::None;
-        if sorts || self.has_filters() { usize::MAX } else { self.limit().saturating_add(1) }
+        if self.is_in_index_order() { self.limit().saturating_add(1) } else { usize::MAX }
     }
 
-    /// Returns true if the rows need neither value nor lease, so the index has all that is needed.
+    /// Returns true if the rows need no value, so the index has all that is needed.
     fn needs_no_values(&self) -> bool {
         self.keys_only && self.target != SortTarget::Value
     }
@@ -460,7 +457,7 @@ impl<'a> RangeScan<'a> {
             });
         }
         if self.request.needs_no_values() {
-            self.kvs[self.completed..].iter_mut().for_each(strip_value_and_lease);
+            self.kvs[self.completed..].iter_mut().for_each(strip_value);
         }
         if self.max_bytes < usize::MAX {
             self.drop_rows_beyond_max_bytes();
@@ -542,12 +539,5 @@ fn strip_value(kv: &mut Bytes) {
     let parsed = fields(kv);
     if !parsed.value.is_empty() {
         *kv = KvFields { value: &[], ..parsed }.encode();
-    }
-}
-
-fn strip_value_and_lease(kv: &mut Bytes) {
-    let parsed = fields(kv);
-    if !parsed.value.is_empty() || parsed.lease != 0 {
-        *kv = KvFields { value: &[], lease: 0, ..parsed }.encode();
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node::{Node, RangeRead, RequiredPermission};
+use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest,
     ResponseHeader, TxnRequest,
@@ -98,6 +99,10 @@ pub(super) async fn range_stream(
         services.node.read_barrier().await?;
     }
     let permitted = services.permit(&caller, read_permission(&request)).await?;
+    if request.sort_target != SortTarget::Key as i32 {
+        send_sorted_range(&services, &request, &mut *replies).await?;
+        return services.check_auth_revision(permitted);
+    }
     let limit = request.limit.max(0);
     let mut sent = 0;
     let mut chunk_rows = FIRST_CHUNK_ROWS;
@@ -124,6 +129,28 @@ pub(super) async fn range_stream(
         chunk_rows = next_chunk_rows(chunk_rows, message.len(), services.limits.request_bytes);
         rpc::send(&mut *replies, wrap_in_stream_response(&message)).await?;
     }
+}
+
+/// Sends a range that is not sorted by key, in messages of about the size of a request. It is read
+/// at once, because it cannot be continued after a key.
+async fn send_sorted_range(
+    services: &Services,
+    request: &RangeRequest,
+    replies: &mut dyn Replies,
+) -> Result<(), Status> {
+    let mut rows = services.node.range(request).await?;
+    let mut bytes = 0;
+    for kv in std::mem::take(&mut rows.kvs) {
+        if bytes > 0 && bytes + kv.len() > services.limits.request_bytes {
+            rpc::send(replies, wrap_in_stream_response(&reply::rows(&rows.kvs))).await?;
+            rows.kvs.clear();
+            bytes = 0;
+        }
+        bytes += kv.len();
+        rows.kvs.push(kv);
+    }
+    let message = reply::range(range_header(services, &rows), &rows);
+    rpc::send(replies, wrap_in_stream_response(&message)).await
 }
 
 /// Returns the key directly after this one.

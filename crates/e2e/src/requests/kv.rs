@@ -4,9 +4,11 @@ use std::any::Any;
 
 use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseLeasesResponse, LeaseTimeToLiveResponse,
-    PutRequest, RangeRequest, RequestOp, StatusResponse, TxnRequest, request_op,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, StatusResponse, TxnRequest, TxnResponse,
+    request_op, response_op,
 };
 
 use super::RequestGenerator;
@@ -15,6 +17,32 @@ use super::RequestGenerator;
 /// the order of equal rows.
 const KEYS: [&[u8]; 12] =
     [b"a", b"a\0", b"a\0b", b"ab", b"b", b"b/1", b"b/2", b"c", b"k", b"\0", b"\xff", b"\xff\xffz"];
+
+/// Removes the leases that etcd 3.7.1 omits: those in ranges with `keys_only` that are not sorted
+/// by value.
+pub(super) fn remove_omitted_leases(request: &dyn Any, reply: &mut dyn Any) {
+    use request_op::Request::{RequestRange, RequestTxn};
+    use response_op::Response::{ResponseRange, ResponseTxn};
+    if let Some(range) = request.downcast_ref::<RangeRequest>()
+        && let Some(reply) = reply.downcast_mut::<RangeResponse>()
+        && range.keys_only
+        && range.sort_target != SortTarget::Value as i32
+    {
+        for kv in &mut reply.kvs {
+            kv.lease = 0;
+        }
+    }
+    let Some(txn) = request.downcast_ref::<TxnRequest>() else { return };
+    let Some(reply) = reply.downcast_mut::<TxnResponse>() else { return };
+    let branch = if reply.succeeded { &txn.success } else { &txn.failure };
+    for (op, reply) in branch.iter().zip(&mut reply.responses) {
+        match (&op.request, &mut reply.response) {
+            (Some(RequestRange(op)), Some(ResponseRange(it))) => remove_omitted_leases(op, it),
+            (Some(RequestTxn(op)), Some(ResponseTxn(it))) => remove_omitted_leases(op, it),
+            _ => {}
+        }
+    }
+}
 
 /// Removes the parts of a reply that depend on time or on the files, and sorts unordered lists.
 pub(super) fn normalize(reply: &mut dyn Any) {
@@ -134,6 +162,12 @@ impl RequestGenerator {
             5 => range.sort_target = 5,
             6 => range.key = Bytes::new(),
             _ => {}
+        }
+        // Without an order, etcd applies the limit before it sorts, unless there is a filter. This
+        // one matches all rows.
+        let is_cut_early = range.sort_order == 0 && range.sort_target != 0 && range.limit > 0;
+        if is_cut_early && range.min_mod_revision == 0 {
+            range.min_mod_revision = 1;
         }
         range
     }

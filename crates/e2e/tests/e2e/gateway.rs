@@ -63,8 +63,8 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64) {
         let (request, post) = requests.next();
         let (expected, actual) = (theirs.send(&post), ours.send(&post));
         assert_eq!(
-            actual.normalized(),
-            expected.normalized(),
+            actual.normalized().without_omitted_leases(&post),
+            expected.normalized().without_omitted_leases(&post),
             "PINTLE_ROUND_SEED={seed}, request {number}: {post:?}\npintle: {}\netcd: {}\n{}",
             actual.text(),
             expected.text(),

@@ -107,12 +107,7 @@ impl Model {
             request.max_create_revision,
             request.min_create_revision,
         ];
-        let default_order = request.order == SortOrder::None
-            || (request.order == SortOrder::Ascend && request.target == SortTarget::Key);
         let limit = usize::try_from(request.limit).unwrap_or(0);
-        if default_order && filters == [0; 4] && limit > 0 {
-            rows.truncate(limit + 1);
-        }
         let [max_mod, min_mod, max_create, min_create] = filters;
         rows.retain(|kv| max_mod == 0 || kv.mod_revision <= max_mod);
         rows.retain(|kv| min_mod == 0 || kv.mod_revision >= min_mod);
@@ -138,9 +133,6 @@ impl Model {
         if request.keys_only {
             for kv in &mut rows {
                 kv.value = Bytes::new();
-                if request.target != SortTarget::Value {
-                    kv.lease = 0;
-                }
             }
         }
         answer(rows.iter().map(|kv| kv.encode_to_vec().into()).collect(), more)

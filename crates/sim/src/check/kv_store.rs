@@ -261,7 +261,6 @@ pub(crate) fn read(rows: &Rows, range: &RangeRequest, revision: i64) -> Answer {
     if range.keys_only {
         for kv in &mut found {
             kv.value = Bytes::new();
-            kv.lease = 0;
         }
     }
     Answer::Range { revision, count, more, kvs: found }

@@ -61,6 +61,29 @@ pub(crate) struct ComparableReply {
     body: Vec<Value>,
 }
 
+impl ComparableReply {
+    /// Removes the leases of rows without a value if the request has `keys_only`, since etcd 3.7.1
+    /// omits them.
+    pub(crate) fn without_omitted_leases(mut self, request: &HttpRequest) -> Self {
+        let text = String::from_utf8_lossy(&request.body);
+        if text.contains("keys_only") || text.contains("keysOnly") {
+            self.body.iter_mut().for_each(remove_leases_without_value);
+        }
+        self
+    }
+}
+
+fn remove_leases_without_value(value: &mut Value) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(remove_leases_without_value),
+        Value::Object(fields) if !fields.contains_key("value") => {
+            fields.remove("lease");
+            fields.values_mut().for_each(remove_leases_without_value);
+        }
+        _ => {}
+    }
+}
+
 /// An HTTP response.
 #[derive(Debug, Clone)]
 pub(crate) struct Reply {
