@@ -21,6 +21,7 @@ pub(crate) fn run(
 ) -> ExitCode {
     let given_flags: Vec<_> =
         OPTIONS.iter().filter(|row| flags.source(row.name) == Source::Flag).collect();
+    let old_flags: Vec<_> = flags.old.iter().map(|old| old.name.clone()).collect();
     let sources = Sources::read(flags, variables);
     let problems = problems(&sources, arguments);
     let mut text = String::new();
@@ -34,7 +35,12 @@ pub(crate) fn run(
         }
     }
     let mut ignored = ignored_settings(&sources);
-    ignored.extend(unused_flags_and_variables(&sources.settings, &given_flags, variables));
+    ignored.extend(unused_flags_and_variables(
+        &sources.settings,
+        &given_flags,
+        old_flags,
+        variables,
+    ));
     push_section(&mut text, "Ignored", ignored);
     let warnings = check(&sources.settings).warnings.into_iter().map(|warning| {
         let value = warning.field.map(|(_, value)| format!(": {value}")).unwrap_or_default();
@@ -60,7 +66,10 @@ fn push_section(text: &mut String, heading: &str, lines: Vec<String>) {
 
 /// Returns an option with its value and the source of the value.
 fn setting_line(settings: &Settings, row: &OptionRow) -> String {
+    let old = settings.old.iter().filter(|old| old.applied_to == Some(row.name));
+    let old: Vec<_> = old.map(|old| old.name.as_str()).collect();
     let place = match (settings.source(row.name), settings.line(row.name)) {
+        _ if !old.is_empty() => format!("  (with {})", old.join(", ")),
         (Source::Default, _) => String::new(),
         (Source::Flag, _) => format!("  (--{})", row.name),
         (Source::Environment, _) => format!("  ({})", row.variable()),
@@ -74,6 +83,7 @@ fn setting_line(settings: &Settings, row: &OptionRow) -> String {
 fn unused_flags_and_variables(
     settings: &Settings,
     given_flags: &[&OptionRow],
+    old_flags: Vec<String>,
     variables: &[(OsString, OsString)],
 ) -> Vec<String> {
     if settings.path.is_none() {
@@ -81,7 +91,7 @@ fn unused_flags_and_variables(
         return old.map(|row| format!("--{}: it has no effect", row.name)).collect();
     }
     let flags = given_flags.iter().filter(|row| row.name != "config-file");
-    let flags = flags.map(|row| format!("--{}", row.name));
+    let flags = flags.map(|row| format!("--{}", row.name)).chain(old_flags);
     let names = variables.iter().map(|(name, _)| name.display().to_string());
     let names = names.filter(|name| name.starts_with("ETCD_") && name != "ETCD_CONFIG_FILE");
     flags.chain(names).map(|name| format!("{name}: overridden by the config file")).collect()

@@ -180,13 +180,11 @@ fn reports_all_errors_of_a_config_file_with_their_lines() {
 
 #[test]
 fn reports_removed_flags_with_their_replacements() {
-    let line = ["--experimental-initial-corrupt-check=true", "--debug", "--election-timeout=1"];
+    let line = ["--ca-file=ca", "--debug", "--election-timeout=1"];
     let output = run(&line, &[("ETCD_MAX_WALS", "many")]);
     assert_eq!(output.status.code(), Some(2));
     let text = text(&output.stderr);
-    let expected = "flag provided but not defined: -experimental-initial-corrupt-check\n    \
-                    use --feature-gates=InitialCorruptCheck=true\n\
-                    flag provided but not defined: -debug\n    use --log-level=debug\n\
+    let expected = "flag provided but not defined: -ca-file\n    use --trusted-ca-file=ca\n\
                     invalid value \"many\" for ETCD_MAX_WALS: parse error\n    \
                     write ETCD_MAX_WALS=a whole number\n\
                     --election-timeout[1ms] should be at least";

@@ -128,3 +128,24 @@ fn the_v2_history_has_the_given_length() {
     assert_eq!(event_at(&cluster, oldest), Err(Some(401)));
     assert_eq!(event_at(&cluster, last), Ok(last));
 }
+
+#[test]
+fn a_member_starts_with_the_flags_of_kubeadm_1_33_and_warns_as_check_config_does() {
+    let flags = [
+        "--experimental-initial-corrupt-check=true",
+        "--experimental-watch-progress-notify-interval=5s",
+    ];
+    let (pintle, temp_dir) = (Server::pintle(), TempDir::new("old-flags"));
+    let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
+    let mut check = std::process::Command::new(&pintle.path);
+    let checked = check.arg("--check-config").args(flags).output().unwrap();
+    assert!(checked.status.success(), "{checked:?}");
+    for text in [member.log(), String::from_utf8(checked.stdout).unwrap()] {
+        for new in ["feature-gates=InitialCorruptCheck=true", "watch-progress-notify-interval=5s"] {
+            assert!(text.contains(&format!("is applied; use --{new} instead")), "{text}");
+        }
+    }
+    let (_, metrics) = member.get("/metrics").unwrap();
+    let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
+    assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
+}

@@ -55,7 +55,8 @@ enum Check {
 }
 
 const CHECKS: &[Check] = &[
-    Check::Problem(&["discovery-fallback"], discovery_fallback),
+    Check::Warning(discovery_fallback),
+    Check::Warning(old_logger),
     Check::Problem(&["listen-peer-urls"], |settings| bindable(settings, "listen-peer-urls")),
     Check::Problem(&["listen-client-urls"], |settings| bindable(settings, "listen-client-urls")),
     Check::Problem(&["listen-client-http-urls"], |settings| {
@@ -114,6 +115,11 @@ pub(crate) fn check(settings: &Settings) -> CheckResult {
     if result.problems.is_empty() || settings.path.is_none() {
         result.warnings.extend(deprecated(settings));
     }
+    // These also follow an error, which may name the successor of the option that the user wrote.
+    result.warnings.extend(settings.old.iter().map(|old| Warning {
+        message: "found an option of an older etcd version",
+        field: Some(("option", old.warning(settings))),
+    }));
     result
 }
 
@@ -164,10 +170,15 @@ fn deprecated(settings: &Settings) -> impl Iterator<Item = Warning> {
     given.map(|(_, message)| warning(message))
 }
 
-fn discovery_fallback(settings: &Settings) -> Option<String> {
+fn discovery_fallback(settings: &Settings) -> Option<Warning> {
     (settings.text("discovery-fallback") == "proxy").then(|| {
-        "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\""
-            .to_owned()
+        warning("--discovery-fallback=proxy has no effect; leave it out: there is no v2 proxy")
+    })
+}
+
+fn old_logger(settings: &Settings) -> Option<Warning> {
+    (settings.text("logger") == "capnslog").then(|| {
+        warning("--logger=capnslog has no effect; for plain text, use --log-format=console")
     })
 }
 

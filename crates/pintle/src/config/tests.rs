@@ -42,10 +42,6 @@ fn by_default_values_use_at_most_a_quarter_of_the_memory() {
 fn every_problem_has_etcds_text() {
     let cases: &[(&[&str], &str)] = &[
         (
-            &["--discovery-fallback=proxy"],
-            "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"",
-        ),
-        (
             &["--listen-peer-urls=http://example.com:1"],
             "expected IP in URL for binding (http://example.com:1)",
         ),
@@ -132,10 +128,8 @@ fn reports_all_problems_in_etcds_order() {
         "--heartbeat-interval=0",
         "--listen-client-urls=http://example.com:1",
         "--auto-compaction-mode=x",
-        "--discovery-fallback=proxy",
     ]);
     let beginnings = [
-        "v2 proxy is deprecated",
         "expected IP in URL",
         "--heartbeat-interval must",
         "--advertise-client-urls is required",

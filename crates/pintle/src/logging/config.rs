@@ -47,10 +47,7 @@ impl LogConfig {
     /// Reads the options. An error comes with the name of the option.
     fn read_all(settings: &Settings) -> Result<LogConfig, (&'static str, String)> {
         match settings.text("logger").as_str() {
-            "zap" => {}
-            "capnslog" => {
-                return Err(("logger", "--logger=capnslog is removed in v3.5".to_owned()));
-            }
+            "zap" | "capnslog" => {}
             other => return Err(("logger", format!("unknown logger option {other:?}"))),
         }
         let mut outputs = settings.paths("log-outputs");

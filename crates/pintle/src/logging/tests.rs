@@ -199,7 +199,6 @@ fn refuses_log_options_with_etcds_texts() {
     let single =
         "--log-outputs requires a single file path when --log-rotate-config-json is defined";
     let cases: &[(&[&str], &str)] = &[
-        (&["--logger=capnslog"], "--logger=capnslog is removed in v3.5"),
         (&["--logger=x"], "unknown logger option \"x\""),
         (&["--log-outputs=default,stderr"], "multi logoutput for \"default\" is not supported yet"),
         (&["--log-format=x"], "unknown log format: x, supported values json, console"),

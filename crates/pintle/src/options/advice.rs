@@ -3,7 +3,7 @@
 use cli::{GoDuration, most_similar, parse_bool};
 
 use super::feature_gates::FEATURE_GATES;
-use super::removed::{REMOVED_OPTIONS, Replacement};
+use super::removed::Replacement;
 use super::yaml::YamlDocument;
 use super::{FileKey, Group, OPTIONS, OptionRow, Settings, Source, ValueKind, find};
 
@@ -11,7 +11,7 @@ use super::{FileKey, Group, OPTIONS, OptionRow, Settings, Source, ValueKind, fin
 /// name.
 pub(crate) fn for_option(name: &str, value: Option<&str>, source: Source) -> Option<String> {
     let name = name.trim_start_matches('\u{feff}').trim().to_ascii_lowercase().replace('_', "-");
-    if let Some((_, replacement)) = REMOVED_OPTIONS.iter().find(|(old, _)| *old == name) {
+    if let Some(replacement) = Replacement::of(&name) {
         return Some(replacement.advice(value, source));
     }
     if let Some(row) = name.strip_prefix("experimental-").and_then(find) {
@@ -78,13 +78,14 @@ pub(crate) fn trim_quotes(text: &str) -> &str {
 }
 
 impl Replacement {
-    fn advice(self, value: Option<&str>, source: Source) -> String {
+    /// Returns what to write instead of the old option with this value.
+    pub(super) fn advice(self, value: Option<&str>, source: Source) -> String {
         let option = |name: &str, value: Option<&str>| {
             let row = find(name).expect("tests check that all replacements are options");
             format!("use {}", setting_text(row, value, source))
         };
         match self {
-            Replacement::Renamed(name) => option(name, value),
+            Replacement::Renamed(name) | Replacement::Similar(name) => option(name, value),
             Replacement::Setting(..) if value.and_then(parse_bool) == Some(false) => {
                 "leave it out".to_owned()
             }
@@ -93,14 +94,14 @@ impl Replacement {
                 let on = value.map(trim_quotes).filter(|value| !value.is_empty()).unwrap_or("true");
                 option("feature-gates", Some(&format!("{gate}={on}")))
             }
-            Replacement::Advice(reason) => reason.to_owned(),
+            Replacement::NoEffect(_, reason) => reason.to_owned(),
         }
     }
 }
 
 /// Formats an option and value as written on the command line, in the environment or in a config
 /// file.
-fn setting_text(row: &OptionRow, value: Option<&str>, source: Source) -> String {
+pub(super) fn setting_text(row: &OptionRow, value: Option<&str>, source: Source) -> String {
     match (source, value) {
         (Source::Environment, value) => format!("{}={}", row.variable(), value.unwrap_or_default()),
         (Source::File, value) => file_setting(row, value.unwrap_or_default()),

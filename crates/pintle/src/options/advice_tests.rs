@@ -34,6 +34,7 @@ fn problems(line: &[&str]) -> Vec<String> {
 #[test]
 fn every_removed_option_has_a_replacement_or_a_reason() {
     for name in OLD_OPTIONS.split_whitespace() {
+        assert!(Replacement::of(name).is_some(), "{name}");
         let advice = advice::for_option(name, None, Source::Flag).unwrap_or_default();
         assert!(
             advice.starts_with("use ") || advice.starts_with("leave it out"),
@@ -53,11 +54,8 @@ fn reports_all_wrong_flags_with_advice() {
     assert_eq!(
         problems(&[
             "--name=n1",
-            "--experimental-initial-corrupt-check=true",
-            "--experimental-watch-progress-notify-interval=5s",
-            "--debug",
-            "--log-output",
-            "stdout",
+            "--ca-file",
+            "ca",
             "--data_dir=d",
             "--listen-client-url=http://127.0.0.1:1",
             "--election-timeout=2s",
@@ -70,10 +68,7 @@ fn reports_all_wrong_flags_with_advice() {
             "--feature-gates=initialCorruptCheck",
         ]),
         [
-            "use --feature-gates=InitialCorruptCheck=true",
-            "use --watch-progress-notify-interval=5s",
-            "use --log-level=debug",
-            "use --log-outputs=stdout",
+            "use --trusted-ca-file=ca",
             "did you mean --data-dir=d?",
             "did you mean --listen-client-urls=http://127.0.0.1:1?",
             "write --election-timeout=2000",
@@ -86,7 +81,6 @@ fn reports_all_wrong_flags_with_advice() {
             "write --feature-gates=InitialCorruptCheck=true",
         ]
     );
-    assert_eq!(problems(&["--debug=false"]), ["leave it out"]);
     // No option has a similar name.
     assert_eq!(problems(&["--nonsense"]), [""; 0]);
 }
@@ -154,7 +148,7 @@ fn reports_ignored_keys_of_a_file_with_advice() {
          discovery:\n\
          cert-file: /c\n\
          raft-read-timeout: 5\n\
-         experimental-initial-corrupt-check: true\n\
+         experimental_initial_corrupt_check: true\n\
          data_dir: e\n\
          peer-transport-security:\n  ca-file: /ca\n  cert-file: /p\n\
          client-transport-security:\n  allowed-cn: [a]\n\

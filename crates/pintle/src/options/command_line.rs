@@ -7,6 +7,8 @@ use std::ffi::{OsStr, OsString};
 
 use cli::{quoted, split_flag};
 
+use super::old_settings::OldSetting;
+use super::removed::Replacement;
 use super::{Finding, Settings, Source, ValueKind, advice, find};
 
 /// The result of parsing a command line.
@@ -58,6 +60,9 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
         settings.check_only = true;
         return Some(0);
     }
+    if let Some(consumed) = parse_old_flag(name, value, following, settings) {
+        return Some(consumed);
+    }
     let Some(row) = find(name) else {
         if matches!(name, "help" | "h") {
             return None;
@@ -71,26 +76,64 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
         settings.problems.push(Finding::new(text).with_advice(advice));
         return Some(consumed);
     };
-    let (value, consumed) = match (value, following.first()) {
-        (Some(value), _) => (value, 0),
-        (None, _) if row.kind.is_switch() => ("true".as_ref(), 0),
-        (None, Some(value)) => (value.as_os_str(), 1),
-        (None, None) => {
-            let text = format!("flag needs an argument: -{name}");
-            settings.reject(row, Finding::new(text));
-            return Some(0);
-        }
+    let Some((value, consumed)) = flag_value(row.kind, value, following) else {
+        settings.reject(row, missing_value(name));
+        return Some(0);
     };
     if let Err(reason) = settings.set(row, value, Source::Flag) {
-        let (what, flag) = match row.kind.is_switch() {
-            true => ("boolean value", ""),
-            false => ("value", "flag "),
-        };
-        let text = format!("invalid {what} {} for {flag}-{name}: {reason}", quoted(value));
         let advice = value.to_str().and_then(|it| advice::for_value(row, it, Source::Flag));
-        settings.reject(row, Finding::new(text).with_advice(advice));
+        settings.reject(row, invalid_value(name, row.kind, value, &reason).with_advice(advice));
     }
     Some(consumed)
+}
+
+/// Parses a flag of an older version. Returns the number of following arguments that belong to it,
+/// or `None` if it is no such flag.
+fn parse_old_flag(
+    name: &str,
+    value: Option<&OsStr>,
+    following: &[OsString],
+    settings: &mut Settings,
+) -> Option<usize> {
+    let replacement = Replacement::of(name)?;
+    let kind = replacement.kind()?;
+    let Some((value, consumed)) = flag_value(kind, value, following) else {
+        settings.problems.push(missing_value(name));
+        return Some(0);
+    };
+    match OldSetting::read(format!("--{name}"), replacement, value, Source::Flag) {
+        Ok(old) => {
+            settings.old.retain(|earlier| earlier.name != old.name);
+            settings.old.push(old);
+        }
+        Err(reason) => {
+            let advice = Some(replacement.advice(None, Source::Flag));
+            settings.problems.push(invalid_value(name, kind, value, &reason).with_advice(advice));
+        }
+    }
+    Some(consumed)
+}
+
+/// Returns the value of a flag, and the number of following arguments that belong to it.
+fn flag_value<'a>(
+    kind: ValueKind,
+    value: Option<&'a OsStr>,
+    following: &'a [OsString],
+) -> Option<(&'a OsStr, usize)> {
+    match value {
+        Some(value) => Some((value, 0)),
+        None if kind.is_switch() => Some(("true".as_ref(), 0)),
+        None => Some((following.first()?.as_os_str(), 1)),
+    }
+}
+
+fn missing_value(name: &str) -> Finding {
+    Finding::new(format!("flag needs an argument: -{name}"))
+}
+
+fn invalid_value(name: &str, kind: ValueKind, value: &OsStr, reason: &str) -> Finding {
+    let (what, flag) = if kind.is_switch() { ("boolean value", "") } else { ("value", "flag ") };
+    Finding::new(format!("invalid {what} {} for {flag}-{name}: {reason}", quoted(value)))
 }
 
 /// The advice for an unknown command.

@@ -10,6 +10,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use cli::{GoDuration, NOT_UTF8, quoted};
 use serde_json::{Map, Value as Json};
 
+use super::old_settings::{self, OldSetting};
+use super::removed::Replacement;
 use super::yaml::YamlDocument;
 use super::{
     ClientCertSettings, FileKey, Finding, OPTIONS, OptionRow, Settings, Source, Value, ValueKind,
@@ -111,15 +113,34 @@ pub(crate) fn parse(text: &str) -> Settings {
         }
     }
     settings.problems.sort_by_key(|problem| problem.line);
-    settings.ignored = ignored_keys(&document);
+    settings.old =
+        document.locations.keys().filter_map(|key| old_setting(&document, key)).collect();
+    settings.ignored = ignored_keys(&document, &settings.old);
+    old_settings::apply(&mut settings);
     apply_file_defaults(&mut settings);
     settings
 }
 
+/// Reads a key of an older version. With an invalid value it is unknown, as in etcd 3.7.
+fn old_setting(document: &YamlDocument, key: &str) -> Option<OldSetting> {
+    let (replacement, location) = (Replacement::of(key)?, document.locations.get(key)?);
+    let json = get_ignoring_case(&document.values, key)?;
+    let given = match (replacement.kind()?, json.as_bool(), integer(json)) {
+        (ValueKind::Bool, Some(on), _) => on.to_string(),
+        (ValueKind::Duration, _, Some(number)) => format!("{number}ns"),
+        (ValueKind::Uint(_) | ValueKind::Int, _, Some(number)) => number.to_string(),
+        _ => location.flag_value.clone().filter(|given| !given.is_empty())?,
+    };
+    let mut old = OldSetting::read(key.into(), replacement, given.as_ref(), Source::File).ok()?;
+    old.line = Some(location.line);
+    Some(old)
+}
+
 /// Returns the keys that have a value but no option, sorted by line.
-fn ignored_keys(document: &YamlDocument) -> Vec<Finding> {
+fn ignored_keys(document: &YamlDocument, old: &[OldSetting]) -> Vec<Finding> {
     let mut known: Vec<String> = OPTIONS.iter().filter_map(OptionRow::key).collect();
     known.extend(CLIENT_CERT_KEYS.map(|key| format!("{CLIENT_TLS}.{key}")));
+    known.extend(old.iter().map(|old| old.name.clone()));
     let mut findings = Vec::new();
     for (key, location) in &document.locations {
         let Some(given) = location.flag_value.as_deref().filter(|given| !given.is_empty()) else {

@@ -5,6 +5,8 @@ use std::ffi::{OsStr, OsString};
 
 use cli::quoted;
 
+use super::old_settings::{self, OldSetting};
+use super::removed::Replacement;
 use super::{Finding, OPTIONS, OptionRow, Settings, Source, advice};
 
 /// A message about a variable. They are logged in this order, as in etcd.
@@ -57,6 +59,8 @@ pub(crate) fn apply(
         let row = OPTIONS.iter().find(|row| row.variable() == key);
         if row.is_some_and(|row| settings.source(row.name) == Source::Flag) {
             conflicts.push(key);
+        } else if let Some(old) = old_setting(&key, value) {
+            settings.old.push(old);
         } else if let Some(name) = option_name(&key) {
             let variable = format!("{key}={}", value.display());
             let value = value.to_str().map(advice::trim_quotes);
@@ -64,7 +68,15 @@ pub(crate) fn apply(
             notices.push(Notice::Unknown { variable, advice: advice.filter(|_| row.is_none()) });
         }
     }
+    old_settings::apply(settings);
     (notices, conflicts)
+}
+
+/// Reads a variable of an older version. With an invalid value it is unknown, as in etcd 3.7.
+fn old_setting(key: &str, value: &OsStr) -> Option<OldSetting> {
+    let is_exact = key.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+    let name = option_name(key).filter(|_| is_exact && !value.is_empty())?;
+    OldSetting::read(key.to_owned(), Replacement::of(&name)?, value, Source::Environment).ok()
 }
 
 fn set_from_variable(

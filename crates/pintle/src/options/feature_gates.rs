@@ -1,6 +1,6 @@
 //! etcd's feature gates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cli::parse_bool;
@@ -59,6 +59,8 @@ pub(crate) const FEATURE_GATES: &[FeatureGate] = &[
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FeatureGates {
     set: BTreeMap<&'static str, bool>,
+    /// The gates that were set by their own name, and not by `AllAlpha` or `AllBeta`.
+    named: BTreeSet<&'static str>,
 }
 
 /// An error in `--feature-gates`, with etcd's text.
@@ -93,6 +95,7 @@ impl FeatureGates {
                 .find(|gate| gate.name == name)
                 .ok_or_else(|| FeatureGateError::Unknown(name.to_owned()))?;
             gates.set.insert(gate.name, on);
+            gates.named.insert(gate.name);
             match gate.name {
                 "AllAlpha" => groups.push((Stage::Alpha, on)),
                 "AllBeta" => groups.push((Stage::Beta, on)),
@@ -111,6 +114,11 @@ impl FeatureGates {
     /// Returns name, stage and state of all gates.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
         FEATURE_GATES.iter().map(|gate| (gate.name, gate.stage.as_str(), self.enabled(gate.name)))
+    }
+
+    /// Returns whether a gate was set by its own name.
+    pub(super) fn is_named(&self, name: &str) -> bool {
+        self.named.contains(name)
     }
 
     /// Returns whether a gate is on.

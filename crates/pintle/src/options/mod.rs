@@ -13,7 +13,8 @@
 //! sees all of them at once, each with a value to write instead.
 //!
 //! Files in reading order: `mod`, `table`, `value`, `feature_gates`, `finding`, `settings`,
-//! `command_line`, `environment`, `yaml`, `config_file`, `removed`, `advice`, `help`.
+//! `command_line`, `environment`, `yaml`, `config_file`, `removed`, `old_settings`, `advice`,
+//! `help`.
 
 pub(crate) mod advice;
 pub(crate) mod command_line;
@@ -22,6 +23,7 @@ pub(crate) mod environment;
 pub(crate) mod feature_gates;
 mod finding;
 pub(crate) mod help;
+mod old_settings;
 mod removed;
 pub(crate) mod settings;
 mod table;
@@ -112,5 +114,7 @@ pub(crate) fn find(name: &str) -> Option<&'static OptionRow> {
 
 #[cfg(test)]
 mod advice_tests;
+#[cfg(test)]
+mod old_settings_tests;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use cli::GoDuration;
 use net::Url;
 
 use super::feature_gates::FeatureGates;
+use super::old_settings::OldSetting;
 use super::{Finding, OPTIONS, OptionRow, Value};
 
 /// The source of an option's value.
@@ -36,6 +37,8 @@ pub(crate) struct Settings {
     pub(crate) problems: Vec<Finding>,
     /// Unknown keys of the config file.
     pub(crate) ignored: Vec<Finding>,
+    /// Accepted options of older versions of etcd; flags come before variables.
+    pub(crate) old: Vec<OldSetting>,
     /// Options with an invalid value; they have their default.
     invalid: BTreeSet<&'static str>,
     /// Lines of options in the config file.
@@ -64,6 +67,7 @@ impl Settings {
             client_cert_settings: ClientCertSettings::default(),
             problems: Vec::new(),
             ignored: Vec::new(),
+            old: Vec::new(),
             invalid: BTreeSet::new(),
             lines: BTreeMap::new(),
             check_only: false,

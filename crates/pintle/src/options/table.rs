@@ -18,8 +18,13 @@ const CLIENT_TLS: &str = "client-transport-security";
 const PEER_TLS: &str = "peer-transport-security";
 const CLUSTER_STATE: ValueKind = ValueKind::OneOf(&["new", "existing"]);
 const FALLBACK: ValueKind = ValueKind::OneOf(&["exit", "proxy"]);
-const V2_STAGE: ValueKind =
-    ValueKind::SomeOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]);
+const V2_STAGE: ValueKind = ValueKind::SomeOf(&[
+    "not-yet",
+    "write-only",
+    "write-only-skip-check",
+    "write-only-drop-data",
+    "gone",
+]);
 const ROTATION: &str =
     r#"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#;
 

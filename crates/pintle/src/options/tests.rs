@@ -261,7 +261,7 @@ fn errors_have_the_texts_of_gos_flag_package() {
     let cases: &[(&[&str], &str)] = &[
         (&["--foo"], "flag provided but not defined: -foo"),
         (&["-foo=1"], "flag provided but not defined: -foo"),
-        (&["--proxy", "x"], "flag provided but not defined: -proxy"),
+        (&["--proxy", "x"], "invalid value \"x\" for flag -proxy: invalid value"),
         (&["--name"], "flag needs an argument: -name"),
         (&["---x"], "bad flag syntax: ---x"),
         (&["-=x"], "bad flag syntax: -=x"),
@@ -286,8 +286,8 @@ fn errors_have_the_texts_of_gos_flag_package() {
             "invalid value \"5\" for flag -backend-batch-interval: parse error",
         ),
         (
-            &["--v2-deprecation=not-yet"],
-            "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\"",
+            &["--v2-deprecation=never"],
+            "invalid value \"never\" for flag -v2-deprecation: invalid value \"never\"",
         ),
         (
             &["--initial-cluster-state=x"],
@@ -388,7 +388,7 @@ fn warns_of_quotes_and_white_space_in_variables() {
         ("ETCD_DATA_DIR", "'d'"),
         ("ETCD_INITIAL_CLUSTER_TOKEN", "t\r"),
         ("ETCD_LISTEN_PEER_URLS", "http://127.0.0.1:1\r"),
-        ("ETCD_DEBUG", "true"),
+        ("ETCD_DEBUG", "'true'"),
     ]);
     let (notices, _) = environment::apply(&mut all, &given);
     assert_eq!((all.problems.len(), all.path("data-dir")), (0, "'d'".into()));
@@ -402,7 +402,7 @@ fn warns_of_quotes_and_white_space_in_variables() {
             surrounded("ETCD_INITIAL_CLUSTER_TOKEN", "t\r"),
             unknown("\u{feff}ETCD_NAME=a", Some("did you mean ETCD_NAME=a?")),
             unknown("etcd_wal_dir=w", Some("did you mean ETCD_WAL_DIR=w?")),
-            unknown("ETCD_DEBUG=true", Some("use ETCD_LOG_LEVEL=debug")),
+            unknown("ETCD_DEBUG='true'", Some("use ETCD_LOG_LEVEL=debug")),
         ]
     );
 }

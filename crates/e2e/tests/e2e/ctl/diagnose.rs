@@ -75,9 +75,9 @@ fn a_takeover_check_finds_v2_keys_and_removed_flags() {
     assert!(output.stdout.contains(expected), "{output:?}");
 
     let file = dir.join("etcd.service");
-    fs::write(&file, "[Service]\nExecStart=/usr/bin/etcd --name m0 --debug\n").unwrap();
+    fs::write(&file, "[Service]\nExecStart=/usr/bin/etcd --name m0 --ca-file=ca\n").unwrap();
     let output = check(&["takeover", "check", "--flags-from", &file.to_string_lossy()]);
-    let expected = "error: option refused: flag provided but not defined: -debug. Remedy: use \
-                    --log-level=debug";
+    let expected = "error: option refused: flag provided but not defined: -ca-file. Remedy: use \
+                    --trusted-ca-file=ca";
     assert_eq!((output.code, lines(&output, "error")), (1, vec![expected]), "{output:?}");
 }

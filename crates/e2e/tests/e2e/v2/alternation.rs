@@ -163,9 +163,7 @@ fn snapshots_with_v2_keys_reach_members_of_pintle_from_etcd_3_5() {
 fn send_snapshots(leader: &Server, receiver: &Server) {
     let flags = [&FLAGS[..], &["--snapshot-count=50"]].concat();
     let mut cluster = Cluster::start("v2-snapshot", &[leader, leader, receiver], &flags).unwrap();
-    // etcd 3.5 has another name for this option.
-    let prefix = if leader.name == "pintle" { "" } else { "experimental-" };
-    cluster.add_flag(0, &format!("--{prefix}snapshot-catchup-entries=10"));
+    cluster.add_flag(0, "--experimental-snapshot-catchup-entries=10");
     // These two keep the leader in place. Receivers need their short timeout: if a snapshot
     // overtakes its first proposal, etcd waits for two of them.
     for at in [0, 1] {
