@@ -62,10 +62,10 @@ fn help_prints_the_usage_to_stderr_and_the_flags_to_stdout() {
 
 #[test]
 fn an_invalid_flag_exits_with_2() {
-    let output = run(&["--v2-deprecation=not-yet"], &[]);
+    let output = run(&["--v2-deprecation=never"], &[]);
     assert_eq!(output.status.code(), Some(2));
     let text = text(&output.stderr);
-    let error = "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\"\n";
+    let error = "invalid value \"never\" for flag -v2-deprecation: invalid value \"never\"\n";
     assert!(text.starts_with(error), "{text}");
     assert!(text.contains("Usage:"));
 }
@@ -159,7 +159,7 @@ fn reports_all_errors_of_a_config_file_with_their_lines() {
     let file = TempFile::new(
         "mistakes.yml",
         "name: a\ngrpc-keepalive-min-time: 5s\nlisten-peer-urls: 127.0.0.1:1\n\
-         election-timeout: 7\nlog-level: loud\nproxy: 'off'\n",
+         election-timeout: 7\nlog-level: loud\nproxy: 'on'\n",
     );
     let output = run(&["--config-file", file.path()], &[]);
     assert_eq!(output.status.code(), Some(1));
