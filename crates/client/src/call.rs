@@ -9,6 +9,7 @@ use http::HeaderMap;
 use proto::Message;
 
 use crate::Error;
+use crate::channel::LearnerRetry;
 
 /// The length of the prefix of each message: a compression flag (0: not compressed) and the length.
 const PREFIX_LEN: usize = 5;
@@ -23,6 +24,8 @@ pub struct Call {
     received: BytesMut,
     /// The size limit for received messages, if one is set.
     max_receive_bytes: Option<usize>,
+    /// Set until the first response, if there are other endpoints.
+    retry: Option<Box<LearnerRetry>>,
     /// Held to count the calls of the connection.
     _call_count: Arc<()>,
 }
@@ -46,6 +49,7 @@ impl Call {
             response: ResponseState::Pending(response),
             received: BytesMut::new(),
             max_receive_bytes: None,
+            retry: None,
             _call_count: call_count,
         }
     }
@@ -55,18 +59,33 @@ impl Call {
         self.max_receive_bytes = Some(max_receive_bytes);
     }
 
+    /// Lets the call start again if a learner refuses it.
+    pub(crate) fn set_retry(&mut self, retry: LearnerRetry) {
+        self.retry = Some(Box::new(retry));
+    }
+
+    fn send_frame(&mut self, frame: Bytes, last: bool) -> Result<(), Error> {
+        let Some(retry) = &mut self.retry else {
+            return self.body.send_data(frame, last).map_err(Error::lost);
+        };
+        retry.frames.push((frame.clone(), last));
+        // A learner may have closed the stream already. The response has the reason in any case.
+        let _ = self.body.send_data(frame, last);
+        Ok(())
+    }
+
     /// Sends an encoded message. `last` ends the request.
     pub fn send_bytes(&mut self, message: &[u8], last: bool) -> Result<(), Error> {
         let mut frame = BytesMut::with_capacity(PREFIX_LEN + message.len());
         frame.put_u8(0);
         frame.put_u32(u32::try_from(message.len()).map_err(Error::lost)?);
         frame.put(message);
-        self.body.send_data(frame.freeze(), last).map_err(Error::lost)
+        self.send_frame(frame.freeze(), last)
     }
 
     /// Ends the request.
     pub fn close(&mut self) -> Result<(), Error> {
-        self.body.send_data(Bytes::new(), true).map_err(Error::lost)
+        self.send_frame(Bytes::new(), true)
     }
 
     /// Sends a message. `last` ends the request.
@@ -76,7 +95,7 @@ impl Call {
         frame.put_u8(0);
         frame.put_u32(u32::try_from(length).map_err(Error::lost)?);
         message.encode(&mut frame).map_err(Error::lost)?;
-        self.body.send_data(frame.freeze(), last).map_err(Error::lost)
+        self.send_frame(frame.freeze(), last)
     }
 
     /// Receives the message of a unary call.
@@ -116,6 +135,30 @@ impl Call {
     /// Receives the next message without decoding it. Returns `None` when the call has ended with
     /// status OK. Dropping the future loses no message.
     pub async fn next_bytes(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            self.restart_if_refused().await?;
+            let result = self.receive().await;
+            let is_refused = result.as_ref().is_err_and(Error::is_from_learner);
+            if !(is_refused && self.retry.as_mut().is_some_and(|retry| retry.count_refusal())) {
+                self.retry = None;
+                return result;
+            }
+        }
+    }
+
+    /// Replaces a call that a learner has ended by one on the next endpoint.
+    async fn restart_if_refused(&mut self) -> Result<(), Error> {
+        let (ResponseState::Ended, Some(retry)) = (&self.response, &mut self.retry) else {
+            return Ok(());
+        };
+        // Boxed, so that this rare case does not enlarge the future of every call.
+        let call = Box::pin(retry.start_call()).await?;
+        let frames = std::mem::take(&mut retry.frames);
+        *self = Call { retry: self.retry.take(), ..call };
+        frames.into_iter().try_for_each(|(frame, last)| self.send_frame(frame, last))
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             if let Some(message) = self.take_message()? {
                 return Ok(Some(message));

@@ -162,14 +162,17 @@ impl Channel {
             attempt += 1;
             let endpoint_count = self.inner.subchannels().len();
             let max_attempts = match &error {
-                // Concurrent calls share the rotation, so one call may meet a learner repeatedly.
-                _ if endpoint_count > 1 && error.is_from_learner() => MAX_ATTEMPTS,
                 _ if retry_policy == RetryPolicy::NonRepeatable => 0,
+                // The call has used its attempts for learners already.
+                _ if error.is_from_learner() => 0,
                 Error::Lost(_) => MAX_ATTEMPTS,
                 Error::Status { code: Error::UNAVAILABLE, message } if message == NO_LEADER => {
                     endpoint_count
                 }
-                Error::Status { code: Error::UNAVAILABLE, .. } => MAX_ATTEMPTS,
+                Error::Status {
+                    code: Error::UNAVAILABLE | Error::CANCELED | Error::DEADLINE_EXCEEDED,
+                    ..
+                } => MAX_ATTEMPTS,
                 _ => 0,
             };
             if attempt >= max_attempts {
@@ -189,8 +192,24 @@ impl Channel {
         Ok(())
     }
 
-    /// Starts a streaming call on the next reachable endpoint.
+    /// Starts a streaming call on the next reachable endpoint. If a learner refuses it, it starts
+    /// again on another one.
     pub async fn stream(&self, path: &str, metadata: &Metadata) -> Result<Call, Error> {
+        let mut call = self.start_call(path, metadata).await?;
+        if self.inner.subchannels().len() > 1 {
+            call.set_retry(LearnerRetry {
+                channel: self.clone(),
+                path: path.to_owned(),
+                metadata: metadata.clone(),
+                frames: Vec::new(),
+                refusals: 0,
+                delayed_until: None,
+            });
+        }
+        Ok(call)
+    }
+
+    async fn start_call(&self, path: &str, metadata: &Metadata) -> Result<Call, Error> {
         let mut attempts = self.inner.subchannels().len() + 1;
         loop {
             let (subchannel, connection) = Inner::pick(&self.inner).await;
@@ -212,17 +231,42 @@ impl Channel {
     }
 }
 
-fn subchannels(endpoints: &[String]) -> Result<Vec<Arc<Subchannel>>, Error> {
-    let subchannels = endpoints.iter().map(|endpoint| {
-        let state = Mutex::new(SubchannelState::Idle { failures: 0 });
-        Ok(Arc::new(Subchannel { endpoint: Endpoint::parse(endpoint)?, state }))
-    });
-    let subchannels = subchannels.collect::<Result<Vec<_>, Error>>()?;
-    if subchannels.is_empty() {
-        let reason = "at least one is needed".to_owned();
-        return Err(Error::Endpoint { endpoint: String::new(), reason });
+/// The request of a call without a response so far, kept in case a learner refuses it.
+#[derive(Debug)]
+pub(crate) struct LearnerRetry {
+    channel: Channel,
+    path: String,
+    metadata: Metadata,
+    /// The data that was sent, each part with whether it ended the request.
+    pub(crate) frames: Vec<(Bytes, bool)>,
+    refusals: usize,
+    delayed_until: Option<Instant>,
+}
+
+impl LearnerRetry {
+    /// Counts a refusal, and returns true if there are attempts left. One per endpoint is not
+    /// enough: the voters may not be connected yet, and concurrent calls share the rotation.
+    pub(crate) fn count_refusal(&mut self) -> bool {
+        self.refusals += 1;
+        let ends_round = self.refusals.is_multiple_of(self.channel.inner.subchannels().len());
+        self.delayed_until = ends_round.then(|| Instant::now() + RETRY_INTERVAL);
+        self.refusals < MAX_ATTEMPTS
     }
-    Ok(subchannels)
+
+    /// Starts the call on the next endpoint, without sending the frames.
+    pub(crate) async fn start_call(&self) -> Result<Call, Error> {
+        if let Some(time) = self.delayed_until {
+            sleep_until(time).await;
+        }
+        self.channel.start_call(&self.path, &self.metadata).await
+    }
+}
+
+fn subchannels(endpoints: &[String]) -> Result<Vec<Arc<Subchannel>>, Error> {
+    let subchannel = |endpoint| {
+        Arc::new(Subchannel { endpoint, state: Mutex::new(SubchannelState::Idle { failures: 0 }) })
+    };
+    Ok(Endpoint::parse_all(endpoints, Endpoint::parse)?.into_iter().map(subchannel).collect())
 }
 
 /// The result of trying to pick a connection.

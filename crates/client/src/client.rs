@@ -78,12 +78,7 @@ struct ConnectionWithToken {
 impl Client {
     /// Creates a client without connecting.
     pub fn new(options: Options) -> Result<Client, Error> {
-        let endpoints = options.endpoints.iter().map(|endpoint| Endpoint::parse(endpoint));
-        let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
-        if endpoints.is_empty() {
-            let reason = "at least one is needed".to_owned();
-            return Err(Error::Endpoint { endpoint: String::new(), reason });
-        }
+        let endpoints = Endpoint::parse_all(&options.endpoints, Endpoint::parse)?;
         Ok(Client { options, endpoints, next_endpoint: 0, connection: None })
     }
 
@@ -118,6 +113,16 @@ impl Client {
         start_revision: i64,
     ) -> Result<Watch, Error> {
         let key = prefix.into();
+        for _ in 1..self.endpoints.len() {
+            match self.watch_once(key.clone(), start_revision).await {
+                Err(error) if error.is_from_learner() => {}
+                result => return result,
+            }
+        }
+        self.watch_once(key, start_revision).await
+    }
+
+    async fn watch_once(&mut self, key: Bytes, start_revision: i64) -> Result<Watch, Error> {
         let range_end = prefix_range_end(&key);
         let Options { keepalive_time, keepalive_timeout, request_timeout, .. } = self.options;
         let ConnectionWithToken { mut connection, token } = self.connect().await?;
@@ -139,7 +144,7 @@ impl Client {
         path: &str,
         request: &impl Message,
     ) -> Result<Reply, Error> {
-        for _ in 0..MAX_LOGIN_RETRIES {
+        for _ in 1..MAX_LOGIN_RETRIES + self.endpoints.len() {
             match self.unary_once(path, request).await {
                 Err(error) if self.options.user.is_some() && error.needs_new_token() => {
                     self.connection = None;

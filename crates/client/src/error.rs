@@ -78,6 +78,9 @@ impl Error {
     pub(crate) const AUTH_NOT_ENABLED: &'static str = "etcdserver: authentication is not enabled";
     /// The gRPC status code of a server that cannot respond at the moment.
     pub(crate) const UNAVAILABLE: u32 = 14;
+    /// The gRPC status codes of a call that the server, or a proxy, has given up.
+    pub(crate) const CANCELED: u32 = 1;
+    pub(crate) const DEADLINE_EXCEEDED: u32 = 4;
     const RESOURCE_EXHAUSTED: u32 = 8;
 
     /// Returns true if the server rejected the request itself, so that it would be rejected again.
@@ -108,6 +111,11 @@ impl Error {
         let direction = if direction == "received" { "received" } else { "trying to send" };
         let message = format!("grpc: {direction} message larger than max ({bytes} vs. {limit})");
         Error::Status { code: Error::RESOURCE_EXHAUSTED, message }
+    }
+
+    /// Creates the error for an empty list of endpoints.
+    pub fn no_endpoints() -> Self {
+        Error::Endpoint { endpoint: String::new(), reason: "at least one is needed".to_owned() }
     }
 
     pub(crate) fn lost(cause: impl std::fmt::Display) -> Self {

@@ -15,8 +15,9 @@
 //! - A call ends within its time limit.
 //! - Keepalive pings detect a server that stops responding during a watch.
 //! - Invalid responses cause no panic, and at most one message of limited size is buffered.
-//! - [`Client`] never retries a failed call, because only the caller knows whether that is safe. It
-//!   drops the connection, and the next call uses the next endpoint.
+//! - A call that a learner refuses was not executed, and is repeated at another endpoint.
+//! - [`Client`] never retries a call that may have been executed, because only the caller knows
+//!   whether that is safe. It drops the connection, and the next call uses the next endpoint.
 //!
 //! This crate does not depend on the files of a member or on who is the leader.
 //!
@@ -38,6 +39,7 @@ pub use call::Call;
 pub use channel::{Channel, ChannelOptions, RetryPolicy};
 pub use client::{Client, Options, Tls, User};
 pub use connection::{Metadata, connect};
+pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;
 pub use v2::{V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
 pub use watch::Watch;

@@ -480,3 +480,69 @@ async fn rejects_too_large_requests_before_sending() {
     assert_eq!(calls.load(Ordering::SeqCst), 0);
     server.abort();
 }
+
+const LEARNER: &str = "etcdserver: rpc not supported for learner";
+
+/// Returns a channel to two servers that together fail the first calls, and the number of calls.
+/// Later calls get their request as the response.
+async fn channel_that_fails_first(
+    failures: usize,
+    (code, message): (&'static str, &'static str),
+) -> (Channel, std::sync::Arc<AtomicUsize>) {
+    let (calls, mut endpoints) = (std::sync::Arc::new(AtomicUsize::new(0)), Vec::new());
+    for (listener, address) in [bind().await, bind().await] {
+        let calls = std::sync::Arc::clone(&calls);
+        serve(listener, move |_, _, request| match calls.fetch_add(1, Ordering::SeqCst) {
+            call if call < failures => error_response(code, message),
+            _ => ok_response(&RangeResponse::decode(request).expect("the request is valid")),
+        });
+        endpoints.push(address);
+    }
+    (channel(&endpoints), calls)
+}
+
+#[tokio::test]
+async fn a_stream_that_a_learner_refuses_is_repeated_with_its_request() {
+    let (channel, calls) = channel_that_fails_first(3, ("9", LEARNER)).await;
+    let mut call = channel.stream(PUT, &Metadata::default()).await.expect("it is reachable");
+    call.send(&range_response("v"), false).expect("the call is open");
+    // Each attempt to receive is dropped at its first wait.
+    let response = loop {
+        tokio::select! {
+            biased;
+            response = call.next() => break response,
+            () = tokio::task::yield_now() => {}
+        }
+    };
+    assert_eq!((response, calls.load(Ordering::SeqCst)), (Ok(Some(range_response("v"))), 4));
+}
+
+#[tokio::test]
+async fn a_write_is_repeated_only_if_it_was_not_executed() {
+    for (status, read_calls, write_calls) in [
+        (("9", LEARNER), 2, 2),
+        (("14", LEARNER), 2, 2),
+        (("14", "etcdserver: leader changed"), 2, 1),
+        (("1", "context canceled"), 2, 1),
+        (("4", "context deadline exceeded"), 2, 1),
+        (("7", "etcdserver: permission denied"), 1, 1),
+    ] {
+        for (policy, expected) in
+            [(RetryPolicy::Repeatable, read_calls), (RetryPolicy::NonRepeatable, write_calls)]
+        {
+            let (channel, calls) = channel_that_fails_first(1, status).await;
+            let result = channel.unary(PUT, &Metadata::default(), b"", policy).await;
+            let found = (calls.load(Ordering::SeqCst), result.is_ok());
+            assert_eq!(found, (expected, expected == 2), "{status:?} {policy:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_watch_skips_a_learner() {
+    let ((learner, first), (voter, second)) = (bind().await, bind().await);
+    serve(learner, |_, _, _| error_response("9", LEARNER));
+    serve(voter, |_, _, _| ok_response(&WatchResponse { created: true, ..Default::default() }));
+    let mut client = Client::new(options(&[first, second])).expect("the endpoints are valid");
+    client.watch_prefix("k", 0).await.expect("the voter responds");
+}

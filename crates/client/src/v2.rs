@@ -50,6 +50,7 @@ pub struct V2Client {
     proxy: Option<Proxy>,
     authorization: Option<HeaderValue>,
     response_timeout: Duration,
+    uses_path_prefixes: bool,
     /// The index of the endpoint to try first.
     next_endpoint: AtomicUsize,
     /// Unused connections, with the indexes of their endpoints.
@@ -72,13 +73,8 @@ impl V2Client {
     /// Creates a client without connecting. Endpoints are URLs or `host:port`; the port of a URL
     /// may be omitted.
     pub fn new(endpoints: Vec<String>, options: V2Options) -> Result<V2Client, V2Error> {
-        let invalid = |error: &dyn std::fmt::Display| V2Error::Unreachable(error.to_string());
-        if endpoints.is_empty() {
-            return Err(invalid(&"there are no endpoints"));
-        }
-        let endpoints = endpoints.iter().map(|text| Endpoint::parse(&with_port(text)));
-        let endpoints =
-            endpoints.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error))?;
+        let endpoints = Endpoint::parse_all(&endpoints, Endpoint::parse_http)
+            .map_err(|error| V2Error::Unreachable(error.to_string()))?;
         let proxy = options.proxy.as_deref().filter(|url| !url.is_empty()).map(Proxy::parse);
         Ok(V2Client {
             endpoints,
@@ -86,6 +82,7 @@ impl V2Client {
             proxy: proxy.transpose()?,
             authorization: options.user.map(|user| basic(&user.name, &user.password)),
             response_timeout: RESPONSE_TIMEOUT,
+            uses_path_prefixes: false,
             next_endpoint: AtomicUsize::new(0),
             idle: Mutex::default(),
         })
@@ -96,6 +93,12 @@ impl V2Client {
         V2Client { response_timeout, ..self }
     }
 
+    /// Puts the path of an endpoint before that of each request, for a server behind a reverse
+    /// proxy. Otherwise it is ignored, as with gRPC.
+    pub fn with_path_prefixes(self) -> V2Client {
+        V2Client { uses_path_prefixes: true, ..self }
+    }
+
     /// Returns a client for each of the endpoints.
     pub fn per_endpoint(&self) -> Vec<V2Client> {
         let client = |endpoint: &Endpoint| V2Client {
@@ -104,6 +107,7 @@ impl V2Client {
             proxy: self.proxy.clone(),
             authorization: self.authorization.clone(),
             response_timeout: self.response_timeout,
+            uses_path_prefixes: self.uses_path_prefixes,
             next_endpoint: AtomicUsize::new(0),
             idle: Mutex::default(),
         };
@@ -118,7 +122,7 @@ impl V2Client {
     /// Adds endpoints that are used when none of the others can be reached. Invalid ones, and those
     /// that the client already has, are ignored.
     pub fn add_endpoints(&mut self, endpoints: &[String]) {
-        for endpoint in endpoints.iter().filter_map(|url| Endpoint::parse(&with_port(url)).ok()) {
+        for endpoint in endpoints.iter().filter_map(|url| Endpoint::parse_http(url).ok()) {
             if !self.endpoints.iter().any(|known| known.url() == endpoint.url()) {
                 self.endpoints.push(endpoint);
             }
@@ -202,6 +206,9 @@ impl V2Client {
         mut request: Request,
         is_read: bool,
     ) -> Result<V2Response, SendError> {
+        if let Some(endpoint) = self.endpoints.get(index).filter(|_| self.uses_path_prefixes) {
+            request.target.insert_str(0, endpoint.path());
+        }
         for _ in 0..=MAX_REDIRECTS {
             let response = match self.take_idle(index).filter(|_| is_read) {
                 // The server may have closed the idle connection at the same time.
@@ -289,22 +296,6 @@ fn encode(text: &str, kept: &[u8]) -> String {
         }
     }
     encoded
-}
-
-/// Adds the default port to an http or https URL without one.
-fn with_port(url: &str) -> String {
-    let url = url.trim().trim_end_matches('/');
-    let port = match url.split_once("://") {
-        Some(("http", host)) if !has_port(host) => ":80",
-        Some(("https", host)) if !has_port(host) => ":443",
-        _ => "",
-    };
-    format!("{url}{port}")
-}
-
-/// Returns true if the last colon is not part of an IPv6 address.
-fn has_port(host: &str) -> bool {
-    host.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'))
 }
 
 /// Returns the header value for a name and a password.

@@ -77,7 +77,7 @@ impl Context {
     /// Returns a client for all endpoints, whose calls take any time.
     pub(crate) async fn client_without_timeout(&mut self) -> Result<Client, Error> {
         let settings = self.settings().await?;
-        let client = settings.client(None)?;
+        let client = settings.client(&settings.endpoints)?;
         client.log_in(settings.dial_timeout()).await?;
         Ok(client)
     }
@@ -85,7 +85,7 @@ impl Context {
     /// Returns a client for one endpoint. Its calls fail `--command-timeout` from now.
     pub(crate) async fn client_for(&mut self, endpoint: &str) -> Result<Client, Error> {
         let settings = self.settings().await?;
-        let client = settings.client(Some(endpoint))?;
+        let client = settings.client(&[endpoint.to_owned()])?;
         client.log_in(settings.dial_timeout()).await?;
         Ok(client.with_deadline(self.deadline()))
     }
@@ -97,7 +97,7 @@ impl Context {
         endpoint: &str,
     ) -> Result<(Client, Duration), Error> {
         let settings = self.settings().await?;
-        Ok((settings.client(Some(endpoint))?, settings.dial_timeout()))
+        Ok((settings.client(&[endpoint.to_owned()])?, settings.dial_timeout()))
     }
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
@@ -110,9 +110,12 @@ impl Context {
         Ok(self.settings().await?.user().cloned())
     }
 
-    /// Returns the endpoints from the flags.
+    /// Returns the endpoints from the flags; at least one.
     pub(crate) async fn endpoints(&mut self) -> Result<Vec<String>, Error> {
-        Ok(self.settings().await?.endpoints.clone())
+        match self.settings().await?.endpoints.as_slice() {
+            [] => Err(Error::bad_connection(client::Error::no_endpoints().to_string())),
+            endpoints => Ok(endpoints.to_vec()),
+        }
     }
 
     /// Returns the time `--command-timeout` from now.

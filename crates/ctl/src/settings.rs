@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use cli::Flags;
-use client::{Channel, ChannelOptions, Tls, User};
+use client::{Channel, ChannelOptions, Tls, User, split_endpoints};
 use net::{ClientTls, TlsInfo};
 use print::{Decode, Format, Style};
 
@@ -21,8 +21,8 @@ pub(crate) struct Settings {
     /// The options of the output.
     pub(crate) style: Style,
     options: ChannelOptions,
-    /// The TLS files and names; `None` without TLS.
-    tls_info: Option<TlsInfo>,
+    /// The TLS files and names.
+    tls_info: TlsInfo,
     user: Option<User>,
     /// A JWT, used instead of a user.
     token: Option<String>,
@@ -34,21 +34,20 @@ impl Settings {
         let mut endpoints = srv_endpoints::read(context).await?;
         let flags = context.flags();
         if endpoints.is_empty() {
-            endpoints = flags.list("endpoints").iter().map(|it| it.trim().to_owned()).collect();
+            endpoints = split_endpoints(flags.list("endpoints"));
         }
         let limit = |name, default| match usize::try_from(flags.int(name)) {
             Ok(0) | Err(_) => default,
             Ok(bytes) => bytes,
         };
-        let first_endpoint = endpoints.first().map_or("", String::as_str);
-        let (tls_info, by_default) = read_tls_info(context, first_endpoint)?;
+        let (tls_info, by_default) = read_tls_info(context)?;
         let options = ChannelOptions {
             endpoints: endpoints.clone(),
             dial_timeout: dial_timeout(flags),
             keepalive_time: flags.duration("keepalive-time").to_std(),
             keepalive_timeout: flags.duration("keepalive-timeout").to_std(),
             permit_without_stream: false,
-            tls: tls(tls_info.as_ref(), by_default, &["h2"])?,
+            tls: tls(&tls_info, by_default, &["h2"])?,
             max_send_bytes: limit("max-request-bytes", MAX_REQUEST_BYTES),
             max_receive_bytes: limit("max-recv-bytes", MAX_RESPONSE_BYTES),
         };
@@ -71,12 +70,9 @@ impl Settings {
         self.options.dial_timeout
     }
 
-    /// Creates a client for one endpoint, or for all.
-    pub(crate) fn client(&self, endpoint: Option<&str>) -> Result<Client, Error> {
-        let mut options = self.options.clone();
-        if let Some(endpoint) = endpoint {
-            options.endpoints = vec![endpoint.to_owned()];
-        }
+    /// Creates a client for some endpoints.
+    pub(crate) fn client(&self, endpoints: &[String]) -> Result<Client, Error> {
+        let options = ChannelOptions { endpoints: endpoints.to_vec(), ..self.options.clone() };
         let channel =
             Channel::new(options).map_err(|error| Error::bad_connection(error.to_string()))?;
         Client::new(channel, self.user.clone(), self.token.as_deref())
@@ -89,11 +85,9 @@ impl Settings {
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
     pub(crate) fn http_tls(&self, verify: bool) -> Result<Tls, Error> {
-        let info = self.tls_info.clone().map(|info| TlsInfo {
-            insecure_skip_verify: info.insecure_skip_verify || !verify,
-            ..info
-        });
-        tls(info.as_ref(), self.options.tls.by_default, &[])
+        let mut info = self.tls_info.clone();
+        info.insecure_skip_verify |= !verify;
+        tls(&info, self.options.tls.by_default, &[])
     }
 }
 
@@ -112,12 +106,8 @@ fn read_style(context: &Context) -> Result<Style, Error> {
     Ok(Style { format, hex: context.flags().bool("hex"), decode })
 }
 
-/// Returns the TLS files and names, and whether endpoints without a scheme use TLS. The scheme of
-/// the first endpoint decides for all.
-fn read_tls_info(
-    context: &Context,
-    first_endpoint: &str,
-) -> Result<(Option<TlsInfo>, bool), Error> {
+/// Returns the TLS files and names, and whether endpoints without a scheme use TLS.
+fn read_tls_info(context: &Context) -> Result<(TlsInfo, bool), Error> {
     let flags = context.flags();
     for name in ["cert", "key", "cacert"] {
         if flags.is_given(name) && flags.path(name).is_empty() {
@@ -142,18 +132,12 @@ fn read_tls_info(
         || !info.server_name.is_empty()
         || info.insecure_skip_verify
         || !flags.bool("insecure-transport");
-    let has_tls =
-        by_default || first_endpoint.starts_with("https:") || first_endpoint.starts_with("unixs:");
-    Ok((has_tls.then_some(info), by_default))
+    Ok((info, by_default))
 }
 
 /// Returns TLS options for these protocols.
-pub(crate) fn tls(
-    info: Option<&TlsInfo>,
-    by_default: bool,
-    protocols: &[&str],
-) -> Result<Tls, Error> {
-    let client = info.map(|info| ClientTls::new(info, protocols)).transpose();
+pub(crate) fn tls(info: &TlsInfo, by_default: bool, protocols: &[&str]) -> Result<Tls, Error> {
+    let client = ClientTls::new(info, protocols).map(Some);
     Ok(Tls { client: client.map_err(|error| Error::bad_arguments(error.to_string()))?, by_default })
 }
 

@@ -22,12 +22,13 @@ pub(crate) async fn response(
     is_tls: bool,
 ) -> Response<Bytes> {
     let scheme = if is_tls { "https" } else { "http" };
-    let text = match endpoint.contains("://") {
+    let is_socket = endpoint.starts_with("unix:") || endpoint.starts_with("unixs:");
+    let text = match is_socket || endpoint.contains("://") {
         true => endpoint.to_owned(),
         false => format!("{scheme}://{endpoint}"),
     };
     let fetched = async {
-        let url = Url::parse(&text).map_err(io::Error::other)?;
+        let url = client::endpoint_url(&text).map_err(io::Error::other)?;
         fetch(&url, tls).await
     };
     match timeout(TIMEOUT, fetched).await {

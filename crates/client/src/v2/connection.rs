@@ -13,7 +13,7 @@ use net::{Stream, Url};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::{Request, V2Error, V2Response, basic, with_port};
+use super::{Request, V2Error, V2Response, basic};
 use crate::client::Tls;
 use crate::endpoint::Endpoint;
 
@@ -58,7 +58,7 @@ impl Proxy {
         if address.contains("://") {
             return Err(invalid(format!("{address:?}: the scheme must be http")));
         }
-        let endpoint = Endpoint::parse(&with_port(&format!("http://{address}")));
+        let endpoint = Endpoint::parse_http(&format!("http://{address}"));
         let authorization = user.map(|user| {
             let (name, password) = user.split_once(':').unwrap_or((user, ""));
             let decode = |text| String::from_utf8_lossy(&net::unescape_valid(text)).into_owned();

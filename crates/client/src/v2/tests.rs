@@ -7,8 +7,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::{V2Client, V2Error, V2Options, with_port};
+use super::{V2Client, V2Error, V2Options};
 use crate::User;
+use crate::endpoint::Endpoint;
 
 const FILE: &str =
     r#"{"action":"get","node":{"key":"/a","value":"1","modifiedIndex":7,"createdIndex":6}}"#;
@@ -158,10 +159,10 @@ fn adds_default_ports() {
         ("https://a/", "https://a:443"),
         ("https://[::1]", "https://[::1]:443"),
         ("http://[::1]:2379", "http://[::1]:2379"),
-        ("a:1", "a:1"),
+        ("a:1", "http://a:1"),
         ("unix:///run/x", "unix:///run/x"),
     ] {
-        assert_eq!(with_port(url), expected);
+        assert_eq!(Endpoint::parse_http(url).expect(url).url().as_str(), expected);
     }
 }
 
@@ -191,5 +192,16 @@ fn shows_requests_as_commands_for_curl() {
         let parameters = [("value", "x y")];
         let command = V2Client::curl_command("http://a:1", &method, "/v2/keys/it's", &parameters);
         assert_eq!(command, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_path_of_an_endpoint_is_a_prefix_on_request() {
+    let (address, mut requests) = serve(vec![ok(), ok()]).await;
+    let new = || client(&[&format!("http://{address}/etcd/")], V2Options::default());
+    for (client, start) in [(new(), "GET /v2 "), (new().with_path_prefixes(), "GET /etcd/v2 ")] {
+        client.send(Method::GET, "/v2", &[]).await.expect("the server responds");
+        let request = requests.recv().await.expect("a request was sent");
+        assert!(request.starts_with(start), "{request}");
     }
 }

@@ -69,7 +69,7 @@ impl Client {
     /// Creates a client for the given endpoints.
     pub(super) async fn without_sync(context: &mut Context) -> Result<Client, Error> {
         let endpoints = read_endpoints(context).await?;
-        let tls = read_tls(context, &endpoints)?;
+        let tls = read_tls(context)?;
         let options = V2Options { tls, user: read_user(context).await?, proxy: None };
         let flags = context.flags();
         let total_timeout = flags.duration("total-timeout").to_std();
@@ -85,7 +85,7 @@ impl Client {
     fn with_settings(endpoints: Vec<String>, settings: Settings) -> Result<Client, Error> {
         let api = V2Client::new(endpoints.clone(), settings.options.clone());
         let api = api.map_err(|error| refused(explain(&error)))?;
-        let api = api.with_response_timeout(settings.response_timeout);
+        let api = api.with_response_timeout(settings.response_timeout).with_path_prefixes();
         Ok(Client { api, endpoints, settings })
     }
 
@@ -303,11 +303,12 @@ async fn read_endpoints(context: &mut Context) -> Result<Vec<String>, Error> {
     let given = ["endpoints", "endpoint", "peers"].map(|flag| setting(context, flag));
     let given = given.iter().find(|list| !list.is_empty());
     let list = given.map_or(DEFAULT_ENDPOINTS, String::as_str);
-    let url = |endpoint: &str| match endpoint.contains("://") {
-        true => endpoint.to_owned(),
-        false => format!("http://{endpoint}"),
+    let url = |endpoint: String| match endpoint.split_once(':') {
+        Some(("unix" | "unixs", _)) => endpoint,
+        _ if endpoint.contains("://") => endpoint.trim_end_matches('/').to_owned(),
+        _ => format!("http://{}", endpoint.trim_end_matches('/')),
     };
-    Ok(list.split(',').map(url).collect())
+    Ok(client::split_endpoints(&[list]).into_iter().map(url).collect())
 }
 
 fn accepts_insecure_discovery(context: &Context) -> bool {
@@ -315,7 +316,7 @@ fn accepts_insecure_discovery(context: &Context) -> bool {
     context.flags().bool(flag) || !variable(context, flag).is_empty()
 }
 
-fn read_tls(context: &Context, endpoints: &[String]) -> Result<Tls, Error> {
+fn read_tls(context: &Context) -> Result<Tls, Error> {
     let path = |flag| match context.flags().path(flag) {
         path if path.is_empty() => variable(context, flag),
         path => path.to_owned(),
@@ -332,10 +333,6 @@ fn read_tls(context: &Context, endpoints: &[String]) -> Result<Tls, Error> {
         server_name,
         ..TlsInfo::default()
     };
-    let is_secure = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
-    if info == TlsInfo::default() && !endpoints.iter().any(is_secure) {
-        return Ok(Tls::default());
-    }
     let client = ClientTls::new(&info, &[]).map_err(|error| refused(error.to_string()))?;
     Ok(Tls { client: Some(client), by_default: false })
 }

@@ -116,7 +116,7 @@ pub(super) fn target_options(flags: &Flags) -> Result<Options, Failure> {
         endpoints => endpoints,
     };
     Ok(Options {
-        endpoints: endpoints.to_vec(),
+        endpoints: client::split_endpoints(endpoints),
         dial_timeout: DIAL_TIMEOUT,
         request_timeout: REQUEST_TIMEOUT,
         keepalive_time: Duration::ZERO,

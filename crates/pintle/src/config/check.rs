@@ -237,7 +237,7 @@ fn discovery_service(settings: &Settings) -> Option<String> {
     if settings.text("discovery-token").is_empty() != endpoints.is_empty() {
         return Some("both --discovery-token and --discovery-endpoints must be set".to_owned());
     }
-    let empty = endpoints.iter().any(|endpoint| endpoint.trim().is_empty());
+    let empty = !endpoints.is_empty() && client::split_endpoints(&endpoints).is_empty();
     empty.then(|| "--discovery-endpoints must not contain empty endpoints".to_owned())
 }
 

@@ -68,7 +68,7 @@ fn every_problem_has_etcds_text() {
         ),
         (&["--discovery-token=t"], "both --discovery-token and --discovery-endpoints must be set"),
         (
-            &["--discovery-token=t", "--discovery-endpoints=a,,b"],
+            &["--discovery-token=t", "--discovery-endpoints=,"],
             "--discovery-endpoints must not contain empty endpoints",
         ),
         (

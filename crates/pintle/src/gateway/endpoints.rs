@@ -39,7 +39,9 @@ pub(super) async fn resolve<L: DnsLookup>(
     if !discovered.is_empty() {
         return Ok(discovered.into_iter().map(|one| Endpoint::from_srv(one.record)).collect());
     }
-    let endpoints = flags.list("endpoints").iter().map(|text| {
+    let endpoints = client::split_endpoints(flags.list("endpoints")).into_iter().map(|text| {
+        // The gateway ignores the scheme, so it also accepts URLs that clients refuse.
+        let text = client::endpoint_url(&text).map_or(text, |url| url.address());
         let after_scheme =
             text.split_once("://").map_or(text.as_str(), |(_, after_scheme)| after_scheme);
         let address = after_scheme.split(['/', '?', '#']).next().unwrap_or_default();

@@ -22,7 +22,7 @@ pub(super) async fn channel_options<L: DnsLookup>(
 ) -> Result<ChannelOptions, CommandError> {
     let discovered = srv_endpoints(logger, flags, flags.path("cacert"), lookup).await?;
     let endpoints = match discovered.is_empty() {
-        true => flags.list("endpoints").to_vec(),
+        true => client::split_endpoints(flags.list("endpoints")),
         false => discovered.into_iter().map(|member| member.url).collect(),
     };
     let bytes = |name: &str, default: usize| match usize::try_from(flags.int(name)) {

@@ -189,7 +189,7 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
     let user = read_user(context, user, password, "Destination Password: ").await?;
     let flags = context.flags();
     let destination = context.arguments().text(0).unwrap_or_default();
-    let endpoints: Vec<_> = destination.split(',').map(str::to_owned).collect();
+    let endpoints = client::split_endpoints(&[destination]);
     let info = TlsInfo {
         cert_file: flags.path("dest-cert").to_owned(),
         key_file: flags.path("dest-key").to_owned(),
@@ -197,7 +197,6 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
         ..TlsInfo::default()
     };
     let by_default = info != TlsInfo::default() || !flags.bool("dest-insecure-transport");
-    let has_tls = by_default || destination.starts_with("https:");
     Ok(Options {
         endpoints,
         dial_timeout: dial_timeout(flags),
@@ -205,7 +204,7 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
         keepalive_time: Duration::ZERO,
         keepalive_timeout: Duration::ZERO,
         user,
-        tls: tls(has_tls.then_some(&info), by_default, &["h2"])?,
+        tls: tls(&info, by_default, &["h2"])?,
     })
 }
 
