@@ -23,6 +23,8 @@ pub(crate) struct Client {
     channel: Channel,
     login: Arc<Login>,
     deadline: Option<Instant>,
+    /// The time limit for each call if there is no deadline.
+    call_timeout: Option<Duration>,
     requires_leader: bool,
 }
 
@@ -67,7 +69,7 @@ impl Client {
         };
         let has_fixed_token = metadata.is_some();
         let login = Arc::new(Login { user, has_fixed_token, metadata: Mutex::new(metadata) });
-        Ok(Client { channel, login, deadline: None, requires_leader: false })
+        Ok(Client { channel, login, deadline: None, call_timeout: None, requires_leader: false })
     }
 
     /// Authenticates if there is a user. As with etcdctl, a failure has its own exit code, which
@@ -80,6 +82,11 @@ impl Client {
     /// Returns a client whose calls fail at this time.
     pub(crate) fn with_deadline(self, deadline: Instant) -> Client {
         Client { deadline: Some(deadline), ..self }
+    }
+
+    /// Returns a client with a time limit for each call.
+    pub(crate) fn with_call_timeout(self, call_timeout: Option<Duration>) -> Client {
+        Client { call_timeout, ..self }
     }
 
     /// Returns a client whose calls are refused by a member without a leader.
@@ -149,11 +156,12 @@ impl Client {
         .await
     }
 
-    async fn limit<T>(
+    /// Runs a future within the time limit of a call.
+    pub(crate) async fn limit<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        match self.deadline {
+        match self.deadline.or_else(|| Some(Instant::now() + self.call_timeout?)) {
             Some(deadline) => timeout_at(deadline, call).await.unwrap_or(Err(CallError::Timeout)),
             None => call.await,
         }

@@ -74,6 +74,13 @@ impl Context {
         Ok(client.with_deadline(self.deadline()))
     }
 
+    /// Returns a client for all endpoints. Each call fails after [`Context::given_timeout`], so
+    /// the time for reading input does not count.
+    pub(crate) async fn client_with_given_timeout(&mut self) -> Result<Client, Error> {
+        let client = self.client_without_timeout().await?;
+        Ok(client.with_call_timeout(self.given_timeout()))
+    }
+
     /// Returns a client for all endpoints, whose calls take any time.
     pub(crate) async fn client_without_timeout(&mut self) -> Result<Client, Error> {
         let settings = self.settings().await?;
@@ -121,6 +128,13 @@ impl Context {
     /// Returns the time `--command-timeout` from now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.flags().duration("command-timeout").to_std()
+    }
+
+    /// Returns `--command-timeout` if it was given and is not 0. This is the limit of commands that
+    /// have none in etcdctl: scripts rely on them to wait for a cluster that is starting.
+    pub(crate) fn given_timeout(&self) -> Option<Duration> {
+        let limit = self.flags().duration("command-timeout").to_std();
+        (self.flags().is_given("command-timeout") && !limit.is_zero()).then_some(limit)
     }
 
     /// Returns the settings for clients and output. The first call reads the variables, which may

@@ -93,7 +93,7 @@ async fn revoke(context: &mut Context) -> Result<(), Error> {
 
 async fn time_to_live(context: &mut Context) -> Result<(), Error> {
     let [id] = exactly(context.arguments(), "lease timetolive command needs lease ID as argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let keys = context.flags().bool("keys");
     let request = LeaseTimeToLiveRequest { id: parse_id(&id)?, keys };
     let reply = client.read("/etcdserverpb.Lease/LeaseTimeToLive", &request).await;
@@ -101,7 +101,7 @@ async fn time_to_live(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn list(context: &mut Context) -> Result<(), Error> {
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let reply = client.read("/etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await;
     let reply: LeaseLeasesResponse = reply.map_err(bad_connection)?;
     context.print(&reply).await
@@ -110,12 +110,12 @@ async fn list(context: &mut Context) -> Result<(), Error> {
 async fn keep_alive(context: &mut Context) -> Result<(), Error> {
     let [id] = exactly(context.arguments(), "lease keep-alive command needs lease ID as argument")?;
     let id = parse_id(&id)?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     if context.flags().bool("once") {
-        let reply = keep_alive::once(&client, id).await.map_err(bad_connection)?;
+        let reply = client.limit(keep_alive::once(&client, id)).await.map_err(bad_connection)?;
         return context.print(&reply).await;
     }
-    let mut keep_alive = KeepAlive::new(context, client, id);
+    let mut keep_alive = KeepAlive::new(context, client.with_call_timeout(None), id);
     while let Some(reply) = keep_alive.next().await {
         context.print(&reply).await?;
         context.flush()?;

@@ -86,7 +86,7 @@ pub(super) const COMMAND: Command = Command {
 async fn add(context: &mut Context) -> Result<(), Error> {
     let [name] =
         exactly(context.arguments(), "role add command requires role name as its argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthRoleAddRequest { name };
     let reply = client.write("/etcdserverpb.Auth/RoleAdd", &request).await?;
     context.print(&AuthChange::role_added(&request.name, reply)).await
@@ -95,7 +95,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
 async fn delete(context: &mut Context) -> Result<(), Error> {
     let [role] =
         exactly(context.arguments(), "role delete command requires role name as its argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthRoleDeleteRequest { role };
     let reply = client.write("/etcdserverpb.Auth/RoleDelete", &request).await?;
     context.print(&AuthChange::role_deleted(&request.role, reply)).await
@@ -104,7 +104,7 @@ async fn delete(context: &mut Context) -> Result<(), Error> {
 async fn get(context: &mut Context) -> Result<(), Error> {
     let [role] =
         exactly(context.arguments(), "role get command requires role name as its argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthRoleGetRequest { role: role.clone() };
     let reply = client.read("/etcdserverpb.Auth/RoleGet", &request).await?;
     context.print(&RoleGet { role, reply }).await
@@ -112,7 +112,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
 
 async fn list(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "role list command requires no arguments")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let reply: AuthRoleListResponse =
         client.read("/etcdserverpb.Auth/RoleList", &AuthRoleListRequest {}).await?;
     context.print(&reply).await
@@ -135,7 +135,7 @@ async fn grant_permission(context: &mut Context) -> Result<(), Error> {
     })?;
     let name = role.into_owned();
     let (key, range_end) = permission_range(arguments, key, arguments.bytes(3))?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let request = AuthRoleGrantPermissionRequest { name, perm };
     let reply = client.write("/etcdserverpb.Auth/RoleGrantPermission", &request).await?;
@@ -151,7 +151,7 @@ async fn revoke_permission(context: &mut Context) -> Result<(), Error> {
     };
     let role = role.into_owned();
     let (key, range_end) = permission_range(arguments, given_key.clone(), arguments.bytes(2))?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let reply = client.write("/etcdserverpb.Auth/RoleRevokePermission", &request).await?;
     let AuthRoleRevokePermissionRequest { role, range_end, .. } = &request;

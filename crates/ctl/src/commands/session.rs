@@ -54,8 +54,9 @@ impl Session {
     ) -> Result<Session, Error> {
         let client = context.client_without_timeout().await?;
         let request = LeaseGrantRequest { ttl, id: 0 };
+        let limited = client.clone().with_call_timeout(context.given_timeout());
         let reply: LeaseGrantResponse =
-            client.read("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+            limited.read("/etcdserverpb.Lease/LeaseGrant", &request).await?;
         let lease = reply.id;
         let mut keep_alive = KeepAlive::new(context, client.clone(), lease);
         let renewal = tokio::spawn(async move { while keep_alive.next().await.is_some() {} });

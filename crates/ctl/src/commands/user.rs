@@ -114,7 +114,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         let password = read_new_password(context, &user).await?;
         (user, password)
     };
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserAddRequest {
         name,
         password,
@@ -128,7 +128,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
 async fn delete(context: &mut Context) -> Result<(), Error> {
     let [name] =
         exactly(context.arguments(), "user delete command requires user name as its argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserDeleteRequest { name };
     let reply = client.write("/etcdserverpb.Auth/UserDelete", &request).await?;
     context.print(&AuthChange::user_deleted(&request.name, reply)).await
@@ -137,7 +137,7 @@ async fn delete(context: &mut Context) -> Result<(), Error> {
 async fn get(context: &mut Context) -> Result<(), Error> {
     let [user] =
         exactly(context.arguments(), "user get command requires user name as its argument")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserGetRequest { name: user.clone() };
     let reply: AuthUserGetResponse = client.read("/etcdserverpb.Auth/UserGet", &request).await?;
     if !context.flags().bool("detail") {
@@ -156,7 +156,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
 
 async fn list(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "user list command requires no arguments")?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let reply: AuthUserListResponse =
         client.read("/etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
     context.print(&reply).await
@@ -166,7 +166,7 @@ async fn change_password(context: &mut Context) -> Result<(), Error> {
     let [name] =
         exactly(context.arguments(), "user passwd command requires user name as its argument")?;
     let password = read_new_password(context, &name).await?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserChangePasswordRequest {
         name,
         password,
@@ -181,7 +181,7 @@ async fn grant_role(context: &mut Context) -> Result<(), Error> {
         context.arguments(),
         "user grant command requires user name and role name as its argument",
     )?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserGrantRoleRequest { user, role };
     let reply = client.write("/etcdserverpb.Auth/UserGrantRole", &request).await?;
     context.print(&AuthChange::role_granted(&request.user, &request.role, reply)).await
@@ -192,7 +192,7 @@ async fn revoke_role(context: &mut Context) -> Result<(), Error> {
         context.arguments(),
         "user revoke-role requires user name and role name as its argument",
     )?;
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     let request = AuthUserRevokeRoleRequest { name, role };
     let reply = client.write("/etcdserverpb.Auth/UserRevokeRole", &request).await?;
     context.print(&AuthChange::role_revoked(&request.name, &request.role, reply)).await

@@ -3,6 +3,7 @@
 mod contexts;
 mod make_mirror;
 mod other_commands;
+mod time_limits;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -48,7 +48,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if !context.arguments().words.is_empty() {
         return Err(Error::bad_arguments("txn command does not accept argument"));
     }
-    let client = context.client_without_timeout().await?;
+    let client = context.client_with_given_timeout().await?;
     prompt(context, "compares:")?;
     let compare = read_compares(context).await?;
     prompt(context, "success requests (get, put, del):")?;
