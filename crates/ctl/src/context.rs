@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::settings::Settings;
 use crate::streams::HiddenInput;
-use crate::{Client, Error, Streams, contexts, environment};
+use crate::{Client, Error, Streams, context_check, contexts, environment};
 
 /// The exit code after SIGINT.
 const INTERRUPTED: u8 = 130;
@@ -145,7 +145,8 @@ impl Context {
                 self.write_error_line(problem)?;
             }
             let mut flags = self.flags().clone();
-            self.stored_context = contexts::apply(self, &mut flags)?;
+            let applied = contexts::apply(self, &mut flags)?;
+            self.stored_context = applied.as_ref().map(|applied| applied.source.clone());
             self.arguments.flags = flags;
             if self.flags().bool("debug") {
                 self.write_error_line(environment::format_flags(self.flags()))?;
@@ -155,6 +156,9 @@ impl Context {
                 Some(source) => Error::with_code(error.code, format!("{} ({source})", error.text)),
                 None => error,
             })?;
+            if let Some(applied) = &applied {
+                context_check::check_variables(self, applied, &settings).await?;
+            }
             return Ok(self.settings.insert(settings));
         }
         self.settings.as_ref().ok_or_else(|| Error::failed("there are no settings"))

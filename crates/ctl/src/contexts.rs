@@ -48,10 +48,7 @@ pub(crate) struct Contexts {
 impl Contexts {
     /// Reads the file of this user. A missing one has no contexts.
     pub(crate) fn read(context: &Context) -> Result<Contexts, Error> {
-        let home = || context.variable("HOME").map(|home| Path::new(home).join(".config"));
-        let directory = context.variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home);
-        let Some(directory) = directory else { return Ok(Contexts::default()) };
-        let path = directory.join("pintle/contexts.yml");
+        let Some(path) = file_path(context) else { return Ok(Contexts::default()) };
         let text = match fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -113,12 +110,37 @@ impl Contexts {
     }
 }
 
+/// The context that a command uses.
+#[derive(Debug)]
+pub(crate) struct AppliedContext {
+    /// Its name and file, for messages.
+    pub(crate) source: String,
+    /// Its settings, including those that flags and variables have replaced.
+    pub(crate) settings: Settings,
+}
+
+/// Returns the path of this user's file; `None` without a home directory.
+fn file_path(context: &Context) -> Option<PathBuf> {
+    let home = || context.variable("HOME").map(|home| Path::new(home).join(".config"));
+    let directory = context.variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home)?;
+    Some(directory.join("pintle/contexts.yml"))
+}
+
+/// Returns true if the user cannot enter the directory of a file, and so has stored nothing there.
+/// The `HOME` of a service is often `/dev/null` or that of root.
+fn is_inaccessible(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| {
+        matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::NotADirectory)
+    })
+}
+
 /// Sets the global flags that were not given from a context: that of `--context`, or the current
-/// one if no cluster was given. Returns a description of the context.
-pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<String>, Error> {
+/// one if no cluster was given.
+pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<AppliedContext>, Error> {
     let name = flags.text("context").to_owned();
     let has_cluster = flags.is_given("endpoints") || flags.is_given("discovery-srv");
-    if name.is_empty() && (flags.is_given("context") || has_cluster) {
+    let has_no_home = || file_path(context).is_none_or(|path| is_inaccessible(&path));
+    if name.is_empty() && (flags.is_given("context") || has_cluster || has_no_home()) {
         return Ok(None);
     }
     let contexts = Contexts::read(context)?;
@@ -128,7 +150,8 @@ pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<Strin
         (name, _) => name,
     };
     let source = format!("context {name} in {}", contexts.path());
-    for (flag, value) in contexts.get(&name)? {
+    let settings = contexts.get(&name)?.clone();
+    for (flag, value) in &settings {
         let value = text_of(value);
         // A given cluster replaces the whole address of the context.
         let is_replaced = has_cluster && (flag == "endpoints" || flag.starts_with("discovery-srv"));
@@ -139,7 +162,7 @@ pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<Strin
             .set_text(flag, value.as_ref())
             .map_err(|reason| Error::bad_arguments(format!("{source}: {flag}: {reason}")))?;
     }
-    Ok(Some(source))
+    Ok(Some(AppliedContext { source, settings }))
 }
 
 /// Returns whether a context may have a setting.

@@ -16,13 +16,14 @@
 //! the exit code; commands use the [`Streams`] of their context, so tests need no process.
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
-//! `global_flags`, `environment`, `contexts`, `settings`, `srv_endpoints`, `cluster_client`,
-//! `connection_problems`, `streams`, `key_range`, `go_number`, `quoted`.
+//! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
+//! `cluster_client`, `connection_problems`, `streams`, `key_range`, `go_number`, `quoted`.
 
 mod cluster_client;
 mod commands;
 mod connection_problems;
 mod context;
+mod context_check;
 mod contexts;
 mod environment;
 mod error;
