@@ -3,6 +3,7 @@
 //! The scripts of `transcripts` run with both programs, each on a member of pintle of its own.
 
 mod diagnose;
+mod endpoints;
 
 use std::path::Path;
 use std::process::Command;
