@@ -144,7 +144,7 @@ async fn add_shared_state(cluster: &mut Cluster, client: &Client, with_keys: boo
 
 /// Returns whether an endpoint is one of the member's client URLs, with or without the scheme.
 pub(super) fn has_url(member: &Member, endpoint: &str) -> bool {
-    let address = |url: &str| url.rsplit("://").next().unwrap_or_default().to_owned();
+    let address = |url: &str| client::endpoint_url(url).map(|url| url.address());
     member.client_urls.iter().any(|url| address(url) == address(endpoint))
 }
 
