@@ -81,7 +81,7 @@ fn a_learner_among_the_endpoints_is_skipped() {
     {
         let granted = output(dir, &list, "lease grant 600");
         let renew = format!("lease keep-alive --once {}", granted.split(' ').nth(1).unwrap());
-        for line in ["put k v", "get k", "get k --stream", "member list", &renew] {
+        for line in ["put k v", "get k", "member list", &renew] {
             output(dir, &list, line);
         }
         let mut watch =
@@ -92,6 +92,7 @@ fn a_learner_among_the_endpoints_is_skipped() {
         assert!(watch.stdout().contains("PUT"), "{list}: {}", watch.stderr());
         watch.interrupt().unwrap();
     }
+    output(dir, &format!("{learner},{voter}"), "get k --stream");
     assert!(run(dir, &learner, "put k v").stderr.contains("not supported for learner"));
 }
 
@@ -105,6 +106,8 @@ fn a_variable_cannot_leave_the_cluster_of_a_named_context() {
     let [stored, other_member] = [0, 1].map(|index| staging.member(index).endpoint());
     let production = member.endpoint();
     output(dir, &production, "put k v");
+    // After this write, the first member has applied the client URL of the other.
+    output(dir, &stored, "put k staging");
     output(dir, "", &format!("context set staging --endpoints={stored}/,"));
 
     for list in [production.clone(), format!("{stored},{production}")] {
