@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::settings::Settings;
 use crate::streams::HiddenInput;
-use crate::{Client, Error, Streams, contexts, environment};
+use crate::{Client, Error, Streams, context_check, contexts, environment};
 
 /// The exit code after SIGINT.
 const INTERRUPTED: u8 = 130;
@@ -74,10 +74,17 @@ impl Context {
         Ok(client.with_deadline(self.deadline()))
     }
 
+    /// Returns a client for all endpoints. Each call fails after [`Context::given_timeout`], so
+    /// the time for reading input does not count.
+    pub(crate) async fn client_with_given_timeout(&mut self) -> Result<Client, Error> {
+        let client = self.client_without_timeout().await?;
+        Ok(client.with_call_timeout(self.given_timeout()))
+    }
+
     /// Returns a client for all endpoints, whose calls take any time.
     pub(crate) async fn client_without_timeout(&mut self) -> Result<Client, Error> {
         let settings = self.settings().await?;
-        let client = settings.client(None)?;
+        let client = settings.client(&settings.endpoints)?;
         client.log_in(settings.dial_timeout()).await?;
         Ok(client)
     }
@@ -85,7 +92,7 @@ impl Context {
     /// Returns a client for one endpoint. Its calls fail `--command-timeout` from now.
     pub(crate) async fn client_for(&mut self, endpoint: &str) -> Result<Client, Error> {
         let settings = self.settings().await?;
-        let client = settings.client(Some(endpoint))?;
+        let client = settings.client(&[endpoint.to_owned()])?;
         client.log_in(settings.dial_timeout()).await?;
         Ok(client.with_deadline(self.deadline()))
     }
@@ -97,7 +104,7 @@ impl Context {
         endpoint: &str,
     ) -> Result<(Client, Duration), Error> {
         let settings = self.settings().await?;
-        Ok((settings.client(Some(endpoint))?, settings.dial_timeout()))
+        Ok((settings.client(&[endpoint.to_owned()])?, settings.dial_timeout()))
     }
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
@@ -110,14 +117,24 @@ impl Context {
         Ok(self.settings().await?.user().cloned())
     }
 
-    /// Returns the endpoints from the flags.
+    /// Returns the endpoints from the flags; at least one.
     pub(crate) async fn endpoints(&mut self) -> Result<Vec<String>, Error> {
-        Ok(self.settings().await?.endpoints.clone())
+        match self.settings().await?.endpoints.as_slice() {
+            [] => Err(Error::bad_connection(client::Error::no_endpoints().to_string())),
+            endpoints => Ok(endpoints.to_vec()),
+        }
     }
 
     /// Returns the time `--command-timeout` from now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.flags().duration("command-timeout").to_std()
+    }
+
+    /// Returns `--command-timeout` if it was given and is not 0. This is the limit of commands that
+    /// have none in etcdctl: scripts rely on them to wait for a cluster that is starting.
+    pub(crate) fn given_timeout(&self) -> Option<Duration> {
+        let limit = self.flags().duration("command-timeout").to_std();
+        (self.flags().is_given("command-timeout") && !limit.is_zero()).then_some(limit)
     }
 
     /// Returns the settings for clients and output. The first call reads the variables, which may
@@ -128,7 +145,8 @@ impl Context {
                 self.write_error_line(problem)?;
             }
             let mut flags = self.flags().clone();
-            self.stored_context = contexts::apply(self, &mut flags)?;
+            let applied = contexts::apply(self, &mut flags)?;
+            self.stored_context = applied.as_ref().map(|applied| applied.source.clone());
             self.arguments.flags = flags;
             if self.flags().bool("debug") {
                 self.write_error_line(environment::format_flags(self.flags()))?;
@@ -138,6 +156,9 @@ impl Context {
                 Some(source) => Error::with_code(error.code, format!("{} ({source})", error.text)),
                 None => error,
             })?;
+            if let Some(applied) = &applied {
+                context_check::check_variables(self, applied, &settings).await?;
+            }
             return Ok(self.settings.insert(settings));
         }
         self.settings.as_ref().ok_or_else(|| Error::failed("there are no settings"))

@@ -4,6 +4,7 @@ mod contexts;
 mod help;
 mod make_mirror;
 mod other_commands;
+mod time_limits;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
