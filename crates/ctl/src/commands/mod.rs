@@ -26,6 +26,7 @@ mod signals;
 mod takeover;
 mod txn;
 mod user;
+mod v2_keys;
 mod version;
 mod watch;
 mod words;

@@ -1,0 +1,32 @@
+//! Finds the keys of the v2 API that a member has.
+//!
+//! The API does not list hidden keys, whose names start with `_`. A member that does not serve it
+//! can have keys from earlier, which only its data directory shows.
+
+use std::time::Duration;
+
+use client::{Tls, V2Client, V2Node, V2Options, V2Response};
+use http::Method;
+
+/// Returns the number of a member's v2 keys, without directories; `None` if it does not serve the
+/// v2 API, does not let guests read, or does not answer in time. All keys are transferred.
+pub(super) async fn count(endpoint: &str, tls: Tls, time_limit: Duration) -> Option<usize> {
+    let response = get_root(endpoint, tls, time_limit, &[("recursive", "true")]).await?;
+    Some(keys_below(&response.event().ok()?.node))
+}
+
+fn keys_below(dir: &V2Node) -> usize {
+    dir.nodes.iter().map(|node| if node.dir { keys_below(node) } else { 1 }).sum()
+}
+
+async fn get_root(
+    endpoint: &str,
+    tls: Tls,
+    time_limit: Duration,
+    parameters: &[(&str, &str)],
+) -> Option<V2Response> {
+    let options = V2Options { tls, ..V2Options::default() };
+    let client = V2Client::new(vec![endpoint.to_owned()], options).ok()?;
+    let request = client.send(Method::GET, "/v2/keys/", parameters);
+    tokio::time::timeout(time_limit, request).await.ok()?.ok()
+}
