@@ -16,6 +16,17 @@ pub enum Access {
     Create,
 }
 
+/// The owner and the permissions of a file or directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ownership {
+    /// The user id.
+    pub user: u32,
+    /// The group id.
+    pub group: u32,
+    /// The permission bits, such as `0o600`.
+    pub mode: u32,
+}
+
 /// The file system operations that the storage layers need.
 ///
 /// Written bytes are durable once [`File::sync_data`] returns. Names that were created, renamed or
@@ -38,6 +49,15 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes created, renamed and removed names in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
+    /// Returns owner and permissions; zeros on a disk that has none.
+    fn ownership(&self, _path: &Path) -> io::Result<Ownership> {
+        Ok(Ownership::default())
+    }
+    /// Sets owner and permissions durably. Fails for a symbolic link, and with `PermissionDenied`
+    /// if this process may not give the file away. A group without permissions may stay as it is.
+    fn set_ownership(&self, _path: &Path, _ownership: Ownership) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// An open file. All methods can be called from any thread.

@@ -27,7 +27,7 @@ mod sim_disk;
 pub use bulk_writer::BulkWriter;
 pub use clock::{Clock, ManualClock, RealClock, nanos};
 pub use control_group::{has_cpu_quota, memory_limit};
-pub use disk::{Access, Disk, File};
+pub use disk::{Access, Disk, File, Ownership};
 pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{configure_failpoint, failpoints};

@@ -1,15 +1,17 @@
 use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{
+    DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown,
+};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use nix::fcntl::{FcntlArg, fcntl};
-use nix::libc::{F_UNLCK, F_WRLCK, c_int};
+use nix::libc::{F_UNLCK, F_WRLCK, O_NOFOLLOW, c_int};
 use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
 
 use crate::RealClock;
-use crate::disk::{Access, Disk, File};
+use crate::disk::{Access, Disk, File, Ownership};
 use crate::open_watch::OpenWatch;
 
 /// The file system of the operating system.
@@ -76,6 +78,30 @@ impl Disk for RealDisk {
         }
         Ok(())
     }
+
+    fn ownership(&self, path: &Path) -> io::Result<Ownership> {
+        Ok(ownership_of(&fs::metadata(path)?))
+    }
+
+    fn set_ownership(&self, path: &Path, ownership: Ownership) -> io::Result<()> {
+        let file = fs::OpenOptions::new().read(true).custom_flags(O_NOFOLLOW).open(path)?;
+        let (old, Ownership { user, group, mode }) = (ownership_of(&file.metadata()?), ownership);
+        // File systems with fixed owners and modes refuse even calls that change nothing.
+        if (old.user, old.group) != (user, group)
+            && let Err(error) = fchown(&file, Some(user), Some(group))
+            && (old.user != user || mode & 0o070 != 0)
+        {
+            return Err(error);
+        }
+        if old.mode != mode {
+            file.set_permissions(fs::Permissions::from_mode(mode))?;
+        }
+        file.sync_all()
+    }
+}
+
+fn ownership_of(metadata: &fs::Metadata) -> Ownership {
+    Ownership { user: metadata.uid(), group: metadata.gid(), mode: metadata.mode() & 0o777 }
 }
 
 #[derive(Debug)]

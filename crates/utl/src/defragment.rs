@@ -1,8 +1,8 @@
 //! Defragmentation of the db file of a stopped member.
 //!
 //! All records are copied to a new file, which then replaces the old one. So pages that deletions
-//! have left half empty become full again. If there is no space for a second file, the old one is
-//! shrunk in place, as a running member does.
+//! have left half empty become full again. If there is no space for a second file, or it cannot
+//! get the owner of the old one, the old one is shrunk in place, as a running member does.
 
 use std::io;
 use std::ops::Bound;
@@ -43,10 +43,10 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
         Err(error) => {
             // It need not exist, and the next start of the member removes it as well.
             let _ = env::remove_file(&*opener.disk, &temporary);
-            if !is_disk_full(&error) {
+            if !can_shrink_in_place(&error) {
                 return Err(error);
             }
-            tracing::warn!(%error, "no space for a second db file; shrinking this one in place");
+            tracing::warn!(%error, "cannot replace the db file; shrinking it in place");
             while db.vacuum(PAGES_PER_STEP)?.more {}
             (db.size(), db.size_in_use())
         }
@@ -83,6 +83,8 @@ fn rewrite(
     let options =
         bolt::Options { page_size: db.page_size(), no_sync: true, ..bolt::Options::default() };
     let new = bolt::Db::open(Arc::clone(disk), temporary, options)?;
+    let ownership = disk.ownership(path).map_err(Error::file("stat", path))?;
+    disk.set_ownership(temporary, ownership).map_err(Error::file("chown", temporary))?;
     copy_records(&db.read(), &new)?;
     while new.vacuum(PAGES_PER_STEP)?.more {}
     let sizes = (new.size(), new.size_in_use());
@@ -121,14 +123,13 @@ fn copy_records(from: &bolt::ReadTx, to: &bolt::Db) -> Result<(), bolt::Error> {
     Ok(())
 }
 
-fn is_disk_full(error: &Error) -> bool {
-    let is_full = |error: &io::Error| {
-        matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-    };
+/// Returns whether an error concerns only the second file.
+fn can_shrink_in_place(error: &Error) -> bool {
+    use io::ErrorKind::{PermissionDenied, QuotaExceeded, StorageFull};
     match error {
         Error::Db(error) => error.is_disk_full(),
         Error::File { source, .. } | Error::Open(bolt::OpenError::Io { source, .. }) => {
-            is_full(source)
+            matches!(source.kind(), StorageFull | QuotaExceeded | PermissionDenied)
         }
         _ => false,
     }
