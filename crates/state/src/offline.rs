@@ -3,12 +3,53 @@
 use std::ops::Bound;
 
 use mvcc::{Backend, Bucket};
+use proto::etcdserverpb::AlarmMember;
 use proto::raftpb::ConfState;
 use v2store::{DEFAULT_HISTORY_LEN, Store};
 
 use crate::members::cluster_files;
 use crate::schema::{self, keys};
 use crate::{EntryId, Error, Member, MemberChange, Version};
+
+/// The state in a db file, as far as it can be read without loading the keys.
+#[derive(Debug, Clone)]
+pub struct StoredSummary {
+    /// The active alarms.
+    pub alarms: Vec<AlarmMember>,
+    /// The number of members.
+    pub members: usize,
+    /// Whether there is a lease.
+    pub has_leases: bool,
+    /// Whether authentication is enabled.
+    pub is_auth_enabled: bool,
+    /// The target version of an enabled downgrade.
+    pub downgrade_target: Option<String>,
+}
+
+/// Reads the summary of a db file.
+pub fn stored_summary(backend: &Backend) -> Result<StoredSummary, Error> {
+    let get = |bucket, key: &[u8]| backend.get(bucket, key).map_err(mvcc::Error::from);
+    let records = |bucket, limit| {
+        backend.range(bucket, Bound::Unbounded, Bound::Unbounded, limit).map_err(mvcc::Error::from)
+    };
+    let alarms = records(Bucket::Alarm, usize::MAX)?;
+    let auth = get(Bucket::Auth, keys::AUTH_ENABLED)?;
+    let downgrade = get(Bucket::Cluster, keys::DOWNGRADE)?;
+    let downgrade = downgrade.map(|value| schema::read_downgrade(&value)).transpose()?;
+    Ok(StoredSummary {
+        alarms: alarms.iter().map(|(key, _)| schema::read_alarm(key)).collect::<Result<_, _>>()?,
+        members: records(Bucket::Members, usize::MAX)?.len(),
+        has_leases: !records(Bucket::Lease, 1)?.is_empty(),
+        is_auth_enabled: auth.is_some_and(|value| schema::read_auth_enabled(&value)),
+        downgrade_target: downgrade.filter(|it| it.enabled).map(|it| it.target_version),
+    })
+}
+
+/// Returns the cluster version that is recorded in a db file.
+pub fn recorded_cluster_version(backend: &Backend) -> Result<Option<Version>, Error> {
+    let field = backend.get(Bucket::Cluster, keys::CLUSTER_VERSION).map_err(mvcc::Error::from)?;
+    field.map(|value| schema::read_cluster_version(&value)).transpose()
+}
 
 /// Replaces all members by those of a new cluster, whose log begins with entries up to `applied`.
 /// Ids of removed members are forgotten.

@@ -39,6 +39,12 @@ pub enum Error {
     /// Pages of the db file are damaged.
     #[error("snapshot file integrity check failed. {} errors found.\n{}", .0.len(), lines(.0))]
     Damaged(Vec<bolt::Problem>),
+    /// A snapshot does not end with the checksum of its content.
+    #[error(
+        "{} does not match its sha256 checksum: it was damaged, cut off or changed after it was \
+         saved. Use another backup, or save a new one", .0.display()
+    )]
+    WrongChecksum(PathBuf),
     /// The storage version cannot be changed.
     #[error(transparent)]
     Migration(#[from] MigrationError),
@@ -108,12 +114,15 @@ pub enum RestoreError {
         /// The directory in which the log should be.
         wal_dir: PathBuf,
     },
-    /// The directory for the log exists.
+    /// The directory for the log exists and, for a restore, is not empty.
     #[error("wal-dir {0:?} exists")]
     WalDirExists(PathBuf),
     /// The file has no checksum at its end. It may be the db file of a member, or truncated.
     #[error("snapshot missing hash but --skip-hash-check=false")]
     ChecksumMissing,
+    /// The file has no content. Pipes and devices look the same.
+    #[error("{} is empty, or is not a plain file: name a file with a snapshot", .0.display())]
+    Empty(PathBuf),
     /// The checksum does not match the content.
     #[error("expected sha256 {}, got {}", decimal(.expected), decimal(.found))]
     ChecksumMismatch {

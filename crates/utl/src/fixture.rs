@@ -163,7 +163,8 @@ pub(crate) fn write_db(disk: &SimDisk, path: &Path) {
     tx.commit().expect("the disk works");
 }
 
-fn write_file(disk: &SimDisk, path: &Path, bytes: &[u8]) {
+/// Creates or overwrites a file.
+pub(crate) fn write_file(disk: &SimDisk, path: &Path, bytes: &[u8]) {
     let file = disk.open(path, Access::Create).expect("the disk works");
     file.set_len(0).expect("the disk works");
     file.write_all_at(bytes, 0).expect("the disk works");

@@ -13,13 +13,15 @@
 //!
 //! Invariants: a file that is only read is never changed; a file is replaced, or a directory
 //! created, with one rename after everything in it is synced; no db file is used while a member has
-//! it open.
+//! it open; a replaced file keeps its owner and mode.
 //!
-//! Files in reading order: `data_dir`, `db_opener`, `snapshot_status`, `hash_kv`, `defragment`,
-//! `migrate`, `prepared_member`, `restore/`, `v2_backup`, `dump_logs/`, `dump_db/`, `check/`,
-//! `takeover`, `key_usage`, `error`; `program`, `commands/`.
+//! Files in reading order: `data_dir`, `db_opener`, `checksum`, `snapshot_status`, `hash_kv`,
+//! `defragment`, `migrate`, `prepared_member`, `chown_advice`, `restore/`, `v2_backup`,
+//! `dump_logs/`, `dump_db/`, `check/`, `takeover`, `key_usage`, `error`; `program`, `commands/`.
 
 mod check;
+mod checksum;
+mod chown_advice;
 mod commands;
 mod data_dir;
 mod db_opener;
@@ -40,6 +42,7 @@ mod takeover;
 mod v2_backup;
 
 pub use check::check;
+pub use checksum::{ChecksumVerifier, has_checksum};
 pub use commands::RESTORE_FLAGS;
 pub use db_opener::DbOpener;
 pub use defragment::defragment;

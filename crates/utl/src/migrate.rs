@@ -1,5 +1,5 @@
-//! Changes the storage version of a stopped member, so that another version of etcd starts with its
-//! data.
+//! Changes the storage version of a stopped member. The cluster version stays, as with etcdutl:
+//! only the running cluster can agree on a lower one.
 
 use std::path::Path;
 
@@ -24,6 +24,16 @@ pub fn migrate(
 ) -> Result<(), Error> {
     let backend = opener.open(&data_dir::db_path(data_dir))?;
     let current = state::storage_version(&backend)?.ok_or(MigrationError::UnknownVersion)?;
+    if let Ok(Some(cluster)) = state::recorded_cluster_version(&backend)
+        && cluster.to_minor() > target
+    {
+        let (cluster, target) = (minor_text(cluster), minor_text(target));
+        tracing::warn!(
+            "only the storage version is changed: etcd {target} does not start as a member of a \
+             cluster of version {cluster}. `etcdctl downgrade enable` on the running cluster \
+             lowers both versions"
+        );
+    }
     if current == target {
         tracing::info!("storage-version" = minor_text(target), "storage version up-to-date");
         return Ok(());

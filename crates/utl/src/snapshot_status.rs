@@ -5,13 +5,13 @@ use std::path::Path;
 use mvcc::{KvFields, RecordKey};
 use print::snapshot::SnapshotStatus;
 
-use crate::{DbOpener, Error};
+use crate::{DbOpener, Error, checksum};
 
 /// The bucket with the history of all keys.
 const KEY_BUCKET: &[u8] = b"key";
 
-/// Checks all pages of a snapshot, or of the db file of a stopped member, and returns a summary.
-/// The file is not changed.
+/// Checks the checksum and all pages of a snapshot, or the pages of a stopped member's db file, and
+/// returns a summary. The file is not changed.
 pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus, Error> {
     let image = opener.open_image(path)?;
     let tx = image.backend.snapshot();
@@ -19,6 +19,7 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
     if !problems.is_empty() {
         return Err(Error::Damaged(problems));
     }
+    checksum::verify_file(&*opener.disk, path)?;
     let (mut hash, mut revision, mut live_keys) = (0, 0, HashSet::new());
     for name in tx.buckets()? {
         hash = crc32c::crc32c_append(hash, &name);
@@ -52,7 +53,7 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
 
 #[cfg(test)]
 mod tests {
-    use crate::fixture::Fixture;
+    use crate::fixture::{Fixture, write_file};
 
     #[test]
     fn equals_that_of_etcdutl_and_changes_nothing() {
@@ -65,6 +66,24 @@ mod tests {
         assert_eq!(status.total_size, fixture.db_len);
         assert_eq!(status.version, "3.7.0");
         assert_eq!(fixture.disk.changes(), changes);
+    }
+
+    #[test]
+    fn a_wrong_checksum_is_an_error_and_a_db_file_needs_none() {
+        let fixture = Fixture::new();
+        let sound = fixture.snapshot_bytes();
+        let status = |bytes: &[u8]| {
+            write_file(&fixture.disk, &fixture.snapshot, bytes);
+            super::snapshot_status(&fixture.opener(), &fixture.snapshot)
+        };
+        let db = &sound[..sound.len() - 32];
+        status(db).expect("the db file is valid");
+        let mut changed = sound.clone();
+        changed[sound.windows(3).position(|it| it == b"v1b").expect("a value")] ^= 1;
+        let (zeros, longer) = ([db, &[0; 32]].concat(), [&sound[..], b"saved\n"].concat());
+        for damaged in [&changed[..], &zeros, &longer, &sound[..sound.len() - 1]] {
+            assert!(matches!(status(damaged), Err(crate::Error::WrongChecksum(_))));
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ use proto::{Message as _, walpb};
 use state::{EntryId, EntryRequest};
 use wal::{EntryRef, MustSync, RecoveredLog, SnapshotId, Wal};
 
+use crate::chown_advice::chown_advice;
 use crate::data_dir::{DB, MEMBER, SNAP, WAL, db_path, remove_dir, wal_dir};
 use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
 use crate::restore::{missing_dirs, parent, remove_empty_dirs, snapshot_copy, sync_dir};
@@ -45,8 +46,9 @@ pub struct V2Backup {
     pub with_v3: bool,
 }
 
-/// Copies a data directory. Nothing is left behind after an error.
-pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<(), Error> {
+/// Copies a data directory. Nothing is left behind after an error. Returns a warning if the copy
+/// belongs to root.
+pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<Option<String>, Error> {
     let disk = &*opener.disk;
     let exists = |path: &Path| disk.exists(path).map_err(Error::file("stat", path));
     let member = options.backup_dir.join(MEMBER);
@@ -68,6 +70,7 @@ pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<(), Error> {
         log.hard_state.term = log.hard_state.term.max(last.term);
     }
     let new_dirs = missing_dirs(disk, &options.backup_dir)?;
+    let warning = chown_advice(disk, &member, options.backup_wal_dir.as_deref());
     let lock = PreparedMemberLock::acquire(disk, &options.backup_dir)?;
     let prepared = options.backup_dir.join(PREPARED_MEMBER);
     let target_wal = options.backup_wal_dir.clone().unwrap_or_else(|| prepared.join(WAL));
@@ -80,7 +83,7 @@ pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<(), Error> {
         remove_empty_dirs(disk, &new_dirs);
     }
     lock.release(disk);
-    written
+    written.map(|()| warning)
 }
 
 /// Renames the prepared directory to that of the member, and makes all new names durable.

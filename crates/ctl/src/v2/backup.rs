@@ -25,7 +25,7 @@ pub(super) const COMMAND: Command = Command {
     ..Command::EMPTY
 };
 
-fn back_up(context: &Context) -> Result<(), Error> {
+fn back_up(context: &mut Context) -> Result<(), Error> {
     let flags = context.flags();
     let path =
         |name| Some(PathBuf::from(flags.path(name))).filter(|path| !path.as_os_str().is_empty());
@@ -39,5 +39,8 @@ fn back_up(context: &Context) -> Result<(), Error> {
     };
     let opener =
         DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(std::time::Duration::ZERO) };
-    back_up_v2(&opener, &options).map_err(|error| refused(error.to_string()))
+    match back_up_v2(&opener, &options).map_err(|error| refused(error.to_string()))? {
+        Some(warning) => context.write_error_line(format_args!("Warning: {warning}")),
+        None => Ok(()),
+    }
 }

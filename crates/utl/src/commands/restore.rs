@@ -89,7 +89,7 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     let bump_revision = bump_revision(flags)?;
     let options = read_options(snapshot.into(), bump_revision, flags)?;
     let line = RefCell::new(None);
-    crate::restore(&context.opener.disk, &options, &|copied, total| {
+    let warnings = crate::restore(&context.opener.disk, &options, &|copied, total| {
         // Log lines follow after the copy.
         let show = || Progress::new("Restoring", Unit::Bytes, Some(total));
         match copied < total {
@@ -102,6 +102,9 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
             "the revision is that of the snapshot again: clients that watch or cache keys, such as \
              Kubernetes, can miss changes without noticing it. --safe prevents this"
         );
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
     Ok(())
 }

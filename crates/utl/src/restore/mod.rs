@@ -12,12 +12,15 @@
 //! So after an error or a crash there is either a complete member or none. A separate directory for
 //! the log is renamed last. A crash just before that leaves a member without its log. It has all
 //! keys, pintle refuses to start it, and so does the next restore, which names the missing step.
+//! If the directory for the log exists, it may be a mount point: the log is prepared inside it, and
+//! its only segment is renamed.
 
 mod first_log;
 mod new_cluster;
 pub(crate) mod snapshot_copy;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,7 +31,8 @@ use env::Disk;
 use mvcc::Backend;
 use net::{InitialCluster, Url};
 
-use crate::data_dir::{self, DB, MEMBER, SNAP, remove_dir};
+use crate::chown_advice::chown_advice;
+use crate::data_dir::{self, DB, MEMBER, SNAP, WAL, remove_dir};
 use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
 use crate::{Error, RestoreError};
 use new_cluster::NewCluster;
@@ -36,6 +40,10 @@ pub use snapshot_copy::OnCopied;
 
 /// The suffix of a separate directory for the log while it is prepared.
 const PREPARED_WAL: &str = ".restore";
+/// The only segment of a new log.
+const FIRST_SEGMENT: &str = "0000000000000000-0000000000000000.wal";
+/// The names that ext4, NFS servers and ZFS put into a fresh volume.
+const VOLUME_NAMES: [&str; 3] = ["lost+found", ".snapshot", ".zfs"];
 
 /// The snapshot to restore, and the member that gets it.
 #[derive(Debug, Clone)]
@@ -44,7 +52,7 @@ pub struct RestoreOptions {
     pub snapshot: PathBuf,
     /// The new data directory, which must be missing or empty.
     pub data_dir: PathBuf,
-    /// A separate directory for the log, which must be missing.
+    /// A separate directory for the log, which must be missing or empty.
     pub wal_dir: Option<PathBuf>,
     /// The name of the member.
     pub name: String,
@@ -69,12 +77,12 @@ impl RestoreOptions {
     }
 }
 
-/// Restores a snapshot. Nothing is left behind after an error.
+/// Restores a snapshot, and returns warnings for the user. Nothing is left behind after an error.
 pub fn restore(
     disk: &Arc<dyn Disk>,
     options: &RestoreOptions,
     on_copied: OnCopied<'_>,
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     restore_with_segments(disk, options, wal::Options::default().segment_bytes, on_copied)
 }
 
@@ -84,20 +92,22 @@ pub(crate) fn restore_with_segments(
     options: &RestoreOptions,
     segment_bytes: u64,
     on_copied: OnCopied<'_>,
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     let cluster = NewCluster::new(options, &new_cluster::resolve)?;
     let target = Target::check(&**disk, options)?;
     log_progress(options, "restoring snapshot");
+    let chown = chown_advice(&**disk, &options.data_dir, options.wal_dir.as_deref());
     let lock = PreparedMemberLock::acquire(&**disk, &options.data_dir)?;
     let restored = target.prepare(disk, options, &cluster, segment_bytes, on_copied);
-    let restored = restored.and_then(|()| target.publish(&**disk));
+    let restored = restored.and_then(|warnings| target.publish(&**disk).map(|()| warnings));
     if restored.is_err() {
         target.remove(&**disk);
     }
     lock.release(&**disk);
-    restored?;
+    let mut warnings = restored?;
+    warnings.extend(chown);
     log_progress(options, "restored snapshot");
-    Ok(())
+    Ok(warnings)
 }
 
 fn log_progress(options: &RestoreOptions, message: &str) {
@@ -130,23 +140,22 @@ impl Target {
     /// Checks that there is no member yet.
     fn check(disk: &dyn Disk, options: &RestoreOptions) -> Result<Self, Error> {
         let data_dir = options.data_dir.clone();
-        let is_empty = match disk.list(&data_dir) {
-            // An interrupted restore may have left its directory.
-            Ok(names) => names.iter().all(|name| name == PREPARED_MEMBER),
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        if !is_empty {
+        let (prepared, wal_dir) = (data_dir.join(PREPARED_MEMBER), options.final_wal_dir());
+        let inside_wal_dir = prepared_wal(&wal_dir.join(WAL));
+        // An interrupted restore may have left its directories.
+        if !is_unused(disk, &data_dir, &[&prepared, &wal_dir, &prepared_wal(&wal_dir)]) {
             return Err(explain_not_empty(disk, options).into());
         }
+        let has_wal_dir = disk.exists(&wal_dir).map_err(Error::file("stat", &wal_dir))?;
+        let half_created = inside_wal_dir.with_added_extension("tmp");
         if let Some(dir) = &options.wal_dir
-            && disk.exists(dir).map_err(Error::file("stat", dir))?
+            && !is_unused(disk, &wal_dir, &[&inside_wal_dir, &half_created])
         {
             return Err(RestoreError::WalDirExists(dir.clone()).into());
         }
-        let prepared = data_dir.join(PREPARED_MEMBER);
-        let wal_dir = options.final_wal_dir();
         let (prepared_wal, separate_wal) = match wal_dir.strip_prefix(data_dir.join(MEMBER)) {
             Ok(inside) => (prepared.join(inside), None),
+            Err(_) if has_wal_dir => (inside_wal_dir, Some(wal_dir)),
             Err(_) => (prepared_wal(&wal_dir), Some(wal_dir)),
         };
         let mut new_dirs = missing_dirs(disk, &data_dir)?;
@@ -156,7 +165,7 @@ impl Target {
         Ok(Self { data_dir, new_dirs, prepared, prepared_wal, separate_wal })
     }
 
-    /// Writes all files to the prepared directories.
+    /// Writes all files to the prepared directories, and returns warnings.
     fn prepare(
         &self,
         disk: &Arc<dyn Disk>,
@@ -164,16 +173,17 @@ impl Target {
         cluster: &NewCluster,
         segment_bytes: u64,
         on_copied: OnCopied<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<String>, Error> {
         remove_dir(&**disk, &self.prepared_wal)?;
         let snap_dir = self.prepared.join(SNAP);
         disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
         let db = snap_dir.join(DB);
         let RestoreOptions { snapshot, skip_hash_check, .. } = options;
         snapshot_copy::copy(&**disk, snapshot, &db, *skip_hash_check, on_copied)?;
-        adapt_db(disk, &db, options, cluster)?;
+        let warnings = adapt_db(disk, &db, options, cluster)?;
         first_log::write(disk, &snap_dir, &self.prepared_wal, cluster, segment_bytes)?;
-        sync_dir(&**disk, &self.prepared)
+        sync_dir(&**disk, &self.prepared)?;
+        Ok(warnings)
     }
 
     /// Moves the complete member to its place.
@@ -192,6 +202,14 @@ impl Target {
 
     fn publish_wal(&self, disk: &dyn Disk) -> Result<(), Error> {
         let Some(dir) = &self.separate_wal else { return Ok(()) };
+        if self.prepared_wal.starts_with(dir) {
+            let segment = dir.join(FIRST_SEGMENT);
+            rename(disk, &self.prepared_wal.join(FIRST_SEGMENT), &segment)?;
+            let synced = sync_dir(disk, dir).and_then(|()| remove_dir(disk, &self.prepared_wal));
+            return synced.inspect_err(|_| {
+                let _ = disk.remove_file(&segment);
+            });
+        }
         rename(disk, &self.prepared_wal, dir)?;
         sync_dir(disk, parent(dir)).inspect_err(|_| {
             let _ = remove_dir(disk, dir);
@@ -203,6 +221,16 @@ impl Target {
         let _ = remove_dir(disk, &self.prepared);
         let _ = remove_dir(disk, &self.prepared_wal);
         remove_empty_dirs(disk, &self.new_dirs);
+    }
+}
+
+/// Returns whether a directory is missing, or is like a fresh volume but for the `allowed` paths.
+fn is_unused(disk: &dyn Disk, dir: &Path, allowed: &[&Path]) -> bool {
+    match disk.list(dir) {
+        Ok(names) => names.iter().all(|name| {
+            VOLUME_NAMES.contains(&name.as_str()) || allowed.contains(&dir.join(name).as_path())
+        }),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
     }
 }
 
@@ -226,21 +254,23 @@ pub(crate) fn prepared_wal(wal_dir: &Path) -> PathBuf {
 fn explain_not_empty(disk: &dyn Disk, options: &RestoreOptions) -> RestoreError {
     let exists = |path: &Path| disk.exists(path).unwrap_or(true);
     let (data_dir, wal_dir) = (options.data_dir.clone(), options.final_wal_dir());
-    let prepared = prepared_wal(&wal_dir);
-    let has_log = exists(&wal_dir) || exists(&data_dir::wal_dir(&data_dir));
+    let inside = prepared_wal(&wal_dir.join(WAL));
+    let has_log = !is_unused(disk, &wal_dir, &[&inside]) || exists(&data_dir::wal_dir(&data_dir));
+    let prepared =
+        if exists(&wal_dir) { inside.join(FIRST_SEGMENT) } else { prepared_wal(&wal_dir) };
     if exists(&data_dir.join(MEMBER)) && !has_log && exists(&prepared) {
         return RestoreError::Interrupted { data_dir, prepared, wal_dir };
     }
     RestoreError::DataDirNotEmpty(data_dir)
 }
 
-/// Makes the copied db file that of the new cluster.
+/// Makes the copied db file that of the new cluster, and returns warnings about its content.
 fn adapt_db(
     disk: &Arc<dyn Disk>,
     path: &Path,
     options: &RestoreOptions,
     cluster: &NewCluster,
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     // One commit needs few pages. But the search for free ones also finds damage, which the
     // checksum has excluded if there is one.
     let free_pages = match options.skip_hash_check {
@@ -250,6 +280,10 @@ fn adapt_db(
     let db_options = bolt::Options { grow_bytes: 0, free_pages, ..bolt::Options::default() };
     let bump_revision = options.bump_revision;
     let backend = Backend::open(Arc::clone(disk), path, db_options)?;
+    // This may be the last copy, so a record that cannot be read does not stop the restore.
+    let warnings = warnings::find(&backend, cluster).unwrap_or_else(|error| {
+        vec![format!("the member may not start: {error}. Examine it with `etcdutl check`")]
+    });
     if bump_revision > 0 {
         let latest = backend.latest_revision()?;
         let raised = i64::try_from(bump_revision).ok().and_then(|it| latest.checked_add(it));
@@ -279,7 +313,7 @@ fn adapt_db(
     }
     backend.seal();
     backend.commit_sealed()?;
-    Ok(())
+    Ok(warnings)
 }
 
 /// Returns the directory and those above it, as far as they do not exist.

@@ -7,14 +7,9 @@ use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 use env::{Access, BulkWriter, Disk};
 use sha2::{Digest as _, Sha256};
 
+use crate::checksum::{CHUNK_BYTES, DIGEST_BYTES, has_checksum};
 use crate::{Error, RestoreError};
 
-/// The length of the SHA-256 at the end of a snapshot.
-const DIGEST_BYTES: u64 = 32;
-/// The length of a db file is a multiple of this; a snapshot is longer by its checksum.
-const SECTOR_BYTES: u64 = 512;
-/// The number of bytes that are read at a time.
-const CHUNK_BYTES: u64 = 1 << 20;
 /// The number of chunks that may wait for the hash.
 const WAITING_CHUNKS: usize = 4;
 
@@ -31,11 +26,15 @@ pub(crate) fn copy(
 ) -> Result<(), Error> {
     let source = disk.open(from, Access::Read).map_err(Error::file("open", from))?;
     let len = source.len().map_err(Error::file("stat", from))?;
-    let has_digest = len % SECTOR_BYTES == DIGEST_BYTES;
+    let has_digest = has_checksum(len);
     if !has_digest && !skip_hash_check {
         return Err(RestoreError::ChecksumMissing.into());
     }
     let content_len = if has_digest { len - DIGEST_BYTES } else { len };
+    // An empty file would become a valid db without keys.
+    if content_len == 0 {
+        return Err(RestoreError::Empty(from.to_owned()).into());
+    }
     let target = disk.open(to, Access::Create).map_err(Error::file("open", to))?;
     // A full disk is noticed here and not after minutes.
     target.allocate(content_len).map_err(Error::file("write", to))?;
@@ -60,12 +59,16 @@ pub(crate) fn copy(
         target.finish().map_err(Error::file("write", to))?;
         hasher.join().map_err(|_| Error::file("read", from)(io::Error::other("cannot hash it")))
     })?;
-    if skip_hash_check {
+    if !has_digest {
         return Ok(());
     }
     let mut expected = [0; DIGEST_BYTES as usize];
     source.read_exact_at(&mut expected, content_len).map_err(Error::file("read", from))?;
     if expected == found {
+        return Ok(());
+    }
+    if skip_hash_check {
+        tracing::warn!("the snapshot does not match its checksum: keys and values may be wrong");
         return Ok(());
     }
     Err(RestoreError::ChecksumMismatch { expected, found }.into())

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::{Access, Disk, DiskCall, SimDisk};
-use mvcc::Backend;
+use mvcc::{Backend, Bucket};
 use net::InitialCluster;
 use proto::Message as _;
 use state::State;
@@ -54,7 +54,7 @@ fn urls(text: &str) -> Vec<net::Url> {
     net::parse_urls(text).expect("the URLs are valid")
 }
 
-fn restore(disk: &SimDisk, options: &RestoreOptions) -> Result<(), Error> {
+fn restore(disk: &SimDisk, options: &RestoreOptions) -> Result<Vec<String>, Error> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     restore_with_segments(&disk, options, SEGMENT_BYTES, &|_, _| {})
 }
@@ -252,6 +252,10 @@ fn checks_the_checksum() {
     let error = restore_file("/none".into(), false).expect_err("there is no file").to_string();
     assert!(error.starts_with("open /none: "), "{error}");
 
+    for len in [0, 32] {
+        let error = restore_file(fixture.truncated_snapshot(len), true).expect_err("it is empty");
+        assert!(matches!(error, Error::Restore(RestoreError::Empty(_))), "{error}");
+    }
     write_db(&fixture.disk, Path::new("/db"));
     restore_file("/db".into(), true).expect("the db file of a member can be restored");
 }
@@ -305,5 +309,73 @@ fn refuses_contradictory_members_with_the_texts_of_etcdutl() {
         ),
     ] {
         assert_eq!(check(name, initial, advertised), Err(error.to_owned()));
+    }
+}
+
+#[test]
+fn fresh_volumes_are_accepted_also_after_a_crash() {
+    for changes in 0.. {
+        let fixture = Fixture::new();
+        let (data_dir, wal_dir) = (Path::new("/data"), Path::new("/log"));
+        for volume in [data_dir, wal_dir] {
+            fixture.disk.create_dir_all(&volume.join("lost+found")).unwrap();
+            fixture.disk.sync_dir(volume).unwrap();
+        }
+        fixture.disk.sync_dir(Path::new("/")).unwrap();
+        let options = RestoreOptions {
+            data_dir: data_dir.into(),
+            wal_dir: Some(wal_dir.into()),
+            ..options(&fixture.snapshot)
+        };
+        fixture.disk.crash_after(changes);
+        let is_done = restore(&fixture.disk, &options).is_ok();
+        let disk = fixture.disk.crash();
+        match restore(&disk, &options) {
+            Ok(_) if !is_done => {}
+            Err(Error::Restore(RestoreError::Interrupted { prepared, .. })) if !is_done => {
+                disk.rename(&prepared, &wal_dir.join(prepared.file_name().unwrap())).unwrap();
+            }
+            Err(Error::Restore(RestoreError::DataDirNotEmpty(_))) => {}
+            other => panic!("crash after {changes} changes: {other:?}"),
+        }
+        assert_eq!(open_state(&disk, data_dir).views().reader.live_keys(), 5);
+        assert_eq!(Wal::valid_snapshots(&disk, wal_dir).expect("the log is valid").len(), 2);
+        assert_eq!(disk.list(data_dir).unwrap(), ["lost+found", "member"]);
+        assert!(disk.exists(&wal_dir.join("lost+found")).unwrap());
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn warns_of_the_state_that_the_new_cluster_inherits() {
+    let warnings = |path: &str, records: &[(Bucket, &'static str, &'static str)]| {
+        let (fixture, path) = (Fixture::new(), Path::new(path));
+        let db_options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+        let backend = Backend::open(Arc::new(fixture.disk.clone()), path, db_options).unwrap();
+        for &(bucket, key, value) in records {
+            backend.put(bucket, key.into(), value.into());
+        }
+        backend.seal();
+        backend.commit_sealed().unwrap();
+        drop(backend);
+        let options = RestoreOptions { skip_hash_check: true, ..options(path) };
+        restore(&fixture.disk, &options).expect("the db file is valid").join("\n")
+    };
+    let (usual, empty) = (warnings("/original", &[]), warnings("/empty", &[]));
+    assert!(usual.contains("has leases") && !empty.contains("has leases"), "{usual}");
+    assert!(empty.contains("no key was") && !usual.contains("no key was"), "{empty}");
+    let downgrade = r#"{"target-version":"3.6.0","enabled":true}"#;
+    for (record, text) in [
+        ((Bucket::Alarm, "\x08\x2a\x10\x01", ""), "NOSPACE of the former member 2a"),
+        ((Bucket::Alarm, "\x08\x2a\x10\x02", ""), "CORRUPT of the former member 2a"),
+        ((Bucket::Alarm, "\x08", ""), "may not start"),
+        ((Bucket::Auth, "authEnabled", "\x01"), "authentication is enabled"),
+        ((Bucket::Members, "2a", r#"{"id":42}"#), "cluster of 2 members"),
+        ((Bucket::Cluster, "downgrade", downgrade), "downgrade to 3.6.0"),
+    ] {
+        let found = warnings("/original", &[record]);
+        assert!(found.contains(text) && !usual.contains(text), "{text}: {found}");
     }
 }
