@@ -15,6 +15,14 @@ pub(super) async fn count(endpoint: &str, tls: Tls, time_limit: Duration) -> Opt
     Some(keys_below(&response.event().ok()?.node))
 }
 
+/// Returns whether a member is known to have keys, directories or users of the v2 API. Only the top
+/// level is read, since etcd blocks v2 writes while it collects a reply.
+pub(super) async fn is_in_use(endpoint: &str, tls: Tls, time_limit: Duration) -> bool {
+    let Some(response) = get_root(endpoint, tls, time_limit, &[]).await else { return false };
+    // Guests are refused only if the v2 API has users.
+    response.status == 401 || response.event().is_ok_and(|root| !root.node.nodes.is_empty())
+}
+
 fn keys_below(dir: &V2Node) -> usize {
     dir.nodes.iter().map(|node| if node.dir { keys_below(node) } else { 1 }).sum()
 }

@@ -2,6 +2,7 @@
 //!
 //! The scripts of `transcripts` run with both programs, each on a member of pintle of its own.
 
+mod backups;
 mod diagnose;
 
 use std::path::Path;

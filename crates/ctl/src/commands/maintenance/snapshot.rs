@@ -1,11 +1,19 @@
-use std::ffi::OsString;
+//! `snapshot save`.
+//!
+//! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum.
+//! A command that fails leaves an older plain file as it was, whatever other commands do.
+
+mod part_file;
+mod target;
+
 use std::future::pending;
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cli::{GoDuration, os_error_text};
-use env::{Access, BulkWriter, Disk as _, File, RealDisk};
+use env::BulkWriter;
 use print::human_bytes;
 use print::json::Object;
 use print::progress::{Progress, Unit};
@@ -13,14 +21,17 @@ use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
+use utl::ChecksumVerifier;
 
 use super::{Command, MAINTENANCE, files};
 use crate::commands::signals::Signals;
+use crate::commands::v2_keys;
 use crate::{Context, Error, Stream};
+use part_file::{PartFile, ignore_unsupported};
+use target::Target;
 
-/// A snapshot ends with its SHA-256 checksum, after a multiple of this size.
-const SECTOR_BYTES: u64 = 512;
-const CHECKSUM_BYTES: u64 = 32;
+/// The longest time by which the question for v2 keys delays the end of the command.
+const V2_TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The number of bytes that are written at once, and how many such buffers wait for the disk.
 const BUFFER_BYTES: usize = 256 << 10;
 const QUEUE_LENGTH: usize = 16;
@@ -58,26 +69,61 @@ async fn save(context: &mut Context) -> Result<(), Error> {
     // Without the flag, a snapshot may take any time.
     let deadline = context.flags().is_given("command-timeout").then(|| context.deadline());
     let mut signals = Signals::new()?;
-    let version = tokio::select! {
-        version = download(context, endpoint, &path) => version?,
+    let Saved { version, is_stdout } = tokio::select! {
+        saved = download(context, endpoint, &path) => saved?,
         () = wait_until(deadline) => return Err(Error::interrupted("context deadline exceeded")),
         code = signals.next() => return Err(Error::with_code(code, "interrupted")),
     };
-    context.write_line(format_args!("Snapshot saved at {}", path.display()))?;
-    match version.as_str() {
-        "" => Ok(()),
-        version => context.write_line(format_args!("Server version {version}")),
+    // The backup is complete, so neither the deadline nor a signal is an error.
+    tokio::select! {
+        warned = warn_of_v2_keys(context, endpoint) => warned?,
+        () = wait_until(deadline) => {}
+        _ = signals.next() => {}
+    }
+    let mut lines = vec![format!("Snapshot saved at {}", path.display())];
+    lines.extend((!version.is_empty()).then(|| format!("Server version {version}")));
+    match is_stdout {
+        true => context.write_error_line(lines.join("\n")),
+        false => context.write_line(lines.join("\n")),
     }
 }
 
-/// Saves a snapshot, and returns the version of its server; members before 3.6 send none.
-async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<String, Error> {
+async fn warn_of_v2_keys(context: &mut Context, endpoint: &str) -> Result<(), Error> {
+    let tls = context.http_tls(true).await?;
+    if !v2_keys::is_in_use(endpoint, tls, V2_TIME_LIMIT).await {
+        return Ok(());
+    }
+    let text = "the member has keys or users of the v2 API, which are not in a snapshot. Save them \
+                on its host with `ETCDCTL_API=2 etcdctl backup --data-dir DIR --backup-dir NEW`";
+    context.write_error_line(Object::new().string("level", "warn").string("msg", text).finish())
+}
+
+/// The result of a download.
+#[derive(Debug)]
+struct Saved {
+    /// The version of the server; members before 3.6 send none.
+    version: String,
+    /// The snapshot went to standard output, so nothing else may.
+    is_stdout: bool,
+}
+
+/// Saves a snapshot.
+async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<Saved, Error> {
+    let target = open_target(path).await?;
     let (client, time_limit) = context.new_client_for(endpoint).await?;
     client.log_in(time_limit).await.map_err(|error| Error::interrupted(error.text))?;
     // This limits the time to connect, not that of the snapshot. etcdctl would wait forever.
     let client = client.with_deadline(Instant::now() + time_limit);
-    let (part, file) = PartFile::create(path)?;
-    log(context, "created temporary db file", &[("path", &part.path.display().to_string())])?;
+    let (part, output, is_stdout) = match target {
+        Target::Stream { file, is_stdout } => (None, Output::Stream(file), is_stdout),
+        Target::File(path) => {
+            let part = PartFile::create(&path)?;
+            let shown = part.path.display().to_string();
+            log(context, "created temporary db file", &[("path", &shown)])?;
+            let output = Output::File(BulkWriter::new(Arc::clone(&part.file)));
+            (Some(part), output, false)
+        }
+    };
     let start = Instant::now();
     let failed = |error: client::Error| Error::interrupted(error.to_string());
     let mut stream = client.stream("/etcdserverpb.Maintenance/Snapshot").await.map_err(failed)?;
@@ -86,17 +132,22 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     log(context, "fetching snapshot", &[("endpoint", endpoint)])?;
 
     let version = first.version.clone();
-    let size = copy(stream, first, file).await.map_err(|error| {
+    let (size, verifier) = copy(stream, first, output).await.map_err(|error| {
         let reason = match error {
             CopyError::Call(error) => error.to_string(),
             CopyError::File(error) => {
-                format!("write {}: {}", part.path.display(), os_error_text(&error))
+                let path = part.as_ref().map_or(path, |part| &part.path);
+                format!("write {}: {}", path.display(), os_error_text(&error))
             }
         };
         Error::interrupted(format!("could not write snapshot: {reason}"))
     })?;
-    if size % SECTOR_BYTES != CHECKSUM_BYTES {
+    if !utl::has_checksum(size) {
         return Err(Error::interrupted(format!("sha256 checksum not found [bytes: {size}]")));
+    }
+    if !verifier.matches() {
+        let text = "the received snapshot does not match its sha256 checksum: save it again";
+        return Err(Error::interrupted(text));
     }
     let took = GoDuration::from_std(start.elapsed()).to_string();
     let fields = [
@@ -107,13 +158,43 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     ];
     log(context, "fetched snapshot", &fields)?;
 
-    RealDisk.rename(&part.path, path).map_err(|error| {
-        let (part, target) = (part.path.display(), path.display());
-        let reason = os_error_text(&error);
-        Error::interrupted(format!("could not rename {part} to {target} ({reason})"))
-    })?;
+    if let Some(part) = part {
+        // This blocks, so that neither a signal nor the deadline ends it half-way.
+        part.publish()?;
+    }
     log(context, "saved", &[("path", &path.display().to_string())])?;
-    Ok(version)
+    Ok(Saved { version, is_stdout })
+}
+
+async fn open_target(path: &Path) -> Result<Target, Error> {
+    let owned = path.to_owned();
+    let opened = spawn_blocking(move || Target::open(&owned)).await.map_err(io::Error::other)?;
+    opened.map_err(|error| {
+        Error::interrupted(format!("could not open {} ({})", path.display(), os_error_text(&error)))
+    })
+}
+
+/// The writer for a [`Target`].
+#[derive(Debug)]
+enum Output {
+    File(BulkWriter),
+    Stream(std::fs::File),
+}
+
+impl Output {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Output::File(writer) => writer.write_all(bytes),
+            Output::Stream(file) => file.write_all(bytes),
+        }
+    }
+
+    fn sync(self) -> io::Result<()> {
+        match self {
+            Output::File(writer) => writer.finish().map(drop),
+            Output::Stream(file) => ignore_unsupported(file.sync_data()),
+        }
+    }
 }
 
 /// The reason why a snapshot could not be copied to a file.
@@ -123,29 +204,29 @@ enum CopyError {
     File(io::Error),
 }
 
-/// Writes a snapshot to a file, and returns its size when everything is on the disk. A thread
+/// Writes a snapshot, and returns its size and checksum when everything is on the disk. A thread
 /// writes while the next messages arrive.
 async fn copy(
     mut stream: Stream,
     first: SnapshotResponse,
-    file: Arc<dyn File>,
-) -> Result<u64, CopyError> {
+    mut output: Output,
+) -> Result<(u64, ChecksumVerifier), CopyError> {
     let (sender, mut receiver) = mpsc::channel::<Vec<u8>>(QUEUE_LENGTH);
     // Buffers are used again, because the first use of memory costs as much as a copy.
     let (unused, free) = std::sync::mpsc::channel::<Vec<u8>>();
     let writer = spawn_blocking(move || {
-        let mut file = BulkWriter::new(file);
         while let Some(mut bytes) = receiver.blocking_recv() {
-            file.write_all(&bytes)?;
+            output.write_all(&bytes)?;
             bytes.clear();
             // After the last part, nobody waits for it.
             let _ = unused.send(bytes);
         }
-        file.finish()
+        output.sync()
     });
     let total = first.remaining_bytes + first.blob.len() as u64;
     let progress = Progress::new("Saving", Unit::Bytes, Some(total));
     let (mut next, mut buffer) = (Some(first), Vec::with_capacity(BUFFER_BYTES));
+    let (mut size, mut verifier) = (0, ChecksumVerifier::default());
     while let Some(SnapshotResponse { blob, .. }) = next {
         if buffer.len() + blob.len() > BUFFER_BYTES {
             let empty = free.try_recv().unwrap_or_else(|_| Vec::with_capacity(BUFFER_BYTES));
@@ -156,44 +237,15 @@ async fn copy(
             }
         }
         progress.add(blob.len() as u64);
+        size += blob.len() as u64;
+        verifier.update(&blob);
         buffer.extend_from_slice(&blob);
         next = stream.next().await.map_err(CopyError::Call)?;
     }
     let _ = sender.send(buffer).await;
     drop(sender);
     let written = writer.await.map_err(io::Error::other).and_then(|result| result);
-    written.map_err(CopyError::File)
-}
-
-/// The file for an incomplete snapshot. It is deleted unless it was renamed.
-#[derive(Debug)]
-struct PartFile {
-    path: PathBuf,
-}
-
-impl PartFile {
-    /// Creates the file, which only its owner can read, or empties an older one.
-    fn create(target: &Path) -> Result<(PartFile, Arc<dyn File>), Error> {
-        let mut path = OsString::from(target);
-        path.push(".part");
-        let path = PathBuf::from(path);
-        let file = RealDisk.open(&path, Access::Create);
-        match file.and_then(|file| file.shorten(0).map(|()| file)) {
-            Ok(file) => Ok((PartFile { path }, file)),
-            Err(error) => {
-                let (path, reason) = (path.display(), os_error_text(&error));
-                let text = format!("could not open {path} (open {path}: {reason})");
-                Err(Error::interrupted(text))
-            }
-        }
-    }
-}
-
-impl Drop for PartFile {
-    fn drop(&mut self) {
-        // After a success there is none.
-        let _ = env::remove_file(&RealDisk, &self.path);
-    }
+    written.map(|()| (size, verifier)).map_err(CopyError::File)
 }
 
 /// Writes a log line to standard error.
@@ -207,27 +259,5 @@ async fn wait_until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
         None => pending().await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::PartFile;
-
-    #[test]
-    fn an_incomplete_file_is_deleted() {
-        let name = format!("ctl-snapshot-{}", std::process::id());
-        let target = std::env::temp_dir().join(name);
-        let (part, file) = PartFile::create(&target).expect("the directory is writable");
-        file.write_all_at(b"half", 0).expect("there is space");
-        let path = part.path.clone();
-        assert!(path.exists() && !target.exists());
-        drop(part);
-        assert!(!path.exists());
-
-        let error = PartFile::create(&target.join("file")).expect_err("there is no directory");
-        let path = target.join("file.part").display().to_string();
-        let text = format!("could not open {path} (open {path}: no such file or directory)");
-        assert_eq!((error.code, error.text), (5, text));
     }
 }
