@@ -1,7 +1,10 @@
 //go:build tools
 
-// Package v33 names the program to build, so that go.mod keeps its version. It is never compiled
-// itself.
+// Package v33 names the programs to build, so that go.mod keeps their versions. It is never
+// compiled itself.
 package v33
 
-import _ "github.com/coreos/etcd"
+import (
+	_ "github.com/coreos/etcd"
+	_ "github.com/coreos/etcd/etcdctl"
+)

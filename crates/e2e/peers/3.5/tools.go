@@ -1,7 +1,10 @@
 //go:build tools
 
-// Package v35 names the program to build, so that go.mod keeps its version. It is never compiled
-// itself.
+// Package v35 names the programs to build, so that go.mod keeps their versions. It is never
+// compiled itself.
 package v35
 
-import _ "go.etcd.io/etcd/server/v3"
+import (
+	_ "go.etcd.io/etcd/etcdutl/v3"
+	_ "go.etcd.io/etcd/server/v3"
+)

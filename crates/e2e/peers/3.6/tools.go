@@ -1,7 +1,10 @@
 //go:build tools
 
-// Package v36 names the program to build, so that go.mod keeps its version. It is never compiled
-// itself.
+// Package v36 names the programs to build, so that go.mod keeps their versions. It is never
+// compiled itself.
 package v36
 
-import _ "go.etcd.io/etcd/server/v3"
+import (
+	_ "go.etcd.io/etcd/etcdutl/v3"
+	_ "go.etcd.io/etcd/server/v3"
+)
