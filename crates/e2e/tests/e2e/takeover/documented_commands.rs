@@ -4,15 +4,18 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use e2e::{Server, TempDir, in_path};
+use e2e::{Server, ServiceUser, TempDir, in_path};
 
-/// A replacement for systemctl, which starts and stops the program of a host.
+use super::versions;
+
+/// A replacement for systemctl, which starts and stops the program of a host as `$OWNER`.
 const SYSTEMCTL: &str = r#"#!/bin/bash
 set -eu
 case $1 in
   start)
     read -ra options <options
-    "$PROGRAM" "${options[@]}" >>log 2>&1 </dev/null &
+    setpriv --reuid="$OWNER" --regid="$OWNER" --clear-groups \
+      env -i "$PROGRAM" "${options[@]}" >>log 2>&1 </dev/null &
     echo $! >pid
     ;;
   stop)
@@ -36,7 +39,9 @@ impl Host {
     /// Runs documented commands in a shell on this host.
     fn run(&self, commands: &str) -> String {
         let script = format!("{}\n{commands}", self.settings);
-        let mut command = Command::new("bash");
+        // The loops of the page wait forever for a member that does not start.
+        let mut command = Command::new("timeout");
+        command.args(["--foreground", "180", "bash"]);
         let path = std::env::var("PATH").unwrap_or_default();
         command.env("PATH", format!("{}:{path}", self.folder.display()));
         command.args(["-euo", "pipefail", "-c", &script]).current_dir(&self.folder);
@@ -91,7 +96,14 @@ fn command_blocks() -> HashMap<String, String> {
 }
 
 /// Returns three hosts with stopped members of a new cluster, which have these options, too.
-fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Host> {
+fn hosts(folder: &Path, minor: u32, options: &str) -> Vec<Host> {
+    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
+    let old_tool = etcd.path.with_file_name(if minor < 5 { "etcdctl" } else { "etcdutl" });
+    testkit::require(etcd.name, old_tool.is_file());
+    for program in ["etcdctl", "curl", "setpriv"] {
+        in_path(program);
+    }
+    let user = ServiceUser::new(folder).unwrap();
     let ports: Vec<_> = (0..3).map(|_| (e2e::free_port(), e2e::free_port())).collect();
     let list = |item: fn(usize, &(u16, u16)) -> String| {
         let items = ports.iter().enumerate().map(|(at, ports)| item(at, ports));
@@ -102,6 +114,7 @@ fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Ho
     let host = |(at, (client, peer)): (usize, &(u16, u16))| {
         let folder = folder.join(format!("host{at}"));
         std::fs::create_dir_all(&folder).expect("the folder can be created");
+        user.create_dir(&folder.join("data")).unwrap();
         let write = |name: &str, text: &str| {
             std::fs::write(folder.join(name), text).expect("the file can be written");
         };
@@ -120,102 +133,185 @@ fn hosts(folder: &Path, etcd: &Server, pintle: &Server, options: &str) -> Vec<Ho
         );
         let settings = format!(
             "SERVICE=etcd PROGRAM={shown}/etcd DATA={shown}/data PINTLE={} NAME=m{at}\n\
-             PEER_URL={peer} MEMBERS={members}\n\
-             export PROGRAM ETCDCTL_API=3 ETCDCTL_ENDPOINTS={endpoints}",
-            pintle.path.display()
+             PEER_URL={peer} MEMBERS={members} OLD_TOOL={}\n\
+             export PROGRAM OWNER={} ETCDCTL_API=3 ETCDCTL_ENDPOINTS={endpoints}",
+            pintle.path.display(),
+            old_tool.display(),
+            ServiceUser::ID
         );
         let host = Host { folder, settings };
-        host.run(&format!("chmod 755 systemctl; install -m 755 {} etcd", etcd.path.display()));
+        host.run("chmod 755 . systemctl; chmod 700 data");
+        host.run(&format!("install -m 755 {} etcd", etcd.path.display()));
         host
     };
     ports.iter().enumerate().map(host).collect()
 }
 
-/// Replaces members live and back, then replaces all at once, and returns to etcd from a snapshot.
-#[test]
-#[ignore = "needs etcd and curl"]
-fn the_documented_takeover_commands_work() {
-    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
-    in_path("etcdctl");
-    in_path("curl");
-    let temp_dir = TempDir::new("takeover-commands");
-    let hosts = hosts(temp_dir.path(), &etcd, &pintle, "");
-    let commands = command_blocks();
-    let run_on_all = |name: &str| hosts.iter().for_each(|host| _ = host.run(&commands[name]));
-    let is_pintle = |host: &Host| !host.run("cmp -s $PROGRAM $PINTLE && echo yes || :").is_empty();
-    let mut written = 0;
-    let mut write = |host: &Host| {
-        written += 1;
-        host.run(&format!("etcdctl put key{written} value{written}"));
-        let found = host.run("etcdctl get key --prefix --keys-only | grep -c key");
-        assert_eq!(found.trim(), written.to_string(), "a key is missing");
-    };
+/// A running cluster that follows the page.
+struct Site {
+    hosts: Vec<Host>,
+    /// The minor version of its etcd.
+    minor: u32,
+    commands: HashMap<String, String>,
+    /// The number of keys that it must have.
+    written: usize,
+    _temp_dir: TempDir,
+}
 
-    hosts.iter().for_each(|host| _ = host.run("systemctl start etcd"));
-    hosts[0].run(&commands["compare"]);
-    write(&hosts[0]);
-    run_on_all("check");
-    hosts[0].run(&commands["backup"]);
-    run_on_all("keep");
-
-    for host in &hosts[..2] {
-        host.run(&commands["replace"]);
-        host.run(&commands["compare"]);
-        write(host);
+impl Site {
+    fn start(minor: u32, options: &str) -> Self {
+        eprintln!("etcd 3.{minor}");
+        let temp_dir = TempDir::new("takeover-commands");
+        let hosts = hosts(temp_dir.path(), minor, options);
+        hosts.iter().for_each(|host| _ = host.run("systemctl start etcd"));
+        let commands = command_blocks();
+        let mut site = Self { hosts, minor, commands, written: 0, _temp_dir: temp_dir };
+        site.wait_for_cluster_version(minor);
+        site.write_and_count();
+        site.run_on_all("keep");
+        site
     }
-    hosts[0].run(&commands["return"]);
-    hosts[0].run(&commands["compare"]);
-    write(&hosts[0]);
-    assert!(!is_pintle(&hosts[0]) && is_pintle(&hosts[1]));
 
-    run_on_all("stop");
-    run_on_all("start");
-    hosts[0].run(&commands["compare"]);
-    write(&hosts[1]);
-    assert!(hosts.iter().all(is_pintle));
+    fn run(&self, at: usize, name: &str) {
+        self.hosts[at].run(&self.commands[name]);
+    }
 
-    hosts[0].run(&commands["save"]);
-    run_on_all("stop");
-    for host in &hosts {
-        let copied = temp_dir.path().join("host0/pintle.db");
-        if host.folder != hosts[0].folder {
-            host.run(&format!("cp {} .", copied.display()));
+    fn run_on_all(&self, name: &str) {
+        (0..self.hosts.len()).for_each(|at| self.run(at, name));
+    }
+
+    fn wait_for_cluster_version(&self, minor: u32) {
+        self.hosts[0].run(&format!(
+            "for url in ${{ETCDCTL_ENDPOINTS//,/ }}; do\n\
+             until curl -s -m 5 $url/version | grep 'cluster\":\"3.{minor}'; do sleep 0.2; done\n\
+             done"
+        ));
+    }
+
+    /// Waits for all members, adds a key, and asserts that each member has all keys.
+    fn write_and_count(&mut self) {
+        self.run(0, "wait");
+        if self.minor > 2 {
+            self.run(0, "compare");
         }
-        host.run(&commands["restore"]);
+        self.written += 1;
+        self.hosts[0].run(&format!("until etcdctl put key{} x; do sleep 0.2; done", self.written));
+        let found = self.hosts[0].run(
+            "for ETCDCTL_ENDPOINTS in ${ETCDCTL_ENDPOINTS//,/ }; do\n\
+             until etcdctl get key --prefix --keys-only; do sleep 0.2; done\n\
+             done",
+        );
+        assert_eq!(found.matches("key").count(), self.hosts.len() * self.written, "{found}");
     }
-    hosts[0].run(&commands["compare"]);
-    write(&hosts[2]);
-    assert!(!hosts.iter().any(is_pintle));
+
+    fn count_pintles(&self) -> usize {
+        let compare = "cmp -s $PROGRAM $PINTLE && echo yes || :";
+        self.hosts.iter().filter(|host| !host.run(compare).is_empty()).count()
+    }
+
+    fn replace_stopped(&mut self) {
+        self.run_on_all("stop");
+        self.run_on_all("start");
+        self.wait_for_cluster_version(7);
+        self.write_and_count();
+        assert_eq!(self.count_pintles(), 3);
+    }
+
+    /// Makes another version of etcd the one to return to.
+    fn keep_etcd(&self, minor: u32) {
+        let copy = format!("cp {} $PROGRAM.before", Server::etcd_3(minor).path.display());
+        self.hosts.iter().for_each(|host| _ = host.run(&copy));
+    }
+}
+
+/// The versions that `.ci/install` provides by default.
+const VERSIONS: [u32; 5] = [2, 4, 5, 6, 7];
+
+#[test]
+#[ignore = "needs etcd, curl and root"]
+fn members_are_replaced_live_and_return() {
+    for (minor, _) in versions(&VERSIONS) {
+        let mut site = Site::start(minor, "");
+        site.run(0, "check");
+        site.run(0, "backup");
+        for (at, step) in [(0, "replace"), (1, "replace"), (0, "return")] {
+            site.run(at, step);
+            site.write_and_count();
+        }
+        assert_eq!(site.count_pintles(), 1);
+        if minor < 6 {
+            continue;
+        }
+        site.replace_stopped();
+        if minor == 6 {
+            site.run(0, "downgrade");
+        }
+        for at in 0..3 {
+            site.run(at, "return");
+            site.write_and_count();
+        }
+        assert_eq!(site.count_pintles(), 0);
+    }
 }
 
 #[test]
-#[ignore = "needs etcd and curl"]
-fn a_cluster_with_the_v2_api_is_taken_over_and_returned_with_the_documented_commands() {
-    let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
-    in_path("etcdctl");
-    in_path("curl");
-    let temp_dir = TempDir::new("takeover-v2");
-    let hosts = hosts(temp_dir.path(), &etcd, &pintle, "--enable-v2");
-    let commands = command_blocks();
-    let keys_url = "${ETCDCTL_ENDPOINTS%%,*}/v2/keys/dir";
-    let mut written = 0;
-    let mut write_and_count = || {
-        written += 1;
-        hosts[0].run(&format!("curl -fsS -X POST {keys_url} -d value=x"));
-        let found = hosts[0].run(&format!("curl -fsS \"{keys_url}?quorum=true\""));
-        assert_eq!(found.matches("\"value\":\"x\"").count(), written, "{found}");
-    };
-    for host in &hosts {
-        host.run(&commands["keep"]);
-        host.run("systemctl start etcd");
+#[ignore = "needs etcd, curl and root"]
+fn a_cluster_returns_from_a_snapshot_and_from_its_copied_directories() {
+    for (minor, _) in versions(&VERSIONS) {
+        let mut site = Site::start(minor, "");
+        let copied = site.written;
+        site.replace_stopped();
+        if minor == 6 {
+            site.run(0, "downgrade");
+        }
+        site.run(0, "save");
+        site.hosts[1..].iter().for_each(|host| _ = host.run("cp ../host0/pintle.db ."));
+        site.run_on_all("restore");
+        if minor < 6 {
+            site.run_on_all("migrate");
+        }
+        site.run_on_all("stop");
+        site.run_on_all("switch");
+        site.wait_for_cluster_version(minor);
+        site.write_and_count();
+        assert_eq!(site.count_pintles(), 0);
+
+        // Nothing in the snapshot prevents later upgrades of etcd.
+        for newer in (minor + 1..=6).filter(|_| minor >= 4) {
+            site.keep_etcd(newer);
+            site.run_on_all("return");
+            site.wait_for_cluster_version(newer);
+            site.write_and_count();
+        }
+
+        site.keep_etcd(minor);
+        site.run_on_all("stop");
+        site.run_on_all("undo");
+        site.written = copied;
+        site.write_and_count();
     }
-    hosts[0].run(&commands["compare"]);
-    write_and_count();
-    for step in ["replace", "return"] {
-        for host in &hosts {
-            host.run(&commands[step]);
-            hosts[0].run(&commands["compare"]);
-            write_and_count();
+}
+
+#[test]
+#[ignore = "needs etcd, curl and root"]
+fn a_cluster_with_the_v2_api_is_taken_over_and_returns() {
+    for (minor, _) in versions(&VERSIONS).into_iter().filter(|(minor, _)| *minor < 6) {
+        let mut site = Site::start(minor, "--enable-v2");
+        let keys_url = "${ETCDCTL_ENDPOINTS%%,*}/v2/keys/dir";
+        let write_and_count_v2 = |Site { hosts, written, .. }: &Site| {
+            hosts[0].run(&format!("curl -fsS --retry 9 -X PUT {keys_url}/{written} -d value=x"));
+            let found = hosts[0].run(&format!("curl -fsS --retry 9 \"{keys_url}?quorum=true\""));
+            assert_eq!(found.matches("\"value\":\"x\"").count(), *written, "{found}");
+        };
+        write_and_count_v2(&site);
+        site.keep_etcd(minor.max(4));
+        for step in ["replace", "return"] {
+            for at in 0..3 {
+                site.run(at, step);
+                site.write_and_count();
+                write_and_count_v2(&site);
+            }
+            site.wait_for_cluster_version(minor.max(4));
         }
     }
 }
