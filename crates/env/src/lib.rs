@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
-//! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`.
+//! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
+//! `pending_syncs`.
 
 mod bulk_writer;
 mod clock;
@@ -18,6 +19,7 @@ mod control_group;
 mod disk;
 mod failpoint;
 mod open_watch;
+mod pending_syncs;
 mod random;
 mod real_disk;
 mod removed_files;
@@ -31,6 +33,7 @@ pub use disk::{Access, Disk, File};
 pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{configure_failpoint, failpoints};
+pub use pending_syncs::pending_sync_age;
 pub use random::Random;
 pub use real_disk::RealDisk;
 pub use removed_files::{RemovedFiles, remove_file};

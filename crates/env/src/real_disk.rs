@@ -122,7 +122,7 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        crate::pending_syncs::track(|| self.file.sync_data())
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -15,6 +15,8 @@ impl Node {
         metrics::IS_LEADER.set(i64::from(self.is_leader()));
         metrics::IS_LEARNER.set(i64::from(self.is_learner()));
         metrics::LOG_LOST.set(i64::from(self.has_lost_log()));
+        let sync_age_ms = env::pending_sync_age().as_micros().div_ceil(1000);
+        metrics::PENDING_SYNC.set(i64::try_from(sync_age_ms).unwrap_or(i64::MAX));
         metrics::PROPOSALS_COMMITTED.set(signed(member_status.committed.read()));
         metrics::PROPOSALS_APPLIED.set(signed(member_status.applied.read()));
         metrics::QUOTA_BYTES.set(quota_bytes(&views));

@@ -72,6 +72,7 @@ counters! {
 
 gauges! {
     LOG_LOST, "pintle_server_raft_log_lost", "Whether or not this member has lost a part of its raft log and does not vote. 1 if so, 0 otherwise.";
+    PENDING_SYNC, "pintle_disk_pending_sync_milliseconds", "The age of the oldest sync of a file that has not returned yet. 0 if there is none.";
     HAS_LEADER, "etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.";
     IS_LEADER, "etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.";
     IS_LEARNER, "etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.";

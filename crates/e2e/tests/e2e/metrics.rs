@@ -23,7 +23,8 @@ const MISSING_FAMILIES: &[(&str, &str)] = &[
 ];
 
 /// Families that only pintle has. COMPAT.md lists them.
-const ADDED_FAMILIES: &[&str] = &["pintle_server_raft_log_lost"];
+const ADDED_FAMILIES: &[&str] =
+    &["pintle_disk_pending_sync_milliseconds", "pintle_server_raft_log_lost"];
 
 /// Samples whose values depend on the requests alone.
 const EQUAL_VALUES: &[&str] = &[
