@@ -30,7 +30,8 @@ const CRATES: [Crate; 25] = [
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(5, "peer", &["bolt", "mvcc", "state"]),
-    row(5, "utl", &["node", "raft"]),
+    // It uses `node` only for the trial start of `check`.
+    row(5, "utl", &["raft"]),
     row(4, "net", &["proto", "env", "raft", "wal", "bolt", "mvcc", "state"]),
     row(4, "node", &[]),
     row(4, "print", &["raft", "wal", "bolt", "mvcc", "state"]),

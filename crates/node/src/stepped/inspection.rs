@@ -1,9 +1,9 @@
-//! The state of a member, for the checks of simulations.
+//! The state of a member, for the checks of simulations and of data directories.
 
 use std::time::Duration;
 
 use proto::raftpb;
-use state::{EntryId, LeaseId, Views};
+use state::{EntryId, LeaseId, State, Views};
 
 use super::Stepped;
 
@@ -56,6 +56,11 @@ impl Stepped {
     /// Returns the id of the cluster.
     pub fn cluster_id(&self) -> u64 {
         self.context.cluster_id
+    }
+
+    /// Returns the state machine.
+    pub fn state(&self) -> &State {
+        self.raft_loop.state()
     }
 
     /// Returns the state that readers see.

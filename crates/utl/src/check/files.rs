@@ -1,4 +1,4 @@
-//! Directories, permissions, leftovers and free space.
+//! Directories, leftovers and free space.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -40,18 +40,9 @@ pub(super) fn check(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> bool {
         let remedy = format!("remove that of the old v2 proxy: `rm -r {data_dir}/proxy`");
         findings.push(Finding::error(text, remedy));
     }
-    let files = match files(dirs) {
-        Ok(files) => files,
-        Err((path, error)) => {
-            let (path, error) = (path.display(), cli::os_error_text(&error));
-            let remedy = "run this as the user of the member, or as root";
-            findings.push(Finding::error(format!("cannot read {path}: {error}"), remedy));
-            return false;
-        }
-    };
-    check_permissions(dirs, &files, findings);
-    check_leftovers(&files, findings);
-    findings.extend(dirs_on_disk(dirs).filter_map(|dir| check_space(dir, free_bytes(dir)?)));
+    check_mode(dirs, findings);
+    check_leftovers(&files(dirs), findings);
+    findings.extend(dirs.roots().filter_map(|dir| check_space(dir, free_bytes(dir)?)));
     true
 }
 
@@ -59,65 +50,20 @@ fn names(dir: &Path) -> io::Result<Vec<String>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
-/// Returns all directories and files, without those that do not exist.
-fn files(dirs: &MemberDirs) -> Result<Vec<(PathBuf, Metadata)>, (PathBuf, io::Error)> {
+/// Returns the directories and files that can be seen.
+fn files(dirs: &MemberDirs) -> Vec<(PathBuf, Metadata)> {
     let member = dirs.data_dir.join(MEMBER);
-    let mut files = Vec::new();
-    for dir in [&dirs.data_dir, &member, &dirs.snap_dir, &dirs.wal_dir] {
-        let inside = match names(dir) {
-            Ok(names) => names.into_iter().map(|name| dir.join(name)).collect(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err((dir.clone(), error)),
-        };
-        for path in inside {
-            let metadata = fs::metadata(&path).map_err(|error| (path.clone(), error))?;
-            files.push((path, metadata));
-        }
-    }
-    Ok(files)
+    let all = [&dirs.data_dir, &member, &dirs.snap_dir, &dirs.wal_dir].into_iter();
+    let paths = all.flat_map(|dir| names(dir).into_iter().flatten().map(|name| dir.join(name)));
+    paths.filter_map(|path| fs::metadata(&path).ok().map(|file| (path, file))).collect()
 }
 
-fn check_permissions(
-    dirs: &MemberDirs,
-    files: &[(PathBuf, Metadata)],
-    findings: &mut Vec<Finding>,
-) {
+fn check_mode(dirs: &MemberDirs, findings: &mut Vec<Finding>) {
     let Ok(data_dir) = fs::metadata(&dirs.data_dir) else { return };
     let shown = dirs.data_dir.display();
     if data_dir.mode() & 0o077 != 0 {
         let text = format!("other users have access to {shown}, which has keys and passwords");
         findings.push(Finding::warning(text, format!("`chmod 700 {shown}`")));
-    }
-    let (user, group) = (data_dir.uid(), data_dir.gid());
-    // Root may open everything.
-    if user == 0 {
-        return;
-    }
-    let all = match dirs.wal_dir.strip_prefix(&dirs.data_dir) {
-        Ok(_) => shown.to_string(),
-        Err(_) => format!("{shown} {}", dirs.wal_dir.display()),
-    };
-    // The member opens nothing else, such as root's `lost+found` of a volume.
-    let member = dirs.data_dir.join(MEMBER);
-    let used = files.iter().filter(|(path, _)| {
-        (path.starts_with(&member) || path.starts_with(&dirs.wal_dir))
-            && !path.ends_with("lost+found")
-    });
-    if let Some((path, file)) = used.clone().find(|(_, file)| file.uid() != user) {
-        let (path, owner) = (path.display(), file.uid());
-        let text = format!(
-            "{path} belongs to user {owner}, and {shown} to user {user}: a member that runs as \
-             {user} cannot open it"
-        );
-        findings.push(Finding::error(text, format!("`chown -R {user}:{group} {all}`")));
-    }
-    let is_usable = |file: &Metadata| {
-        let needed = if file.is_dir() { 0o700 } else { 0o600 };
-        file.mode() & needed == needed
-    };
-    if let Some((path, _)) = used.clone().find(|(_, file)| !is_usable(file)) {
-        let text = format!("the owner of {} may not read and write it", path.display());
-        findings.push(Finding::error(text, format!("`chmod -R u+rwX {all}`")));
     }
 }
 
@@ -146,12 +92,6 @@ fn check_leftovers(files: &[(PathBuf, Metadata)], findings: &mut Vec<Finding>) {
     report("damaged files that an earlier start has replaced", remove, |name| {
         name.ends_with(".broken")
     });
-}
-
-/// Returns the data directory, and a separate one for the log.
-fn dirs_on_disk(dirs: &MemberDirs) -> impl Iterator<Item = &Path> {
-    let separate = !dirs.wal_dir.starts_with(&dirs.data_dir);
-    [Some(&*dirs.data_dir), separate.then_some(&*dirs.wal_dir)].into_iter().flatten()
 }
 
 fn free_bytes(dir: &Path) -> Option<u64> {

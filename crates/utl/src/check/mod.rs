@@ -1,20 +1,23 @@
 //! Examines the data directory of a stopped member.
 //!
+//! The guarantee: a finding is an error exactly if the member in the directory does not start.
+//!
 //! ```text
-//!   files: directories, permissions, leftovers, space
+//!   files: directories, leftovers, space
 //!     |  unless a member uses them
-//!   log: segments, records; which snapshot and which entries a member would start from
-//!   snapshots: the `.snap` files
-//!   db: pages, and the state that a member would load
+//!   log, snapshots, db: damage, also where a start passes over it
+//!   start: the code of a member, on `overlay_disk`, with the `permissions` of its user
 //! ```
 //!
-//! The files are read with the functions that a member starts with, so an error here is one that
-//! would keep it from starting. Nothing is changed.
+//! Nothing is changed.
 
 mod db;
 mod files;
 mod log;
+mod overlay_disk;
+mod permissions;
 mod snapshots;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +27,7 @@ use std::time::Duration;
 
 use env::RealDisk;
 use print::finding::Finding;
+use wal::Wal;
 
 use crate::data_dir::{self, MEMBER, SNAP};
 use crate::{DbOpener, Error};
@@ -41,6 +45,16 @@ struct MemberDirs {
 /// Examines all files of a stopped member. The log is in `wal_dir`, or else in the data directory.
 /// The member can start if no finding is an error. Nothing is changed.
 pub fn check(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Finding> {
+    check_with(data_dir, wal_dir, None)
+}
+
+/// Like [`check`], for a member with this value of `--enable-v2`. Without a value the option counts
+/// as on, unless the log shows that there are no keys of the v2 API.
+pub(crate) fn check_with(
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+    enable_v2: Option<bool>,
+) -> Vec<Finding> {
     // The components leave out a slash at the end, so that names can be added to the paths.
     let data_dir = &*data_dir.components().collect::<PathBuf>();
     let wal_dir = wal_dir.map(|dir| dir.components().collect());
@@ -55,22 +69,43 @@ pub fn check(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Finding> {
     if !files::check(&dirs, &mut findings) {
         return findings;
     }
-    if matches!(dirs.opener.open_image(&dirs.db), Err(Error::InUse(_))) {
+    // Its lock keeps a member from changing the files during the check.
+    let image = dirs.opener.open_image(&dirs.db);
+    if matches!(image, Err(Error::InUse(_))) {
         findings.push(Finding {
             remedy: "stop it to examine these too".to_owned(),
             ..Finding::info("a member is running in this directory: log and db file were left out")
         });
         return findings;
     }
-    let log = log::check(&dirs, &mut findings);
-    if let Some(log) = &log {
-        snapshots::check(&dirs, log, &mut findings);
+    if let Ok(image) = &image {
+        db::check_pages(&dirs, &image.backend, &mut findings);
     }
-    db::check(&dirs, log.as_ref(), &mut findings);
+    if !Wal::exists(&RealDisk, &dirs.wal_dir).unwrap_or(true) {
+        findings.push(log::missing_log(&dirs));
+        return findings;
+    }
+    // The start reports a log that cannot be read.
+    let may_have_v2_keys = log::scan(&dirs, &mut findings).unwrap_or(false);
+    let enable_v2 = enable_v2.unwrap_or(may_have_v2_keys);
+    if let Some(started) = start::check(&dirs, enable_v2, &mut findings) {
+        if image.is_err() {
+            let text = "is missing or empty: the next start rebuilds it";
+            findings.push(Finding::info(format!("{} {text}", dirs.db.display())));
+        }
+        snapshots::check(&dirs, enable_v2, &mut findings);
+        db::check_state(&started, &mut findings);
+    }
     findings
 }
 
 impl MemberDirs {
+    /// Returns the data directory, and a separate one for the log.
+    fn roots(&self) -> impl Iterator<Item = &Path> {
+        let separate = !self.wal_dir.starts_with(&self.data_dir);
+        [Some(&*self.data_dir), separate.then_some(&*self.wal_dir)].into_iter().flatten()
+    }
+
     /// Returns how to replace a member that has lost a part of its log.
     fn restore_db(&self) -> String {
         replace_or(&format!(
@@ -88,7 +123,8 @@ fn restore_backup() -> String {
 
 fn replace_or(otherwise: &str) -> String {
     format!(
-        "if the cluster has other members, replace this one (`etcdctl member remove`, `etcdctl \
-         member add`, start with an empty data directory); otherwise {otherwise}"
+        "keep this directory, which may have the only copy of a write. If the cluster has other \
+         members, `pintle ctl diagnose` tells whether it is safe to replace this one; otherwise \
+         {otherwise}"
     )
 }

@@ -1,16 +1,19 @@
 //! The snapshot files.
 
 use print::finding::Finding;
+use wal::{SnapshotId, Wal};
 
 use super::MemberDirs;
-use super::log::LogSummary;
 
-pub(super) fn check(dirs: &MemberDirs, log: &LogSummary, findings: &mut Vec<Finding>) {
+/// Reports unreadable files of a member that starts with this value of `--enable-v2`.
+pub(super) fn check(dirs: &MemberDirs, enable_v2: bool, findings: &mut Vec<Finding>) {
     let disk = &*dirs.opener.disk;
-    let needed = wal::snap::file_name(log.snapshot.term, log.snapshot.index);
+    let snapshots = Wal::valid_snapshots(disk, &dirs.wal_dir).unwrap_or_default();
+    let newest = snapshots.last().map(SnapshotId::from).unwrap_or_default();
+    let needed = wal::snap::file_name(newest.term, newest.index);
     let mut names = disk.list(&dirs.snap_dir).unwrap_or_default();
     names.retain(|name| name.ends_with(".snap"));
-    if log.snapshot.index > 0 && !names.contains(&needed) {
+    if newest.index > 0 && !names.contains(&needed) {
         names.push(needed.clone());
     }
     for name in names {
@@ -23,10 +26,14 @@ pub(super) fn check(dirs: &MemberDirs, log: &LogSummary, findings: &mut Vec<Find
             findings.push(Finding { remedy, ..Finding::info(text) });
             continue;
         }
-        let text = format!(
-            "the newest snapshot file cannot be read: pintle and etcd 3.7 start without it, but not \
-             etcd up to 3.6, and keys of the v2 API are lost ({error})"
-        );
-        findings.push(Finding::warning(text, "start pintle or etcd 3.7"));
+        let remedy = match enable_v2 {
+            true => {
+                "start pintle with --enable-v2, which uses an older one. Without the option, \
+                     keys of the v2 API are lost"
+            }
+            false => "start pintle without --enable-v2, or etcd 3.7, which do not need it",
+        };
+        let text = format!("the newest snapshot file cannot be read: {path}: {error}");
+        findings.push(Finding::warning(text, remedy));
     }
 }

@@ -95,7 +95,7 @@ fn each_damage_has_its_finding() {
         (|it| it.change_bytes(DB, |it| it.truncate(9000)), "error: the db file cannot be opened"),
         (
             |it| it.change_bytes(DB, |it| it[8192..].fill(0)),
-            "error: DATA/member/snap/db is damaged",
+            "warning: DATA/member/snap/db is damaged",
         ),
         (
             |it| it.change_db(|db| state::set_storage_version(db, Version::new(3, 8))),
@@ -107,12 +107,9 @@ fn each_damage_has_its_finding() {
                     put(db, Bucket::Meta, "consistent_index", &[0, 0, 0, 0, 0, 0, 0, 9])
                 })
             },
-            "error: the log ends at entry 1, but the db file has the changes up to entry 9",
+            "error: the log ends at index 1, but the db file holds index 9",
         ),
-        (
-            |it| it.change_db(|db| put(db, Bucket::MembersRemoved, MEMBER_ID, b"removed")),
-            "error: member 8e9e05c52164694d was removed from the cluster",
-        ),
+        (mark_as_removed, "error: member 8e9e05c52164694d was removed from the cluster"),
         (
             |it| it.change_db(|db| put(db, Bucket::Alarm, "\x08\x01\x10\x01", b"")),
             "warning: the alarm NOSPACE of member 1 is active",
@@ -137,6 +134,12 @@ fn each_damage_has_its_finding() {
         let is_found = problems.iter().any(|problem| problem.starts_with(&expected));
         assert!(is_found, "{expected}: {problems:?}");
     }
+}
+
+fn mark_as_removed(member: &Member) {
+    member.change_db(|db| put(db, Bucket::MembersRemoved, MEMBER_ID, b"removed"));
+    assert_eq!(member.problems(), [], "a start corrects the db file from the snapshot file");
+    fs::remove_file(member.path(SNAPSHOT)).expect("the file exists");
 }
 
 fn put(db: &Backend, bucket: Bucket, key: &'static str, value: &'static [u8]) {

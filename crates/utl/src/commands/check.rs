@@ -8,12 +8,20 @@ use super::{Command, Context, Failure};
 pub(super) const COMMAND: Command = Command {
     usage: "check <data dir>",
     short: "Examines all files of a stopped member, and says how to repair them",
-    flags: &[flag(
-        "wal-dir",
-        FlagKind::Path,
-        "",
-        "Path to the WAL directory (use the data directory if none given)",
-    )],
+    flags: &[
+        flag(
+            "enable-v2",
+            FlagKind::Bool,
+            "",
+            "whether the member runs with --enable-v2; if not given, its log decides",
+        ),
+        flag(
+            "wal-dir",
+            FlagKind::Path,
+            "",
+            "Path to the WAL directory (use the data directory if none given)",
+        ),
+    ],
     run: Some(run),
     ..Command::EMPTY
 };
@@ -25,7 +33,9 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     let style = context.style()?;
     let wal_dir = Some(Path::new(context.arguments.flags.path("wal-dir")));
     let wal_dir = wal_dir.filter(|dir| !dir.as_os_str().is_empty());
-    let mut findings = crate::check(Path::new(data_dir), wal_dir);
+    let flags = &context.arguments.flags;
+    let enable_v2 = flags.is_given("enable-v2").then(|| flags.bool("enable-v2"));
+    let mut findings = crate::check::check_with(Path::new(data_dir), wal_dir, enable_v2);
     findings.extend(crate::check_takeover(Path::new(data_dir), wal_dir));
     let findings = Findings::new(findings);
     context.print(style, &findings)?;
