@@ -139,9 +139,9 @@ impl Bootstrapper<'_> {
         }
         let error = first_error.map_or_else(String::new, |error| error.to_string());
         Err(Fatal::Bootstrap(format!(
-            "{error}; this file has the keys of the v2 API: restore it from a backup, or remove this \
-             member from the cluster and add it again; without --enable-v2 the member starts, and \
-             these keys are lost"
+            "{error}; this file has the keys of the v2 API: restore it from a backup, or, if all \
+             other members are healthy, replace this one and keep its files; without --enable-v2 \
+             the member starts, and these keys are lost"
         )))
     }
 

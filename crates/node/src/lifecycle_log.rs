@@ -172,8 +172,8 @@ impl MemberLog {
             "cluster-id" = self.cluster(),
             reason = fatal.to_string(),
             "this member has lost a part of its raft log and no longer votes; was its data \
-             directory restored from an old copy? remove the member from the cluster, then add it \
-             again with an empty data directory; a restart only hides this"
+             directory restored from an old copy? `pintle ctl diagnose` tells whether it is safe \
+             to replace the member; a restart only hides this"
         );
     }
 

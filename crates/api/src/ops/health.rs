@@ -128,11 +128,11 @@ impl Check {
                 Err("not supported for learner".into())
             }
             Self::NonLearner => Ok(()),
-            Self::RaftLog if services.node.has_lost_log() => Err(
-                "this member has lost a part of its raft log and does not vote; remove it from the \
-                 cluster, then add it again with an empty data directory"
-                    .into(),
-            ),
+            Self::RaftLog if services.node.has_lost_log() => {
+                Err("this member has lost a part of its raft log and does not vote; `pintle ctl \
+                 diagnose` tells whether it is safe to replace it"
+                    .into())
+            }
             Self::RaftLog => Ok(()),
         }
     }

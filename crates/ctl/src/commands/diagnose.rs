@@ -1,18 +1,23 @@
 //! `diagnose`: a report on a cluster or a data directory, with a remedy for each problem.
 //!
 //! ```text
-//!  endpoints --probe--> Cluster --members, storage, certificates, access--> findings
+//!  endpoints --probe--> Cluster --members, hashes, storage, certificates, access--> findings
 //! ```
+//!
+//! The guarantee: there is an error if a member cannot read or write within `--command-timeout`,
+//! has lost its log, or has other keys than the rest. Writes and compactions of clients cause none.
 //!
 //! The rules depend only on a [`Cluster`], so their tests need no server. A rule is a function that
 //! appends its findings; [`findings`] calls all of them.
 
 mod access;
 mod certificates;
+mod hashes;
 mod key_usage;
 mod members;
 mod metrics;
 mod probe;
+mod remedies;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -47,6 +52,7 @@ pub(super) const COMMAND: Command = Command {
             "",
             "examine the data directory of a stopped member instead of a cluster",
         ),
+        flag("skip-hashes", FlagKind::Bool, "", "do not compare the data of the members"),
         flag("skip-keys", FlagKind::Bool, "", "do not look for the largest prefixes"),
         flag("wal-dir", FlagKind::Path, "", "directory of the log, if it is not in --data-dir"),
     ],
@@ -57,7 +63,13 @@ pub(super) const COMMAND: Command = Command {
 async fn run(context: &mut Context) -> Result<(), Error> {
     let with_keys = !context.flags().bool("skip-keys");
     let findings = match context.flags().path("data-dir").is_empty() {
-        true => findings(&examine(context, with_keys).await?),
+        true => {
+            let mut cluster = examine(context, with_keys).await?;
+            if !context.flags().bool("skip-hashes") {
+                cluster.comparison = hashes::examine(context, &cluster).await;
+            }
+            findings(&cluster)
+        }
         false => {
             let (data_dir, wal_dir) = data_dirs(context);
             let mut findings = utl::check(data_dir, wal_dir);
@@ -94,6 +106,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         return vec![finding];
     }
     let mut findings = members::findings(cluster);
+    findings.extend(hashes::finding(cluster));
     findings.extend(storage::findings(cluster));
     findings.extend(certificates::findings(cluster));
     findings.extend(access::findings(cluster));
@@ -113,6 +126,10 @@ pub(super) struct Cluster {
     access: Option<Access>,
     /// The number of keys and the largest prefixes, unless they are left out or cannot be read.
     key_usage: Option<(u64, KeyUsage)>,
+    /// The number of keys of the v2 API, if it is served and they may be read.
+    v2_key_count: Option<usize>,
+    /// The comparison of the members' keys, unless it is left out.
+    comparison: Option<hashes::Comparison>,
     /// The certificates that the members show each other, with their URLs.
     peer_certificates: Vec<(String, CertificateInfo)>,
     /// The certificate of `--cert`.
@@ -153,8 +170,9 @@ impl Cluster {
 
     /// Returns an endpoint with a quorum behind it.
     fn working_endpoint(&self) -> Option<&str> {
-        let mut working = self.endpoints.iter().filter(|state| matches!(state.read, Some(Ok(_))));
-        working.next().map(|state| state.endpoint.as_str())
+        let reading = self.endpoints.iter().filter(|state| matches!(state.read, Some(Ok(_))));
+        let best = reading.min_by_key(|state| (!state.works(), state.has_lost_log()));
+        best.map(|state| state.endpoint.as_str())
     }
 
     /// Returns the name of a member, or its id if it has none.

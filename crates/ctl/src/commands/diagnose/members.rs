@@ -6,7 +6,7 @@ use cli::GoDuration;
 use print::finding::Finding;
 use proto::etcdserverpb::Member;
 
-use super::{Cluster, EndpointState, command_at};
+use super::{Cluster, EndpointState, command_at, remedies};
 
 /// A member that is more entries behind has trouble.
 const MAX_LAG: u64 = 5000;
@@ -28,6 +28,8 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     different_lists(cluster, &mut findings);
     versions(cluster, &mut findings);
     for state in &cluster.endpoints {
+        findings.extend(lost_log(cluster, state));
+        findings.extend(no_progress(cluster, state));
         replication(cluster, state, &mut findings);
         latency(cluster, state, &mut findings);
     }
@@ -50,11 +52,8 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
         let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
         let remedy = match answering < needed {
-            true => {
-                "start the missing members. Only if they are lost for good: restart one of the \
-                 others with --force-new-cluster, and add new members"
-            }
-            false => "check whether the members reach each other at their peer URLs",
+            true => remedies::REGAIN_QUORUM,
+            false => "check the members' disks, and whether they reach each other's peer URLs",
         };
         let text = format!("the cluster is not available: {of_all}, {needed} are needed{reason}");
         findings.push(Finding::error(text, remedy));
@@ -72,9 +71,12 @@ fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
     for state in cluster.endpoints.iter().filter(|state| state.status.is_none()) {
         let text = format!("{} does not answer: {}", cluster.title(state), state.error);
         let remedy = match state.member_id {
+            None if state.is_connected => {
+                "check --endpoints and the TLS flags, and the member's disk".to_owned()
+            }
             None => "check --endpoints and the TLS flags".to_owned(),
             Some(id) => {
-                let start = "start it, or check its client URL";
+                let start = "start it, or check its client URL and its disk";
                 or_remove(cluster, start, "If its data is lost", id)
             }
         };
@@ -82,15 +84,44 @@ fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Adds the command that removes a member to a remedy. Without a quorum, this is not possible.
+/// Adds the command that removes a member to a remedy, if that is safe.
 fn or_remove(cluster: &Cluster, remedy: &str, case: &str, id: u64) -> String {
-    match cluster.working_endpoint() {
-        None => remedy.to_owned(),
-        Some(_) => {
-            let remove = cluster.command(&format!("member remove {id:x}"));
-            format!("{remedy}. {case}: {remove}")
-        }
+    match remedies::remove_command(cluster, id) {
+        None => format!("{remedy}. Keep it and its files: it may have the only copy of a write"),
+        Some(remove) => format!("{remedy}. {case}: {remove}"),
     }
+}
+
+fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    let id = state.member_id.filter(|_| state.has_lost_log())?;
+    let text = format!("{} has lost a part of its log, and does not vote", cluster.title(state));
+    let remedy = match remedies::remove_command(cluster, id) {
+        Some(remove) => format!("{remove}, then add it again with another data directory"),
+        None => "remove no member yet: repair the others, and repeat this command".to_owned(),
+    };
+    Some(Finding::error(text, format!("{remedy}. A restart only hides the loss")))
+}
+
+/// Finds a member that answers, but is cut off or waits for its disk.
+fn no_progress(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    let (status, title) = (state.status.as_ref()?, cluster.title(state));
+    if let Some(age) = state.stalled_sync {
+        let text = format!("{title} has a stalled disk: a sync has taken {} so far", rounded(age));
+        return Some(Finding::error(text, "check its volume, and the kernel's log on its host"));
+    }
+    // Without a quorum, one finding covers all members.
+    cluster.working_endpoint()?;
+    let network = "whether it and the leader reach each other at their peer URLs";
+    if status.leader == 0 {
+        let text = format!("{title} is cut off from the leader");
+        return Some(Finding::error(text, format!("check {network}")));
+    }
+    let text = match (&state.read, &state.write_error) {
+        (Some(Err(reason)), _) => format!("{title} cannot serve linearizable reads: {reason}"),
+        (_, Some(reason)) => format!("{title} does not apply new log entries: {reason}"),
+        _ => return None,
+    };
+    Some(Finding::error(text, format!("check its disk and the leader's, and {network}")))
 }
 
 /// Finds members that have not joined yet, and those that clients cannot find.
@@ -127,18 +158,17 @@ pub(super) fn other_cluster(cluster: &Cluster) -> Option<Finding> {
 
 /// Compares the member lists. Members that are behind can have an older one.
 fn different_lists(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    let differs = |state: &&EndpointState| {
-        !state.members.is_empty() && different(&state.members, cluster.members())
-    };
-    for state in cluster.endpoints.iter().filter(differs) {
+    for state in cluster.endpoints.iter().filter(|state| has_other_list(cluster, state)) {
         let title = cluster.title(state);
         let text = format!("{title} has another member list than the other members");
         let list = command_at(&state.endpoint, "member list --consistency=s");
-        let id = state.member_id.unwrap_or_default();
-        let remove = cluster.command(&format!("member remove {id:x}"));
-        let remedy = format!("see `{list}`. If it stays different, replace the member: {remove}");
+        let remedy = format!("see `{list}`. If it stays different, {}", remedies::RECONCILE);
         findings.push(Finding::error(text, remedy));
     }
+}
+
+pub(super) fn has_other_list(cluster: &Cluster, state: &EndpointState) -> bool {
+    !state.members.is_empty() && different(&state.members, cluster.members())
 }
 
 /// Returns whether members, peer URLs or learners differ. The order has no meaning.
@@ -185,7 +215,8 @@ fn replication(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Find
     let title = cluster.title(state);
     let newest = cluster.answering().map(|(_, status)| status.raft_applied_index).max();
     let lag = newest.unwrap_or_default().saturating_sub(status.raft_applied_index);
-    if lag > MAX_LAG {
+    // The replies are from different moments. A member that has served a read has caught up.
+    if lag > MAX_LAG && !state.works() {
         let text = format!("{title} is {lag} log entries behind");
         findings.push(Finding::warning(text, "check its disk, its CPU load and its network"));
     }

@@ -1,4 +1,4 @@
-//! Collects the replies of all members. No request changes anything.
+//! Collects the replies of all members. No request changes any data.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,19 +12,26 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, StatusRequest, StatusResponse,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::metrics::Metrics;
 use super::{Cluster, access, key_usage};
 use crate::commands::alarm::active_alarms;
+use crate::commands::v2_keys;
 use crate::settings::dial_timeout;
 use crate::{Client, Context, Error};
 
 /// The gRPC status codes for a read without a user or permission. The member has a leader then.
-const NOT_ALLOWED: [u32; 2] = [3, 7];
+pub(super) const NOT_ALLOWED: [u32; 2] = [3, 7];
 /// The gRPC status code for an invalid argument. A request without arguments gets it for a wrong
 /// user name or password.
 const INVALID_ARGUMENT: u32 = 3;
+/// The gRPC status code of a member that has too many requests.
+const RESOURCE_EXHAUSTED: u32 = 8;
+/// The time between two looks at a member's progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A slower response does not tell when the member has read its clock.
+const MAX_CLOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// The replies of an endpoint.
 #[derive(Debug, Clone, Default)]
@@ -37,6 +44,8 @@ pub(in crate::commands) struct EndpointState {
     pub(super) error: String,
     /// The server has rejected the user name or the password.
     pub(super) rejects_login: bool,
+    /// The endpoint has accepted a connection.
+    pub(super) is_connected: bool,
     /// The time for connecting, with the TLS handshake.
     pub(super) connect_time: Duration,
     /// The certificate of the server, even if it is not accepted.
@@ -47,6 +56,12 @@ pub(in crate::commands) struct EndpointState {
     pub(super) members: Vec<Member>,
     /// The time of a linearizable read, or the reason why it failed.
     pub(super) read: Option<Result<Duration, String>>,
+    /// The reason why a new log entry was not applied.
+    pub(super) write_error: Option<String>,
+    /// The age of a sync that has not returned within the time limit.
+    pub(super) stalled_sync: Option<Duration>,
+    /// The client of a member that answers.
+    pub(super) client: Option<Client>,
     /// The metrics; empty if they are not available.
     pub(in crate::commands) metrics: Metrics,
     /// The member's clock, in seconds since 1970.
@@ -56,6 +71,19 @@ pub(in crate::commands) struct EndpointState {
 }
 
 impl EndpointState {
+    /// Returns whether the member is a voter that reads with a quorum, and does not fail to write.
+    pub(super) fn works(&self) -> bool {
+        matches!(self.read, Some(Ok(_)))
+            && self.write_error.is_none()
+            && self.stalled_sync.is_none()
+    }
+
+    /// Returns whether the member reports that it lacks entries which it has acknowledged.
+    pub(super) fn has_lost_log(&self) -> bool {
+        let mut errors = self.status.iter().flat_map(|status| &status.errors);
+        errors.any(|error| error.starts_with("etcdserver: raft log lost"))
+    }
+
     /// Returns the time since the member's start, in seconds.
     pub(super) fn uptime(&self) -> Option<f64> {
         Some(self.clock? as f64 - self.metrics.value("process_start_time_seconds")?)
@@ -73,7 +101,7 @@ struct Prober {
     clock: RealClock,
 }
 
-/// Asks all members. Those that do not answer delay the result by the time limits at most.
+/// Asks all members. Those that do not answer delay each step by the time limits at most.
 pub(in crate::commands) async fn examine(
     context: &mut Context,
     with_keys: bool,
@@ -115,11 +143,80 @@ pub(in crate::commands) async fn examine(
     let mut cluster = Cluster::new(states, unix_seconds(&prober.clock));
     cluster.peer_certificates = prober.peer_certificates(cluster.members()).await;
     cluster.client_certificate = prober.tls.client.as_ref().and_then(|tls| tls.certificate());
+    probe_writes(context, &mut cluster).await;
+    prober.probe_syncs(&mut cluster).await;
     if let Some(endpoint) = cluster.working_endpoint() {
-        let (_, client) = target(context, endpoint).await?;
+        let (endpoint, client) = target(context, endpoint).await?;
         add_shared_state(&mut cluster, &client, with_keys).await;
+        if with_keys {
+            cluster.v2_key_count =
+                v2_keys::count(&endpoint, prober.tls, prober.command_timeout).await;
+        }
     }
     Ok(cluster)
+}
+
+/// Runs tasks at the same time, and returns their results in their order.
+async fn join_in_order<T: Send + 'static>(
+    tasks: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
+) -> Vec<T> {
+    let tasks = tasks.enumerate().map(|(at, task)| async move { (at, task.await) });
+    let mut results = tasks.collect::<JoinSet<_>>().join_all().await;
+    results.sort_by_key(|(at, _)| *at);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Asks members that have answered before at the same time. The replies are in their order.
+pub(super) async fn ask_each<T: Send + 'static, Reply: Future<Output = T> + Send + 'static>(
+    members: &[&EndpointState],
+    deadline: Instant,
+    ask: impl Fn(Client) -> Reply,
+) -> Vec<T> {
+    let clients = members.iter().map(|it| it.client.clone().expect("the member has answered"));
+    join_in_order(clients.map(|client| ask(client.with_deadline(deadline)))).await
+}
+
+/// Asks each voter for the alarms. This request goes through the log like a write, so it finds a
+/// stalled disk in an idle cluster, where reads still work.
+async fn probe_writes(context: &Context, cluster: &mut Cluster) {
+    let voters: Vec<_> = cluster.endpoints.iter().filter(|state| state.works()).collect();
+    let ask = |client| async move {
+        // Twice, since a member may apply an entry that others have synced before its own sync.
+        active_alarms(&client).await?;
+        active_alarms(&client).await
+    };
+    let replies = ask_each(&voters, context.deadline(), ask).await;
+    let has_written = replies.iter().any(Result::is_ok);
+    for (state, reply) in cluster.endpoints.iter_mut().filter(|it| it.works()).zip(replies) {
+        match reply {
+            Ok(reply) if cluster.alarms.is_empty() => cluster.alarms = reply.alarms,
+            Ok(_) | Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) => {}
+            Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => {}
+            Err(error) => state.write_error = Some(reason(error)),
+        }
+    }
+    // A learner refuses the request, but must apply those of the voters.
+    for state in &mut cluster.endpoints {
+        if let (Some(status), Some(client)) = (&state.status, &state.client)
+            && status.is_learner
+            && has_written
+        {
+            let client = client.clone().with_deadline(context.deadline());
+            let progress = wait_for_entry_after(&client, status.raft_applied_index);
+            state.write_error = progress.await.err().map(reason);
+        }
+    }
+}
+
+async fn wait_for_entry_after(client: &Client, index: u64) -> Result<(), CallError> {
+    while read_status(client).await?.raft_applied_index <= index {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn read_status(client: &Client) -> Result<StatusResponse, CallError> {
+    client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await
 }
 
 /// Returns an endpoint with its client, whose calls fail `--command-timeout` from now.
@@ -134,9 +231,7 @@ async fn add_shared_state(cluster: &mut Cluster, client: &Client, with_keys: boo
     let leases =
         client.read::<LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases", &lease_request);
     let keys = async { if with_keys { key_usage::examine(client).await } else { None } };
-    let (alarms, leases, access, keys) =
-        tokio::join!(active_alarms(client), leases, access::examine(client), keys);
-    cluster.alarms = alarms.map(|reply| reply.alarms).unwrap_or_default();
+    let (leases, access, keys) = tokio::join!(leases, access::examine(client), keys);
     cluster.lease_count = leases.ok().map(|reply| reply.leases.len());
     cluster.access = access;
     cluster.key_usage = keys;
@@ -162,8 +257,8 @@ impl Prober {
             if let (Some(expected), Some(found)) = (member, state.member_id)
                 && expected != found
             {
-                state.error = format!("this URL leads to the member {found:x}");
-                state.status = None;
+                let error = format!("this URL leads to the member {found:x}");
+                state = EndpointState { endpoint: state.endpoint, error, ..Default::default() };
             }
             if state.status.is_some() {
                 return state;
@@ -179,8 +274,7 @@ impl Prober {
             state.error = reason(error);
             return state;
         }
-        let status = client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await;
-        let status: StatusResponse = match status {
+        let status = match read_status(client).await {
             Ok(status) => status,
             Err(error) => {
                 state.rejects_login =
@@ -201,15 +295,47 @@ impl Prober {
             }
         };
         state.status = Some(status);
-        let endpoint = state.endpoint.clone();
-        let (members, read, page) = tokio::join!(members, read, self.metrics(&endpoint));
-        (state.members, state.read) = (members, read);
-        if let Some((metrics, clock)) = page {
-            state.metrics = metrics;
-            state.clock = clock;
-            state.clock_offset = clock.map(|clock| clock - unix_seconds(&self.clock));
+        state.client = Some(client.clone());
+        let (members, read, ()) = tokio::join!(members, read, self.add_metrics(&mut state));
+        EndpointState { members, read, ..state }
+    }
+
+    async fn add_metrics(&self, state: &mut EndpointState) {
+        let start = Instant::now();
+        let Some((metrics, clock)) = self.metrics(&state.endpoint).await else { return };
+        (state.metrics, state.clock) = (metrics, clock);
+        let clock = clock.filter(|_| start.elapsed() < MAX_CLOCK_DELAY);
+        state.clock_offset = clock.map(|clock| clock - unix_seconds(&self.clock));
+    }
+
+    /// Finds syncs that hang in members of pintle, whose requests do not wait for the db file.
+    async fn probe_syncs(&self, cluster: &mut Cluster) {
+        let members = cluster.endpoints.iter_mut().filter(|state| state.metrics.is_pintle());
+        let members: Vec<_> = members.collect();
+        let probes = members.iter().map(|it| self.clone().stalled_sync(it.endpoint.clone()));
+        let ages = join_in_order(probes).await;
+        for (state, age) in members.into_iter().zip(ages) {
+            state.stalled_sync = age;
         }
-        state
+    }
+
+    /// Follows a member's oldest pending sync. Returns its age if it outlasts the time limit.
+    async fn stalled_sync(self, endpoint: String) -> Option<Duration> {
+        let mut least_age = Duration::from_millis(1);
+        loop {
+            let (metrics, _) = self.metrics(&endpoint).await?;
+            let age_ms = metrics.value("pintle_disk_pending_sync_milliseconds")?;
+            let age = Duration::from_millis(age_ms as u64);
+            if age < least_age {
+                return None;
+            }
+            if age >= self.command_timeout {
+                return Some(age);
+            }
+            // Half, because the member has another clock.
+            least_age = age + POLL_INTERVAL / 2;
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Connects, and adds time and certificate.
@@ -225,6 +351,7 @@ impl Prober {
             Err(_) => self.certificate(&state.endpoint).await,
         };
         state.certificate = stream;
+        state.is_connected = result.is_ok();
         result.map(drop)
     }
 
@@ -263,7 +390,7 @@ impl Prober {
 }
 
 /// Returns the reason why an endpoint does not answer.
-fn reason(error: CallError) -> String {
+pub(super) fn reason(error: CallError) -> String {
     match error {
         CallError::Unreachable { reason, .. } => reason,
         CallError::Timeout => "there is no reply in time".to_owned(),
@@ -284,6 +411,6 @@ async fn measure_read(client: &Client) -> Result<Duration, String> {
     match client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await {
         Ok(_) => Ok(start.elapsed()),
         Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => Ok(start.elapsed()),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(reason(error)),
     }
 }

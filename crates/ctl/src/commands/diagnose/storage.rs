@@ -7,7 +7,7 @@ use print::human_bytes;
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use super::members::rounded;
-use super::{Cluster, EndpointState, command_at};
+use super::{Cluster, EndpointState, command_at, remedies};
 
 /// Disks on which more than 1% of the operations take longer are slow. These are buckets of the
 /// histograms; etcd recommends 10 ms for the log and 25 ms for the db file.
@@ -52,11 +52,7 @@ fn alarms(cluster: &Cluster, findings: &mut Vec<Finding>) {
             }
             Ok(AlarmType::Corrupt) => {
                 let text = format!("alarm CORRUPT: the data of {name} differs from the others");
-                let compare = cluster
-                    .command(&format!("endpoint hashkv --cluster --rev={}", revision(cluster)));
-                let remedy =
-                    format!("{compare}, replace the member whose hash differs, then {disarm}");
-                Finding::error(text, remedy)
+                Finding::error(text, format!("{}. Then {disarm}", remedies::RECONCILE))
             }
             _ => Finding::error(format!("{name} has an unknown alarm"), disarm),
         });
@@ -217,6 +213,7 @@ fn keys(cluster: &Cluster, findings: &mut Vec<Finding>) {
                       lease for many keys";
         findings.push(Finding::warning(text, remedy));
     }
+    findings.extend(cluster.v2_key_count.map(|count| Finding::info(format!("v2 keys: {count}"))));
     let Some((count, usage)) = &cluster.key_usage else { return };
     let leases = cluster.lease_count.map(|count| format!(", leases: {count}")).unwrap_or_default();
     findings.push(Finding::info(format!("keys: {count}{leases}")));

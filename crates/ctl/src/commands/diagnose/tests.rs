@@ -5,6 +5,7 @@ use std::time::Duration;
 use print::finding::{Finding, Severity};
 use proto::etcdserverpb::{AlarmMember, Member, ResponseHeader, StatusResponse};
 
+use super::hashes::{Comparison, Sample, compare};
 use super::metrics::Metrics;
 use super::{Access, Cluster, EndpointState, findings};
 
@@ -94,8 +95,8 @@ fn names_a_member_that_does_not_answer() {
             "warning: 2 of 3 voting members answer, and all of them are needed. Remedy: start the \
              missing members before you stop another",
             "error: m2 (10.0.0.2:2379) does not answer: connection refused. Remedy: start it, or \
-             check its client URL. If its data is lost: etcdctl --endpoints=http://10.0.0.1:2379 \
-             member remove 2",
+             check its client URL and its disk. If its data is lost: etcdctl \
+             --endpoints=http://10.0.0.1:2379 member remove 2",
         ]
     );
 }
@@ -130,7 +131,8 @@ fn finds_differences_between_members() {
     assert_eq!(texts, [expected]);
     let texts = after(|state| status(state).raft_term = 1);
     assert_eq!(texts, ["m2 (http://10.0.0.2:2379) is in term 1, others are in term 2"]);
-    let texts = after(|state| status(state).raft_applied_index = 10);
+    assert_eq!(after(|state| status(state).raft_applied_index = 10), [""; 0]);
+    let texts = after(|state| (status(state).raft_applied_index, state.read) = (10, None));
     assert_eq!(texts, ["m2 (http://10.0.0.2:2379) is 29990 log entries behind"]);
     let texts = after(|state| state.clock_offset = Some(-60));
     let expected = "the clock of m2 (http://10.0.0.2:2379) is 60 s behind the others";
@@ -214,4 +216,61 @@ fn finds_alarms_and_problems_of_users() {
             "users without a role, who may read nothing: eve",
         ]
     );
+}
+
+/// Faults of a member, with a part of their errors.
+type Fault = (fn(&mut EndpointState), &'static str);
+const FAULTS: [Fault; 6] = [
+    (|it| (it.status, it.read) = (None, None), "does not answer"),
+    (|it| status(it).errors.push("etcdserver: raft log lost".into()), "lost a part of its log"),
+    (|it| (status(it).leader, it.read) = (0, Some(Err(String::new()))), "is cut off"),
+    (|it| it.read = Some(Err(String::new())), "cannot serve linearizable reads"),
+    (|it| it.write_error = Some(String::new()), "does not apply new log entries"),
+    (|it| it.stalled_sync = Some(Duration::from_secs(9)), "has a stalled disk"),
+];
+
+fn removes_a_member(cluster: &Cluster) -> bool {
+    findings(cluster).iter().any(|finding| finding.remedy.contains("member remove"))
+}
+
+#[test]
+fn each_fault_is_an_error_and_no_member_is_removed_beside_a_second_one() {
+    for (at, (fault, text)) in FAULTS.into_iter().enumerate() {
+        let mut cluster = Cluster::new(healthy(), NOW);
+        fault(&mut cluster.endpoints[1]);
+        let found = findings(&cluster);
+        let is_expected = |it: &Finding| it.severity == Severity::Error && it.text.contains(text);
+        assert!(found.iter().any(is_expected), "{text}: {found:?}");
+        assert_eq!(removes_a_member(&cluster), at < 2, "{text}");
+        for (second, second_text) in FAULTS {
+            let mut cluster = cluster.clone();
+            second(&mut cluster.endpoints[2]);
+            assert!(!removes_a_member(&cluster), "{text}, {second_text}");
+        }
+        let comparison = Some(Comparison::Different(String::new()));
+        assert!(!removes_a_member(&Cluster { comparison, ..cluster.clone() }), "{text}");
+        let alarms = vec![AlarmMember { member_id: 3, alarm: 2 }];
+        assert!(!removes_a_member(&Cluster { alarms, ..cluster.clone() }), "{text}");
+        cluster.endpoints[0].members.pop();
+        assert!(!removes_a_member(&cluster), "{text}");
+    }
+}
+
+#[test]
+fn only_hashes_of_the_same_revision_compaction_and_method_are_compared() {
+    let with = |version: &str, revision, compact_revision, hash, has_keys| {
+        let mut cluster = Cluster::new(healthy(), NOW);
+        status(&mut cluster.endpoints[1]).version = version.to_owned();
+        let first = Sample { revision: 9, compact_revision: 5, hash: 1, has_keys };
+        let second = Sample { revision, compact_revision, hash, has_keys };
+        let samples: Vec<_> = cluster.endpoints.iter().zip([first, second]).collect();
+        compare(&cluster, 9, &samples)
+    };
+    assert!(matches!(with("3.7.1", 9, 5, 1, true), Some(Comparison::Equal { .. })));
+    assert!(matches!(with("3.7.1", 9, 5, 2, false), Some(Comparison::Equal { .. })));
+    assert!(matches!(with("3.7.1", 9, 5, 2, true), Some(Comparison::Different(_))));
+    assert!(matches!(with("3.7.1", 8, 5, 1, true), Some(Comparison::Different(_))));
+    assert!(matches!(with("3.4.23", 9, 5, 2, true), Some(Comparison::Unknown(_))));
+    assert_eq!(with("3.7.1", 9, 6, 2, true), None);
+    assert_eq!(with("3.7.1", 10, 5, 2, true), None);
 }
