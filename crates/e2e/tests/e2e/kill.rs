@@ -34,6 +34,7 @@ fn kill_repeatedly(name: &str, check_files: fn(&Path, &Path, &str)) {
     for round in 1..=e2e::rounds(8) {
         writers.write_until(&mut member, |member| member.kill().unwrap());
         check_files(&member.data_dir(), temp_dir.path(), &format!("killed in round {round}"));
+        crate::verdicts::assert_can_start(&member, true);
         member.restart(&pintle).unwrap();
         writers.verify(&member);
         if round % 3 == 0 {

@@ -47,5 +47,6 @@ mod tracing;
 mod transcripts;
 mod utl;
 mod v2;
+mod verdicts;
 mod watch;
 mod writers;

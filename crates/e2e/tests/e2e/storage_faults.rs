@@ -2,6 +2,7 @@
 //! starts with all acknowledged writes, or logs the error and exits. After the repair all data is
 //! there.
 
+mod check;
 mod damaged_files;
 mod data_dir;
 mod full_disk;
@@ -33,10 +34,15 @@ async fn contents(session: &Session) -> Contents {
     Contents { all, hash: hash.hash }
 }
 
-/// Restarts the member on the current files. Returns its log if it does not start.
+/// Restarts the member on the current files. Returns its log if it does not start, which
+/// `utl check` must have predicted.
 async fn restart(session: &mut Session) -> Result<(), String> {
     let server = session.server.clone();
+    let verdict = (server.name == "pintle").then(|| crate::verdicts::check(&session.member, &[]));
     let started = session.member.restart(&server);
+    if let Some(verdict) = verdict {
+        assert_eq!(verdict.code, i32::from(started.is_err()), "{verdict:?}, {started:?}");
+    }
     let log = session.member.log();
     let panicked = session.server.name == "pintle" && log.contains("panicked at");
     assert!(!panicked, "{}", session.member.log_tail());

@@ -10,6 +10,7 @@ use e2e::{ClientOptions, ClientReport, Cluster, Files, Server, ServiceUser};
 use proto::etcdserverpb::{LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
 
 use super::FLAGS;
+use crate::verdicts::assert_can_start;
 
 const DELAY: Duration = Duration::from_millis(100);
 
@@ -30,6 +31,7 @@ macro_rules! test_both_servers {
         }
     )*};
 }
+pub(super) use test_both_servers;
 
 test_both_servers! {
     a_delay_adds_a_round_trip_to_writes,
@@ -127,12 +129,14 @@ fn a_flipped_bit_damages_the_chosen_file(server: &Server) {
     cluster.flip_bit(0, Files::All, "never written").unwrap_err();
 
     cluster.flip_bit(0, Files::Db, "balance 1000").unwrap();
+    assert_can_start(cluster.member(0), true);
     cluster.restart(0).unwrap();
     assert_eq!(get(&cluster).unwrap(), "balance 1001");
 
     cluster.kill(0).unwrap();
     cluster.roll_back(0).unwrap();
     cluster.flip_bit(0, Files::Log, "balance 1000").unwrap();
+    assert_can_start(cluster.member(0), false);
     cluster.restart(0).unwrap_err();
     assert!(cluster.member(0).log().contains("crc mismatch"));
 
@@ -238,6 +242,7 @@ fn check_service_user(server: &Server) {
 
     // A restart does not repair what a tool of root has left.
     std::os::unix::fs::chown(&db, Some(0), Some(0)).unwrap();
+    assert_can_start(cluster.member(0), false);
     cluster.restart(0).unwrap_err();
     assert!(cluster.member(0).log().to_lowercase().contains("permission denied"));
 }

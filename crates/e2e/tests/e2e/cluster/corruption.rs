@@ -128,6 +128,7 @@ fn compaction_hash_checks_find_a_corrupt_follower() {
     let corrupt = id(&cluster, at);
     assert_eq!(corrupt_members(&cluster), [corrupt]);
     assert!(cluster.member(0).log().contains("Detected compaction hash mismatch"));
+    crate::verdicts::assert_error(cluster.member(0), &["alarm CORRUPT", "remove no member"]);
     // Deactivating the alarm repairs nothing, so it is raised again.
     let disarm = AlarmRequest {
         action: AlarmAction::Deactivate as i32,
@@ -151,4 +152,14 @@ fn a_corrupt_member_fails_its_initial_check() {
     let log = cluster.member(at).log();
     assert!(log.contains("found data inconsistency with peers"), "{log}");
     assert_eq!(cluster.call(0, &StatusRequest {}).unwrap().errors, [""; 0]);
+}
+
+#[test]
+fn diagnose_finds_a_member_with_another_revision() {
+    let pintle = Server::pintle();
+    let (mut cluster, at) =
+        cluster_with_corrupt_member("revision", &[&pintle; 2], &[], Corruption::Revision);
+    cluster.restart(at).unwrap();
+    let output = crate::verdicts::diagnose(cluster.member(0), &[]);
+    assert!(output.code == 1 && output.stdout.contains("revisions m0 21, m1 31"), "{output:?}");
 }

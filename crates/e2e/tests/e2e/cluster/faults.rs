@@ -83,6 +83,7 @@ fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
     // When it misses the leader, it asks the others for votes.
     let misses_leader = || cluster.status(lagging).filter(|status| status.leader == 0);
     e2e::wait_until(Duration::from_secs(60), misses_leader).expect("it misses the leader");
+    crate::verdicts::assert_error(cluster.member(leader), &["is cut off from the leader"]);
     load.wait_for_writes(60);
     let during = cluster.status(leader).unwrap();
     assert_eq!(cluster.leader(), Some(leader));

@@ -5,6 +5,8 @@ use std::time::Duration;
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::PutRequest;
 
+use crate::verdicts::{assert_can_start, assert_error};
+
 #[test]
 fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
     let pintle = Server::pintle();
@@ -21,6 +23,7 @@ fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
     cluster.check_equal_hashes().unwrap();
     cluster.stop(restored).unwrap();
     cluster.roll_back(restored).unwrap();
+    assert_can_start(cluster.member(restored), true);
     cluster.restart(restored).unwrap();
 
     let get = |at: usize, path| cluster.member(at).get(path).unwrap();
@@ -43,4 +46,9 @@ fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
     assert_eq!(get(other, "/readyz").0, 200);
     // The leader still sends it the missing entries.
     cluster.check_equal_hashes().unwrap();
+
+    assert_error(cluster.member(leader), &["m1 (", "lost a part of its log", "member remove"]);
+    cluster.kill(other).unwrap();
+    let report = assert_error(cluster.member(leader), &["m1 (", "lost a part of its log"]);
+    assert!(!report.contains("member remove"), "{report}");
 }

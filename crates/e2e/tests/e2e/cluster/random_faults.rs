@@ -46,6 +46,7 @@ fn five_members_survive_random_faults() {
     let mut cluster = Cluster::start("random-faults", &[&pintle; 5], &SNAPSHOT_FLAGS).unwrap();
     for seed in e2e::round_seeds("random faults", 1) {
         FaultInjector::new(&mut cluster, seed, &LINK_FAULTS).run(5);
+        crate::verdicts::assert_recovers(cluster.member(0));
         cluster.check_equal_hashes().unwrap();
     }
 }

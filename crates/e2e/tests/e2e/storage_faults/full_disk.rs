@@ -88,6 +88,7 @@ fn acknowledged_writes_survive_a_file_size_limit() {
     let acknowledged = fill(&member);
     assert_failure_is_logged(&mut member);
     assert!(acknowledged > 50, "{acknowledged}");
+    crate::verdicts::assert_can_start(&member, true);
     member.restart(&pintle).unwrap();
     verify(&member, acknowledged);
 }
