@@ -15,6 +15,8 @@ use crate::{Client, Context, key_range};
 const ATTEMPTS: usize = 5;
 /// The gRPC status code for a compacted revision.
 const OUT_OF_RANGE: u32 = 11;
+/// The gRPC status code for an unknown method.
+const UNIMPLEMENTED: u32 = 12;
 
 /// The result of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub(super) enum Comparison {
     Different(String),
     /// The user may not read hashes.
     NotAllowed,
+    /// A member is too old to compute hashes.
+    Unsupported,
     /// There is no result, for this reason.
     Unknown(String),
 }
@@ -63,6 +67,9 @@ pub(super) async fn examine(context: &Context, cluster: &Cluster) -> Option<Comp
             Ok(comparison) => return comparison,
             Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => {
                 return Some(Comparison::NotAllowed);
+            }
+            Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
+                return Some(Comparison::Unsupported);
             }
             Err(error) => return Some(Comparison::Unknown(reason(error))),
         }
@@ -152,6 +159,7 @@ pub(super) fn finding(cluster: &Cluster) -> Option<Finding> {
             Finding::error(format!("the members have different data: {text}"), remedies::RECONCILE)
         }
         Comparison::NotAllowed => Finding::info(format!("{not_compared}: add --user=root")),
+        Comparison::Unsupported => Finding::info(format!("{not_compared}: this needs etcd 3.3")),
         Comparison::Unknown(reason) => Finding::warning(
             format!("{not_compared}: {reason}"),
             "repeat the command, for a large store with a longer --command-timeout",
