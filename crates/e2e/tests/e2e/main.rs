@@ -49,5 +49,6 @@ mod tracing;
 mod transcripts;
 mod utl;
 mod v2;
+mod verdicts;
 mod watch;
 mod writers;
