@@ -16,6 +16,7 @@ use crate::{Context, Error};
 
 /// The time of the lease, in seconds.
 const TTL: i64 = 60;
+const EXPIRED: &str = "elect: session expired";
 
 /// `elect`.
 pub(super) const COMMAND: Command = Command {
@@ -41,30 +42,24 @@ async fn elect(context: &mut Context) -> Result<(), Error> {
 
 /// Waits to become the leader, and remains it until a signal arrives.
 async fn campaign(context: &mut Context, name: &OsStr, proposal: &OsStr) -> Result<(), Error> {
-    let mut session = Session::start(context, name, TTL).await?;
+    let session = Session::start(context, name, TTL).await?;
     let mut signals = Signals::new()?;
     let elected = tokio::select! {
         elected = win(&session, Bytes::copy_from_slice(proposal.as_bytes())) => elected,
         _ = signals.next() => Err(Error::failed("context canceled")),
     };
-    if let Err(error) = elected {
-        // The first error is reported.
-        let _ = session.delete_key(context).await;
-        return Err(error);
+    match elected {
+        Ok(key) => session.hold(context, &mut signals, &key, EXPIRED).await,
+        Err(error) => {
+            // The first error is reported.
+            let _ = session.delete_key(context).await;
+            Err(error)
+        }
     }
-    let reply: RangeResponse =
-        session.client.read("/etcdserverpb.KV/Range", &session.get()).await?;
-    context.print(&reply).await?;
-    context.flush()?;
-    tokio::select! {
-        _ = signals.next() => {}
-        () = session.expired() => return Err(Error::failed("elect: session expired")),
-    }
-    session.delete_key(context).await
 }
 
-/// Adds the session's key to the candidates, and waits until it is the first.
-async fn win(session: &Session, proposal: Bytes) -> Result<(), Error> {
+/// Adds the session's key to the candidates, waits until it is the first, and returns it.
+async fn win(session: &Session, proposal: Bytes) -> Result<RangeResponse, Error> {
     let request = TxnRequest {
         compare: vec![session.created_at(0)],
         success: vec![session.put(proposal)],
@@ -73,7 +68,7 @@ async fn win(session: &Session, proposal: Bytes) -> Result<(), Error> {
     let reply: TxnResponse = session.client.write("/etcdserverpb.KV/Txn", &request).await?;
     let revision = reply.header.unwrap_or_default().revision;
     let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
-    Ok(session.wait_for_older_keys(created).await?)
+    session.wait_for_turn(created).await?.ok_or_else(|| Error::failed(EXPIRED))
 }
 
 /// Prints each leader until a signal arrives.

@@ -1,6 +1,6 @@
 //! `lease`: grants, revokes, renews and shows leases.
 
-mod keep_alive;
+pub(super) mod keep_alive;
 
 use cli::{FlagKind, flag};
 use client::Error as CallError;
@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
-pub(super) use self::keep_alive::KeepAlive;
+use self::keep_alive::KeepAlive;
 use super::words::exactly;
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;

@@ -3,17 +3,21 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command as Process, ExitStatus, Stdio};
+use std::time::Duration;
 
 use bytes::Bytes;
-use cli::{FlagKind, flag, os_error_text};
+use cli::{Flag, FlagKind, flag, os_error_text};
 use print::text::quote;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeResponse, TxnRequest, TxnResponse};
+use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
 
-use super::session::{Session, key_value, operation};
+use super::session::{Loss, Session, key_value, operation};
 use super::signals::{Signals, signal_name};
 use super::{CONCURRENCY, Command};
 use crate::{Context, Error};
@@ -22,13 +26,23 @@ use crate::{Context, Error};
 const DEFAULT_TTL: i64 = 60;
 /// The exit code if a signal has ended the command.
 const KILLED: u8 = 255;
+/// The time between SIGTERM and SIGKILL, and the interval of checks for the end in between.
+const KILL_DELAY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+const KILL_ON_LOSS: Flag = flag(
+    "kill-on-loss",
+    FlagKind::Bool,
+    "",
+    "End the command and its children if the lock is lost: SIGTERM, then SIGKILL after 5 seconds",
+);
 
 /// `lock`.
 pub(super) const COMMAND: Command = Command {
     usage: "lock <lockname> [exec-command arg1 arg2 ...]",
     short: "Acquires a named lock",
     group: CONCURRENCY,
-    flags: &[flag("ttl", FlagKind::Int, "10", "timeout for session")],
+    flags: &[KILL_ON_LOSS, flag("ttl", FlagKind::Int, "10", "timeout for session")],
     run: Some(|context| Box::pin(lock(context))),
     ..Command::EMPTY
 };
@@ -48,7 +62,7 @@ async fn lock(context: &mut Context) -> Result<(), Error> {
         }
         ttl => ttl,
     };
-    let mut session = Session::start(context, name, ttl).await?;
+    let session = Session::start(context, name, ttl).await?;
     let mut signals = Signals::new()?;
     let acquired = tokio::select! {
         revision = acquire(&session) => revision,
@@ -63,12 +77,26 @@ async fn lock(context: &mut Context) -> Result<(), Error> {
         }
     };
     let Some((program, arguments)) = command.split_first() else {
-        hold(context, &mut session, &mut signals).await?;
-        return session.delete_key(context).await;
+        return hold(context, &session, &mut signals).await;
     };
-    let result = run(context, &session, revision, program, arguments).await;
+    let mut process = process(context, &session, revision, program, arguments);
+    let outcome = run(context, &session, revision, &mut process).await;
     let released = session.delete_key(context).await;
-    result.and(released)
+    let (status, mut loss) =
+        outcome.map_err(|error| Error::failed(start_problem(program, &error)))?;
+    let was_killed = loss.is_some() && context.flags().bool("kill-on-loss");
+    // The command may have ended before the watch of the key has reported the deletion.
+    if loss.is_none() && released == Ok(false) {
+        report_loss(context, &session, Loss::Deleted, "the command has ended");
+        loss = Some(Loss::Deleted);
+    }
+    if !was_killed {
+        exit_result(status)?;
+    }
+    match loss {
+        Some(_) => Err(Error::failed("the lock was lost while the command ran")),
+        None => released.map(drop),
+    }
 }
 
 /// Adds the session's key to the queue, and waits until it is the first. Returns the revision at
@@ -83,22 +111,20 @@ async fn acquire(session: &Session) -> Result<i64, Error> {
     let reply: TxnResponse = session.client.write("/etcdserverpb.KV/Txn", &request).await?;
     let revision = reply.header.unwrap_or_default().revision;
     let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
-    if key_value(&reply, 1).is_none_or(|owner| owner.create_revision == created) {
+    let is_first = key_value(&reply, 1).is_none_or(|owner| owner.create_revision == created);
+    if is_first && session.has_valid_lease().await {
         return Ok(revision);
     }
-    session.wait_for_older_keys(created).await?;
-    let reply: RangeResponse =
-        session.client.read("/etcdserverpb.KV/Range", &session.get()).await?;
-    match reply.kvs.is_empty() {
-        true => Err(Error::failed("mutex: session is expired")),
-        false => Ok(reply.header.unwrap_or_default().revision),
+    match session.wait_for_turn(created).await? {
+        Some(reply) => Ok(reply.header.unwrap_or_default().revision),
+        None => Err(Error::failed("mutex: session is expired")),
     }
 }
 
 /// Prints the key, and waits for a signal.
 async fn hold(
     context: &mut Context,
-    session: &mut Session,
+    session: &Session,
     signals: &mut Signals,
 ) -> Result<(), Error> {
     let reply: RangeResponse =
@@ -106,23 +132,17 @@ async fn hold(
     if reply.kvs.is_empty() {
         return Err(Error::failed("lock lost on init"));
     }
-    context.print(&reply).await?;
-    context.flush()?;
-    tokio::select! {
-        _ = signals.next() => Ok(()),
-        () = session.expired() => Err(Error::failed("session expired")),
-    }
+    session.hold(context, signals, &reply, "session expired").await
 }
 
-/// Runs a command, and returns its exit code as an error. It also receives the signals of a
-/// terminal, and decides itself when to end.
-async fn run(
+/// Returns the command, with the key and the revision of the lock in its variables.
+fn process(
     context: &Context,
     session: &Session,
     revision: i64,
     program: &OsStr,
     arguments: &[OsString],
-) -> Result<(), Error> {
+) -> Process {
     let mut process = Process::new(program);
     process
         .args(arguments)
@@ -131,11 +151,70 @@ async fn run(
         .envs(context.variables().iter().cloned())
         .env("ETCD_LOCK_KEY", OsStr::from_bytes(&session.key))
         .env("ETCD_LOCK_REV", revision.to_string());
+    process
+}
+
+/// Runs a command until it ends, and reports a loss of the lock at once. The command receives the
+/// signals of a terminal, and decides itself whether they end it.
+async fn run(
+    context: &mut Context,
+    session: &Session,
+    revision: i64,
+    process: &mut Process,
+) -> io::Result<(ExitStatus, Option<Loss>)> {
+    let kills = context.flags().bool("kill-on-loss");
+    if kills {
+        // The work of a script is done by its children, which a signal to the group reaches.
+        process.process_group(0);
+    }
+    let mut child = process.spawn()?;
+    let group = Pid::from_child(&child);
+    if kills {
+        forward_signals(group)?;
+    }
     // The lease is renewed on this thread.
-    let status = spawn_blocking(move || process.status()).await;
-    match status.map_err(io::Error::other).and_then(|status| status) {
-        Ok(status) => exit_result(status),
-        Err(error) => Err(Error::failed(start_problem(program, &error))),
+    let mut status = spawn_blocking(move || child.wait());
+    let loss = tokio::select! {
+        status = &mut status => return Ok((status??, None)),
+        loss = session.lost(revision) => loss,
+    };
+    if kills {
+        report_loss(context, session, loss, "ending the command");
+        end_group(group).await;
+    } else {
+        report_loss(context, session, loss, "the command continues (--kill-on-loss ends it)");
+    }
+    Ok((status.await??, Some(loss)))
+}
+
+fn report_loss(context: &mut Context, session: &Session, loss: Loss, effect: &str) {
+    let key = quote(&session.key);
+    // The command must be ended or waited for even if nobody reads this.
+    let _ = context.write_error_line(format_args!("lost the lock {key}: {loss}; {effect}"));
+}
+
+/// Passes signals on to a process group, which those of the terminal do not reach.
+fn forward_signals(group: Pid) -> io::Result<()> {
+    for kind in [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT] {
+        let mut received = signal(SignalKind::from_raw(kind.as_raw()))?;
+        tokio::spawn(async move {
+            while received.recv().await.is_some() && kill_process_group(group, kind).is_ok() {}
+        });
+    }
+    Ok(())
+}
+
+/// Ends all processes of a group.
+async fn end_group(group: Pid) {
+    let deadline = Instant::now() + KILL_DELAY;
+    // Signals fail if the group is empty.
+    let _ = kill_process_group(group, Signal::TERM);
+    while test_kill_process_group(group).is_ok() {
+        if Instant::now() >= deadline {
+            let _ = kill_process_group(group, Signal::KILL);
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

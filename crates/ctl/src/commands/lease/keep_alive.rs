@@ -16,7 +16,7 @@ const NOT_FOUND: u32 = 5;
 
 /// Renews a lease each time a third of its time is over.
 #[derive(Debug)]
-pub(in crate::commands) struct KeepAlive {
+pub(super) struct KeepAlive {
     client: Client,
     id: i64,
     stream: Option<Stream>,
@@ -28,7 +28,7 @@ pub(in crate::commands) struct KeepAlive {
 impl KeepAlive {
     /// Creates it for an existing lease. The first reply must arrive within a second after
     /// `--dial-timeout`.
-    pub(in crate::commands) fn new(context: &Context, client: Client, id: i64) -> KeepAlive {
+    pub(super) fn new(context: &Context, client: Client, id: i64) -> KeepAlive {
         let now = Instant::now();
         let first_timeout =
             context.flags().duration("dial-timeout").to_std() + Duration::from_secs(1);
@@ -37,7 +37,7 @@ impl KeepAlive {
 
     /// Waits until it is time to renew the lease, and returns the reply; `None` if the lease has
     /// ended.
-    pub(in crate::commands) async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
+    pub(super) async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
         loop {
             let reply = timeout_at(self.end, async {
                 sleep_until(self.next_request).await;
@@ -78,7 +78,7 @@ pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveRespo
 }
 
 /// Sends a request, on a new stream if there is none, and returns the reply.
-async fn exchange(
+pub(in crate::commands) async fn exchange(
     client: &Client,
     stream: &mut Option<Stream>,
     id: i64,
