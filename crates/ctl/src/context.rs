@@ -29,6 +29,7 @@ pub(crate) struct Context {
     stored_context: Option<String>,
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
+    line_number: usize,
 }
 
 impl Context {
@@ -44,6 +45,7 @@ impl Context {
             settings: None,
             stored_context: None,
             partial_line: Vec::new(),
+            line_number: 0,
         }
     }
 
@@ -183,7 +185,14 @@ impl Context {
     /// incomplete, and is empty after the end of the input. Dropping the future loses no input.
     pub(crate) async fn read_line(&mut self) -> Result<Vec<u8>, Error> {
         self.streams.input.read_until(b'\n', &mut self.partial_line).await?;
-        Ok(std::mem::take(&mut self.partial_line))
+        self.line_number += 1;
+        crate::input::without_byte_order_mark(&std::mem::take(&mut self.partial_line))
+            .ok_or_else(|| Error::invalid_input(self.at_line("this is UTF-16; save it as UTF-8")))
+    }
+
+    /// Returns a message about the line of standard input that was read last.
+    pub(crate) fn at_line(&self, problem: &str) -> String {
+        format!("standard input, line {}: {problem}", self.line_number)
     }
 
     /// Reads all of standard input.
@@ -195,6 +204,12 @@ impl Context {
 
     /// Asks for a password, which the terminal does not show.
     pub(crate) async fn read_password(&mut self, prompt: &str) -> Result<String, Error> {
+        let line = self.read_hidden_line(prompt).await?;
+        Ok(String::from_utf8_lossy(&line).trim().to_owned())
+    }
+
+    /// Prints a prompt, and reads a line that the terminal does not show.
+    pub(crate) async fn read_hidden_line(&mut self, prompt: &str) -> Result<Vec<u8>, Error> {
         self.write(prompt.as_bytes())?;
         self.flush()?;
         let hidden = HiddenInput::new();
@@ -205,6 +220,6 @@ impl Context {
         };
         drop(hidden);
         self.write(b"\n")?;
-        Ok(String::from_utf8_lossy(&line).trim().to_owned())
+        Ok(line)
     }
 }

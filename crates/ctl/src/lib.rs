@@ -17,7 +17,7 @@
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `settings`, `srv_endpoints`, `cluster_client`,
-//! `connection_problems`, `streams`, `key_range`, `go_number`, `quoted`.
+//! `connection_problems`, `streams`, `key_range`, `go_number`, `input`, `quoted`, `event_process`.
 
 mod cluster_client;
 mod commands;
@@ -26,8 +26,10 @@ mod context;
 mod contexts;
 mod environment;
 mod error;
+mod event_process;
 mod global_flags;
 mod go_number;
+mod input;
 mod key_range;
 mod position_key;
 mod program;

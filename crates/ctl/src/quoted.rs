@@ -5,8 +5,14 @@ use std::os::unix::ffi::OsStringExt as _;
 
 /// A quoted text is not valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid syntax")]
-pub(crate) struct InvalidQuotes;
+pub(crate) enum InvalidQuotes {
+    #[error("invalid syntax")]
+    Escape,
+    #[error(r#"a quote is not closed; write a line break as \n within double quotes"#)]
+    NotClosed,
+    #[error(r#"text follows a closing quote; write a quote as \" within double quotes"#)]
+    TextAfterQuote,
+}
 
 /// Splits a line into words. Text in single quotes is taken as it is; text in double quotes may
 /// have escapes. A quote within a word has no meaning.
@@ -23,9 +29,13 @@ pub(crate) fn split_words(mut line: &[u8]) -> Result<Vec<OsString>, InvalidQuote
                 let (content, after) = rest.split_at(end);
                 let is_double = first == b'"';
                 words.push(if is_double { unescape(content)? } else { content.to_vec() });
+                if after.get(1).is_some_and(|next| !is_space(*next)) {
+                    return Err(InvalidQuotes::TextAfterQuote);
+                }
                 after.get(1..).unwrap_or_default()
             }
-            None if is_space(first) || first == b'"' || first == b'\'' => rest,
+            None if is_space(first) => rest,
+            None if first == b'"' || first == b'\'' => return Err(InvalidQuotes::NotClosed),
             None => {
                 let end = line.iter().position(|byte| is_space(*byte)).unwrap_or(line.len());
                 let (word, after) = line.split_at(end);
@@ -35,6 +45,17 @@ pub(crate) fn split_words(mut line: &[u8]) -> Result<Vec<OsString>, InvalidQuote
         };
     }
     Ok(words.into_iter().map(OsString::from_vec).collect())
+}
+
+/// Fails if a request has more than the two arguments that it can use, other than a comment.
+pub(crate) fn check_argument_count(arguments: &[OsString]) -> Result<(), String> {
+    match arguments.get(2) {
+        Some(word) if word != "#" => Err(format!(
+            "too many arguments, from {} on; put quotes around a key or value with spaces",
+            print::text::quote(word.as_encoded_bytes())
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Takes a text in double quotes or backquotes from the start of a line. Spaces may precede it.
@@ -74,7 +95,7 @@ fn unescape(mut text: &[u8]) -> Result<Vec<u8>, InvalidQuotes> {
             out.push(byte);
             continue;
         }
-        let (&kind, rest) = text.split_first().ok_or(InvalidQuotes)?;
+        let (&kind, rest) = text.split_first().ok_or(InvalidQuotes::Escape)?;
         let simple = match kind {
             b'a' => Some(0x07),
             b'b' => Some(0x08),
@@ -96,16 +117,16 @@ fn unescape(mut text: &[u8]) -> Result<Vec<u8>, InvalidQuotes> {
             b'u' => (rest, 16, 4),
             b'U' => (rest, 16, 8),
             b'0'..=b'7' => (text, 8, 3),
-            _ => return Err(InvalidQuotes),
+            _ => return Err(InvalidQuotes::Escape),
         };
-        let (digits, rest) = digits.split_at_checked(length).ok_or(InvalidQuotes)?;
-        let number = parse_digits(digits, radix).ok_or(InvalidQuotes)?;
+        let (digits, rest) = digits.split_at_checked(length).ok_or(InvalidQuotes::Escape)?;
+        let number = parse_digits(digits, radix).ok_or(InvalidQuotes::Escape)?;
         match kind {
             b'u' | b'U' => {
-                let letter = char::from_u32(number).ok_or(InvalidQuotes)?;
+                let letter = char::from_u32(number).ok_or(InvalidQuotes::Escape)?;
                 out.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
             }
-            _ => out.push(u8::try_from(number).map_err(|_| InvalidQuotes)?),
+            _ => out.push(u8::try_from(number).map_err(|_| InvalidQuotes::Escape)?),
         }
         text = rest;
     }
@@ -133,8 +154,6 @@ mod tests {
             ("  put\t'k 1'  \"v \\\"1\\\"\\n\" ", &["put", "k 1", "v \"1\"\n"]),
             ("put k '' \"\"", &["put", "k", "", ""]),
             ("put a\"b c'd", &["put", "a\"b", "c'd"]),
-            ("get \"abc", &["get", "abc"]),
-            ("get \"a\"b", &["get", "a", "b"]),
             ("", &[]),
         ] {
             let expected: Vec<OsString> = expected.iter().map(OsString::from).collect();
@@ -144,7 +163,7 @@ mod tests {
         assert_eq!(split_words(br#""\xff\000x""#), Ok(vec![binary]));
         assert_eq!(split_words(br#""\u00e4\U0001F600""#), Ok(vec!["\u{e4}\u{1f600}".into()]));
         for line in [r#""\d""#, r#""\x1""#, r#""\ud800""#, r#""\400""#, r#""\'""#] {
-            assert_eq!(split_words(line.as_bytes()), Err(InvalidQuotes), "{line}");
+            assert_eq!(split_words(line.as_bytes()), Err(InvalidQuotes::Escape), "{line}");
         }
     }
 

@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 
 use super::words::exactly;
 use super::{AUTHENTICATION, Command};
+use crate::input::{check_password_end, new_password};
 use crate::{Context, Error};
 
 /// `user`.
@@ -198,17 +199,26 @@ async fn revoke_role(context: &mut Context) -> Result<(), Error> {
     context.print(&AuthChange::role_revoked(&request.name, &request.role, reply)).await
 }
 
-/// Reads the new password of a user: twice with a prompt, or one word with `--interactive=false`.
+/// Reads the new password of a user: twice with a prompt, or once with `--interactive=false`.
 async fn read_new_password(context: &mut Context, user: &str) -> Result<String, Error> {
-    if !context.flags().bool("interactive") {
+    let password = if context.flags().bool("interactive") {
+        ask_twice(context, user).await?
+    } else {
         let line = context.read_line().await?;
-        let line = String::from_utf8_lossy(&line);
-        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
-    }
-    let password = context.read_password(&format!("Password of {user}: ")).await?;
-    if password.is_empty() {
+        new_password(context, &line)?
+    };
+    // The next line may be the password of `--user`.
+    context.user().await?;
+    check_password_end(context, &password).await?;
+    Ok(password)
+}
+
+async fn ask_twice(context: &mut Context, user: &str) -> Result<String, Error> {
+    let line = context.read_hidden_line(&format!("Password of {user}: ")).await?;
+    if line.trim_ascii().is_empty() {
         return Err(Error::bad_arguments("empty password"));
     }
+    let password = new_password(context, &line)?;
     let prompt = format!("Type password of {user} again for confirmation: ");
     match context.read_password(&prompt).await? == password {
         true => Ok(password),

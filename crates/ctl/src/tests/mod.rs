@@ -154,7 +154,6 @@ const ERRORS: &[(&[&str], u8, &str)] = &[
         "del command needs one argument as key and an optional argument as range_end",
     ),
     (&["txn", "a"], 128, "txn command does not accept argument"),
-    (&["txn"], 3, "EOF"),
     (&["compaction"], 128, "compaction command needs 1 argument"),
     (&["compaction", "x"], 1, "strconv.ParseInt: parsing \"x\": invalid syntax"),
     (&["watch"], 128, "bad number of arguments"),
@@ -203,7 +202,9 @@ fn reads_variables() {
 #[test]
 fn interactive_commands_explain_their_input() {
     let (code, output, errors) = run(&["txn", "-i"], &[], "\nget a\n\nnosuch b\n");
-    assert_eq!((code, errors.as_str()), (3, "Error: invalid txn request: nosuch b\n"));
+    let expected = "standard input, line 4: this line is not valid\n\
+                    Error: invalid txn request: nosuch b\n";
+    assert_eq!((code, errors.as_str()), (3, expected));
     assert_eq!(
         output,
         "compares:\nsuccess requests (get, put, del):\nfailure requests (get, put, del):\n"

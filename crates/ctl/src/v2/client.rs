@@ -351,7 +351,7 @@ async fn read_user(context: &mut Context) -> Result<Option<User>, Error> {
 }
 
 /// Splits `name:password`, and asks for the password if it is missing.
-pub(super) async fn split_user(
+async fn split_user(
     context: &mut Context,
     user: &str,
     prompt: &str,

@@ -211,7 +211,7 @@ async fn write(
     let client = Client::new(context).await?;
     let value = match context.arguments().text(1) {
         Some(value) => value.into_owned(),
-        None => String::from_utf8_lossy(&context.read_to_end().await?).into_owned(),
+        None => read_value(context).await?,
     };
     if value.is_empty() && context.arguments().words.len() < 2 {
         return Err(failed(1, "value required"));
@@ -220,6 +220,16 @@ async fn write(
     let parameters = [&[("value", &*value)][..], parameters, &ttl_parameter(&ttl)].concat();
     let reply = client.keys(context, method, &key, &parameters).await?;
     reply::print(context, &reply)
+}
+
+/// Reads all of standard input. The JSON replies of the v2 API cannot hold other bytes than UTF-8.
+async fn read_value(context: &mut Context) -> Result<String, Error> {
+    String::from_utf8(context.read_to_end().await?).map_err(|error| {
+        let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
+        let line = valid.filter(|byte| **byte == b'\n').count() + 1;
+        let problem = "a v2 value must be UTF-8; convert it, or encode it with base64";
+        failed(1, format!("standard input, line {line}: {problem}"))
+    })
 }
 
 async fn write_dir(context: &mut Context, parameters: &[(&str, &str)]) -> Result<(), Error> {

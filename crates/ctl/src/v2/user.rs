@@ -4,10 +4,11 @@ use cli::{Flag, FlagKind, flag};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::client::{Client, split_user};
+use super::client::Client;
 use super::member::words;
 use super::refused;
 use crate::commands::Command;
+use crate::input::{check_password_end, new_password};
 use crate::{Context, Error};
 
 const ROLES: &[Flag] = &[flag("roles", FlagKind::List, "", "List of roles to grant or revoke")];
@@ -91,7 +92,10 @@ async fn client_and_name(context: &mut Context) -> Result<(Client, String), Erro
 
 async fn add(context: &mut Context) -> Result<(), Error> {
     let (client, argument) = client_and_name(context).await?;
-    let (name, password) = split_user(context, &argument, "New password: ").await?;
+    let (name, password) = match argument.split_once(':') {
+        Some((name, password)) => (name.to_owned(), password.to_owned()),
+        None => (argument, read_new_password(context).await?),
+    };
     let body = json!({ "user": name, "password": password });
     client.send_auth(context, "users", Method::PUT, &name, Some(body)).await?;
     context.write_line(format_args!("User {name} created"))
@@ -101,10 +105,18 @@ async fn passwd(context: &mut Context) -> Result<(), Error> {
     let (client, name) = client_and_name(context).await?;
     // A PUT would create a missing user.
     client.send_auth(context, "users", Method::GET, &name, None).await?;
-    let password = context.read_password("New password: ").await?;
+    let password = read_new_password(context).await?;
     let body = json!({ "user": name, "password": password });
     client.send_auth(context, "users", Method::PUT, &name, Some(body)).await?;
     context.write_line("Password updated")
+}
+
+async fn read_new_password(context: &mut Context) -> Result<String, Error> {
+    let with_v2_code = |error: Error| refused(error.text);
+    let line = context.read_hidden_line("New password: ").await?;
+    let password = new_password(context, &line).map_err(with_v2_code)?;
+    check_password_end(context, &password).await.map_err(with_v2_code)?;
+    Ok(password)
 }
 
 async fn get(context: &mut Context) -> Result<(), Error> {

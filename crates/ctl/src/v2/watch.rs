@@ -1,7 +1,6 @@
 //! `watch` and `exec-watch`.
 
 use std::ffi::OsString;
-use std::process::{Command as Process, Stdio};
 
 use cli::{Flag, FlagKind, flag};
 use client::V2Event;
@@ -12,6 +11,7 @@ use super::client::{Client, KeysReply};
 use super::keys::key;
 use super::{failed, refused, reply};
 use crate::commands::Command;
+use crate::event_process::{self, KEY, VALUE};
 use crate::{Context, Error};
 
 const AFTER_INDEX: Flag = flag("after-index", FlagKind::Int, "", "watch after the given index");
@@ -82,17 +82,15 @@ async fn exec_watch(context: &mut Context) -> Result<(), Error> {
             context.write_error_line(format_args!("Ignored dir {} change", node.key))?;
             continue;
         }
-        let mut process = Process::new(program);
-        process
-            .args(arguments)
-            .stdin(Stdio::null())
-            .env_clear()
-            .envs(context.variables().iter().cloned())
-            .env("ETCD_WATCH_ACTION", action)
-            .env("ETCD_WATCH_MODIFIED_INDEX", node.modified_index.to_string())
-            .env("ETCD_WATCH_KEY", node.key)
-            .env("ETCD_WATCH_VALUE", node.value.unwrap_or_default());
-        let mut child = process.spawn().map_err(|error| {
+        let value = node.value.unwrap_or_default();
+        let variables: [(&str, &str); 4] = [
+            ("ETCD_WATCH_ACTION", &action),
+            ("ETCD_WATCH_MODIFIED_INDEX", &node.modified_index.to_string()),
+            (KEY, &node.key),
+            (VALUE, &value),
+        ];
+        let child = event_process::spawn(context, program, arguments, &variables, value.as_bytes());
+        let mut child = child.map_err(|error| {
             let reason = cli::os_error_text(&error);
             refused(format!("cannot run {}: {reason}", program.display()))
         })?;

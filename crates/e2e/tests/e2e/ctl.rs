@@ -3,6 +3,7 @@
 //! The scripts of `transcripts` run with both programs, each on a member of pintle of its own.
 
 mod diagnose;
+mod scripting;
 
 use std::path::Path;
 use std::process::Command;
@@ -130,7 +131,8 @@ impl ScriptTarget for CtlTarget<'_> {
         // The examples in help texts are pintle's own.
         let stdout = mask(&e2e::without_examples(stdout), &places, args);
         let mut stderr = mask::logs(&mask(&e2e::without_examples(stderr), &places, args));
-        for message in LIBRARY_LOGS {
+        // Only `pintle ctl` names the line of an invalid input.
+        for message in LIBRARY_LOGS.into_iter().chain(["standard input, line "]) {
             let lines = stderr.split_inclusive('\n');
             stderr = lines.filter(|line| !line.contains(message)).collect();
         }

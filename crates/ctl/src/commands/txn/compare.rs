@@ -19,10 +19,13 @@ pub(super) fn parse(line: &[u8]) -> Result<Compare, Error> {
     let target = String::from_utf8_lossy(target);
     let rest = rest.get(1..).unwrap_or_default();
     let Parts { key, operator, value } = Parts::split(rest);
-    let Some(value) = value else {
+    let Some((value, rest)) = value else {
         let (key, operator) = (print::text::quote(&key), String::from_utf8_lossy(operator));
         return Err(malformed(&format!("; got {target}({key}) {operator} \"\"")));
     };
+    if !matches!(rest.trim_ascii_start(), [] | [b'#'] | [b'#', b' ', ..]) {
+        return Err(malformed(" (text follows the value; write one comparison per line)"));
+    }
     let number = |radix| {
         let value = String::from_utf8_lossy(&value);
         parse_int(&value, radix).map_err(|_| invalid_line("invalid txn compare request", line))
@@ -60,7 +63,8 @@ pub(super) fn parse(line: &[u8]) -> Result<Compare, Error> {
 struct Parts<'a> {
     key: Vec<u8>,
     operator: &'a [u8],
-    value: Option<Vec<u8>>,
+    /// The value, and the rest of the line.
+    value: Option<(Vec<u8>, &'a [u8])>,
 }
 
 impl Parts<'_> {
@@ -71,7 +75,7 @@ impl Parts<'_> {
         let rest = rest.trim_ascii_start();
         let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
         let (operator, rest) = rest.split_at(end);
-        Parts { key, operator, value: take_quoted(rest).map(|(value, _)| value) }
+        Parts { key, operator, value: take_quoted(rest) }
     }
 }
 
@@ -85,7 +89,7 @@ mod tests {
     fn parses_conditions() {
         for (line, result, union) in [
             (r#"mod("k") > "0""#, 1, TargetUnion::ModRevision(0)),
-            (r#"m( "k")  <   "7" more"#, 2, TargetUnion::ModRevision(7)),
+            (r#"m( "k")  <   "7" # more"#, 2, TargetUnion::ModRevision(7)),
             (r#"c("k") != "-1""#, 3, TargetUnion::CreateRevision(-1)),
             (r#"version(`k`) = `2`"#, 0, TargetUnion::Version(2)),
             (r#"val("k") = "a\nb""#, 0, TargetUnion::Value("a\nb".into())),

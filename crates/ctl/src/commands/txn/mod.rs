@@ -7,6 +7,7 @@ use cli::{FlagKind, flag};
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
 
 use super::{Command, KEY_VALUE};
+use crate::input::{has_more_lines, name_line};
 use crate::{Context, Error};
 
 /// `txn`.
@@ -55,6 +56,10 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let success = read_requests(context).await?;
     prompt(context, "failure requests (get, put, del):")?;
     let failure = read_requests(context).await?;
+    if has_more_lines(context, |line| line.starts_with(b"#")).await? {
+        let problem = "text follows the third empty line, which ends the transaction";
+        return Err(Error::invalid_input(context.at_line(problem)));
+    }
     let request = TxnRequest { compare, success, failure };
     let reply: TxnResponse = client.write("/etcdserverpb.KV/Txn", &request).await?;
     context.print(&reply).await
@@ -70,7 +75,7 @@ fn prompt(context: &mut Context, text: &str) -> Result<(), Error> {
 async fn read_compares(context: &mut Context) -> Result<Vec<Compare>, Error> {
     let mut compares = Vec::new();
     while let Some(line) = next_line(context).await? {
-        compares.push(compare::parse(&line)?);
+        compares.push(compare::parse(&line).map_err(|error| name_line(context, error))?);
     }
     Ok(compares)
 }
@@ -78,7 +83,8 @@ async fn read_compares(context: &mut Context) -> Result<Vec<Compare>, Error> {
 async fn read_requests(context: &mut Context) -> Result<Vec<RequestOp>, Error> {
     let mut requests = Vec::new();
     while let Some(line) = next_line(context).await? {
-        requests.extend(request::parse(context, &line).await?);
+        let request = request::parse(context, &line).await;
+        requests.extend(request.map_err(|error| name_line(context, error))?);
     }
     Ok(requests)
 }
@@ -87,6 +93,10 @@ async fn read_requests(context: &mut Context) -> Result<Vec<RequestOp>, Error> {
 async fn next_line(context: &mut Context) -> Result<Option<Vec<u8>>, Error> {
     let line = context.read_line().await?;
     if !line.ends_with(b"\n") {
+        // The writer may have died half-way, and a part of a transaction must not be applied.
+        let problem = "the transaction is incomplete; end each of its three lists (comparisons, \
+                       success, failure) with an empty line";
+        context.write_error_line(context.at_line(problem))?;
         return Err(Error::invalid_input("EOF"));
     }
     let line = line.trim_ascii().to_vec();

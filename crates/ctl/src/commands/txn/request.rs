@@ -6,7 +6,7 @@ use proto::etcdserverpb::request_op::Request as Operation;
 
 use super::invalid_line;
 use crate::commands::{del, get, put};
-use crate::quoted::split_words;
+use crate::quoted::{check_argument_count, split_words};
 use crate::{Context, Error};
 
 /// The requests in a transaction.
@@ -46,7 +46,7 @@ const fn request(command: &crate::commands::Command, kind: Kind) -> Command<Kind
     }
 }
 
-/// Parses a request. Returns `None` for a request for help, which is printed.
+/// Parses a request. Returns `None` for an interactive request for help, which is printed.
 pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<RequestOp>, Error> {
     let words = split_words(line).map_err(|error| Error::invalid_input(error.to_string()))?;
     if words.len() < 2 {
@@ -54,7 +54,9 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
     }
     let (kind, arguments) = match REQUESTS.parse(&words) {
         Request::Run(kind, arguments) => (*kind, arguments),
-        Request::Help(text) | Request::UnknownTopic(text) => {
+        Request::Help(text) | Request::UnknownTopic(text)
+            if context.flags().bool("interactive") =>
+        {
             context.write(text.as_bytes())?;
             return Ok(None);
         }
@@ -62,7 +64,9 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
             context.write_error_line(text.trim_end())?;
             return Err(invalid_line("invalid txn request", line));
         }
-        Request::UnknownCommand(_) => return Err(invalid_line("invalid txn request", line)),
+        Request::Help(_) | Request::UnknownTopic(_) | Request::UnknownCommand(_) => {
+            return Err(invalid_line("invalid txn request", line));
+        }
     };
     let operation = match kind {
         Kind::Get => Operation::RequestRange(get::range_request(&arguments)?),
@@ -73,5 +77,6 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
             Operation::RequestDeleteRange(request)
         }
     };
+    check_argument_count(&arguments.words).map_err(Error::invalid_input)?;
     Ok(Some(RequestOp { request: Some(operation) }))
 }

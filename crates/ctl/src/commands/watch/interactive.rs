@@ -10,7 +10,8 @@ use super::target::{Environment, Target};
 use super::watcher::Watcher;
 use super::{COMMAND, show};
 use crate::commands::Run;
-use crate::quoted::split_words;
+use crate::input::{name_line, without_line_break};
+use crate::quoted::{check_argument_count, split_words};
 use crate::{Client, Context, Error};
 
 /// The flags of a line, which has no global ones.
@@ -35,7 +36,12 @@ pub(super) async fn run(context: &mut Context, environment: &Environment) -> Res
     loop {
         tokio::select! {
             line = context.read_line() => {
-                watches.run_line(context, environment, &line?).await?;
+                let line = line?;
+                if line.is_empty() {
+                    return Err(Error::invalid_input("error reading watch request line: EOF"));
+                }
+                let result = watches.run_line(context, environment, without_line_break(&line));
+                result.map_err(|error| name_line(context, error))?;
             }
             // There is always a sender: `watches` has one.
             Some((response, command)) = responses.recv() => {
@@ -53,15 +59,12 @@ struct Watches {
 }
 
 impl Watches {
-    async fn run_line(
+    fn run_line(
         &mut self,
         context: &mut Context,
         environment: &Environment,
         line: &[u8],
     ) -> Result<(), Error> {
-        let Some(line) = line.strip_suffix(b"\n") else {
-            return Err(Error::invalid_input("error reading watch request line: EOF"));
-        };
         let words = split_words(line).map_err(|error| Error::invalid_input(error.to_string()))?;
         let line = String::from_utf8_lossy(line);
         let problem = match words.split_first() {
@@ -97,6 +100,8 @@ impl Watches {
             Err(error) => return Err(Error::bad_arguments(error)),
         };
         let Target { request, command } = Target::parse(&arguments, environment)?;
+        let keys = arguments.words.strip_suffix(command.as_slice()).unwrap_or_default();
+        check_argument_count(keys).map_err(Error::invalid_input)?;
         let (progress, requests) = unbounded_channel();
         self.progress.push(progress);
         let watcher = Watcher::new(self.client.clone(), request);

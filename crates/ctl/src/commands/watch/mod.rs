@@ -73,7 +73,7 @@ async fn show(
     context.flush()?;
     if !command.is_empty() {
         for event in &response.events {
-            event_command::run(context, command, revision, event).await?;
+            event_command::run(context, command, event).await?;
         }
     }
     Ok(())

@@ -1,0 +1,84 @@
+//! Checks of standard input. Guarantee: a command uses all of its input, or refuses it and names
+//! the line.
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::{Context, Error};
+
+/// The longest wait for the end of a complete input. A program may keep its pipe open until the
+/// command has answered.
+const END_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Returns a line without the byte-order mark of UTF-8; `None` if it has that of UTF-16. Joined
+/// files have marks in other lines than the first.
+pub(crate) fn without_byte_order_mark(line: &[u8]) -> Option<Vec<u8>> {
+    match line {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => None,
+        [0xef, 0xbb, 0xbf, text @ ..] | text => Some(text.to_vec()),
+    }
+}
+
+/// Returns a line without its LF or CRLF.
+pub(crate) fn without_line_break(line: &[u8]) -> &[u8] {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
+/// Prints the number of the line that has caused an error, and returns the error. Its text stays
+/// that of etcdctl, which scripts may compare.
+pub(crate) fn name_line(context: &mut Context, error: Error) -> Error {
+    // The first error is reported.
+    let _ = context.write_error_line(context.at_line("this line is not valid"));
+    error
+}
+
+/// Returns true if the rest of a file or pipe has a line that is neither blank nor `is_harmless`.
+pub(crate) async fn has_more_lines(
+    context: &mut Context,
+    is_harmless: impl Fn(&[u8]) -> bool,
+) -> Result<bool, Error> {
+    // Further lines at a terminal are for the shell.
+    if io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    let search = async {
+        loop {
+            let line = context.read_line().await?;
+            match line.trim_ascii() {
+                _ if line.is_empty() => return Ok(false),
+                text if text.is_empty() || is_harmless(text) => {}
+                _ => return Ok(true),
+            }
+        }
+    };
+    timeout(END_TIMEOUT, search).await.unwrap_or(Ok(false))
+}
+
+/// Returns the new password in the line that was read last.
+pub(crate) fn new_password(context: &Context, line: &[u8]) -> Result<String, Error> {
+    let problem = match str::from_utf8(without_line_break(line)) {
+        Err(_) => "the password is not valid UTF-8; save it as UTF-8",
+        Ok("") => "empty password",
+        Ok(text) if text.contains(['\r', '\0']) => {
+            "the password contains a carriage return or a zero byte; save it as one line of UTF-8"
+        }
+        // The prompt for a login removes it, also that of etcdctl.
+        Ok(text) if text.trim() != text => {
+            "the password starts or ends with white space; remove it"
+        }
+        Ok(text) => return Ok(text.to_owned()),
+    };
+    Err(Error::bad_arguments(context.at_line(problem)))
+}
+
+/// Fails if more lines follow a new password. Repetitions of it are confirmations.
+pub(crate) async fn check_password_end(context: &mut Context, password: &str) -> Result<(), Error> {
+    if has_more_lines(context, |line| line == password.as_bytes()).await? {
+        let problem = "more text follows the password, which must be one line";
+        return Err(Error::bad_arguments(context.at_line(problem)));
+    }
+    Ok(())
+}
