@@ -30,7 +30,7 @@ for name in ALLOW_NONE_AUTHENTICATION ETCD_ADVERTISE_CLIENT_URLS ETCD_AUTO_TLS E
   ETCD_TRUSTED_CA_FILE; do
   file=$(value_of "${name}_FILE")
   if [ -n "$file" ]; then
-    value=$(cat "$file") || fail "${name}_FILE: the file $file cannot be read"
+    value=$(read_file "$file") || fail "${name}_FILE: the file $file cannot be read"
     export "$name=$value"
     unset "${name}_FILE"
   fi

@@ -41,7 +41,7 @@ check_settings() {
     if is_yes "$(value_of "$name")"; then log WARN "$name has no effect in this image"; fi
   done
   case $root_password in
-    *[[:space:]]*) fail "ETCD_ROOT_PASSWORD contains white space, at which etcdctl cuts it off" ;;
+    [[:space:]]* | *[[:space:]]) fail 'ETCD_ROOT_PASSWORD starts or ends with white space' ;;
   esac
   if [ -n "$root_password" ]; then
     if is_yes "${ALLOW_NONE_AUTHENTICATION:-}"; then

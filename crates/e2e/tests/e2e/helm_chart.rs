@@ -109,7 +109,7 @@ fn contradictory_values_are_named() {
         // These are found by the schema.
         ("replicaCount=three", "replicaCount"),
         ("auth.token.type=jwtt", "auth/token/type"),
-        ("auth.rbac.rootPassword=a b", "rootPassword"),
+        ("auth.rbac.rootPassword=a ", "rootPassword"),
     ];
     for (values, message) in cases {
         let output = chart.template(&["--set", values]);
@@ -237,6 +237,36 @@ fn snapshots_are_saved_deleted_and_restored() {
     pods.start(0);
     pods.wait_for_members(1);
     assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn the_password_of_root_is_taken_whole_or_refused() {
+    let mut pods = Pods::install("helm-password", &["--set=replicaCount=1", SECURE[2]]);
+    pods.set_password_file("\r\n");
+    pods.start(0);
+    pods.wait_for_end(0);
+    pods.wait_for_log(0, "the password of root in the secret is empty");
+    pods.delete_pod(0);
+
+    pods.set_password_file("my \"long\" phrase\r\n");
+    let start_and_check = |pods: &mut Pods, log| {
+        pods.start(0);
+        pods.wait_for_log(0, log);
+        // The server that enables authentication logs only warnings.
+        pods.wait_for_log(0, "ready to serve client requests");
+        pods.wait_for_members(1);
+        assert_eq!(pods.ctl(&["--user=root:my \"long\" phrase", "user", "list"]).code, 0);
+        assert_ne!(pods.ctl(&["--user=root:my", "user", "list"]).code, 0);
+    };
+    start_and_check(&mut pods, "authentication is enabled");
+
+    // A cluster whose password was cut off: no pod has ever logged in.
+    let cut = "echo my | sh \"$0\" ctl user passwd root --interactive=false";
+    assert_eq!(pods.exec(0, &["sh", "-c", cut, "/scripts/pod.sh"]).code, 0);
+    pods.delete_pod(0);
+    std::fs::remove_file(pods.volume("data-etcd-0").join("data/member/auth-enabled")).unwrap();
+    start_and_check(&mut pods, "changed the password of root");
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {

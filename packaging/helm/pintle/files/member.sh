@@ -31,6 +31,11 @@ last_line() {
   printf '%s\n' "$1" | tail -n 1
 }
 
+# Prints a file with LF instead of CRLF.
+read_file() {
+  sed "s/$(printf '\r')*\$//" <"$1"
+}
+
 has_data() {
   for file in "$wal_dir"/*.wal; do
     [ -e "$file" ] && return
@@ -46,7 +51,13 @@ has_others() {
 list_members() {
   members=
   answer='ETCD_INITIAL_CLUSTER has no other member'
-  has_others && answer=$(ctl "$others" member list --command-timeout=2s 2>&1) && members=$answer
+  has_others || return
+  if ! answer=$(ctl "$others" member list --command-timeout=2s 2>&1); then
+    case $answer in *'invalid user ID or password'*) ;; *) return 1 ;; esac
+    complete_password "$others" || return
+    answer=$(ctl "$others" member list --command-timeout=2s 2>&1) || return
+  fi
+  members=$answer
 }
 
 # Prints the line of this member in the member list: id, status, name, peer URLs, client URLs, and
@@ -216,20 +227,51 @@ auth_is_set_up() {
       return 0
       ;;
     *'invalid user ID or password'*)
+      if complete_password "$1"; then return 0; fi
       log WARN "the given password is not that of the user root. It is only used at the first \
 start; \`etcdctl user passwd root\` changes the password"
       return 0
       ;;
     *'Status: false'*)
-      # It fails if the user exists.
-      printf '%s\n' "$root_password" | ctl "$1" user add root --interactive=false >/dev/null 2>&1 ||
-        :
-      answer=$(ctl "$1" auth enable 2>&1) && auth_is_set_up "$1" && return 0
+      add_root "$1" && answer=$(ctl "$1" auth enable 2>&1) && auth_is_set_up "$1" && return 0
       ;;
   esac
   answer=$(last_line "$answer")
   return 1
 }
+
+# Creates the user root unless it exists. After a failure, `answer` is the reason.
+add_root() {
+  answer=$(send_password "$1" add "$root_password" 2>&1) && return
+  case $answer in *'user name already exists'*) ;; *) return 1 ;; esac
+}
+
+# Sets the password of root: send_password URLS add|passwd PASSWORD
+send_password() {
+  # etcdctl would skip these parts, but clients that read the same secret would send them.
+  case $3 in
+    "$(printf '\357\273\277')"* | *'
+'*)
+      echo 'the password of root must be one line without a byte-order mark' >&2
+      return 1
+      ;;
+  esac
+  printf '%s\n' "$3" | ctl "$1" user "$2" root --interactive=false
+}
+
+# Gives root its whole password if the cluster has only the first word, which is all that etcd's
+# etcdctl stores. Anybody who guesses that word could log in, and the jobs could not.
+complete_password() (
+  whole=$root_password
+  root_password=$(printf '%s\n' "$whole" | sed -n '1 { s/^[[:space:]]*//; s/[[:space:]].*//; p; }')
+  if [ -z "$root_password" ] || [ "$root_password" = "$whole" ]; then return 1; fi
+  ctl "$1" auth status >/dev/null 2>&1 || return
+  log WARN 'the password of root in the cluster is only the first word of the given one'
+  send_password "$1" passwd "$whole" >/dev/null || return
+  root_password=$whole
+  ctl "$1" auth status >/dev/null || return
+  log WARN 'changed the password of root to the whole one; clients must use that'
+)
 
 # Saves a snapshot from the first member that sends one, and deletes old ones:
 # save_snapshot DIRECTORY COUNT URLS

@@ -16,17 +16,22 @@ ctl() (
 
 # Calls etcdctl with the password of root, if there is one.
 as_root() {
-  if [ -z "${ETCD_ROOT_PASSWORD_FILE:-}" ]; then
+  if [ -z "$root_password" ]; then
     etcdctl "$@"
   else
-    ETCDCTL_USER=root ETCDCTL_PASSWORD=$(cat "$ETCD_ROOT_PASSWORD_FILE") etcdctl "$@"
+    ETCDCTL_USER=root ETCDCTL_PASSWORD=$root_password etcdctl "$@"
   fi
 }
 
 # Reads the initial members, the state of the cluster, and the options of etcdctl. They are in a
 # file, not in the variables of the pod, so that a change does not restart the pod, and so that
-# users can call etcdctl with other options. Jobs have no such file.
+# users can call etcdctl with other options. Jobs have no such file. Also reads the password.
 read_settings() {
+  if [ -n "${ETCD_ROOT_PASSWORD_FILE:-}" ]; then
+    password=$(read_file "$ETCD_ROOT_PASSWORD_FILE")
+    # A secret that is emptied while the member waits must not turn authentication off.
+    root_password=${password:-$root_password}
+  fi
   [ -e "${0%/*}/cluster.env" ] || return 0
   set -a
   # shellcheck source=/dev/null
@@ -58,8 +63,12 @@ may_form() {
 start() {
   # The first process of a container has no default action for signals.
   trap 'exit 143' TERM INT
-  root_password=
-  [ -z "${ETCD_ROOT_PASSWORD_FILE:-}" ] || root_password=$(cat "$ETCD_ROOT_PASSWORD_FILE")
+  if [ -n "${ETCD_ROOT_PASSWORD_FILE:-}" ] && [ -z "$root_password" ]; then
+    problem='the password of root in the secret is empty: set one, or set auth.rbac.create=false'
+    # An upgrade must not stop a cluster that is in use.
+    [ -e "$ETCD_DATA_DIR/member" ] || fail "$problem"
+    log WARN "$problem"
+  fi
   snapshot=${SNAPSHOT_FILE:-}
   old_data=$ETCD_DATA_DIR.old
   own_url=$ETCD_INITIAL_ADVERTISE_PEER_URLS
@@ -99,6 +108,7 @@ LIST
 
 command=$1
 shift
+root_password=
 read_settings
 case $command in
   start) start "$@" ;;

@@ -79,6 +79,12 @@ impl Pods {
         std::fs::remove_dir_all(self.pod_dir(ordinal)).unwrap();
     }
 
+    /// Replaces the content of the file with the password of root.
+    pub(super) fn set_password_file(&mut self, text: &str) {
+        let mut objects = self.objects.iter_mut();
+        *objects.find_map(|it| it.pointer_mut("/data/etcd-root-password")).unwrap() = text.into();
+    }
+
     pub(super) fn delete_volume(&self, ordinal: usize) {
         std::fs::remove_dir_all(self.volume(&format!("data-etcd-{ordinal}"))).unwrap();
     }
