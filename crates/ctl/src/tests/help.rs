@@ -4,8 +4,16 @@ use super::run;
 use crate::commands::PROGRAM;
 
 /// The commands and flags that etcdctl does not have.
-const OWN: &[&str] =
-    &["context", "diagnose", "takeover", "--drain", "--resync", "--skip-hidden", "--v2"];
+const OWN: &[&str] = &[
+    "context",
+    "diagnose",
+    "takeover",
+    "--drain",
+    "--kill-on-loss",
+    "--resync",
+    "--skip-hidden",
+    "--v2",
+];
 
 #[test]
 fn commands_and_flags_are_those_of_etcdctl() {

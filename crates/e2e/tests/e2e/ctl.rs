@@ -5,6 +5,7 @@
 mod backups;
 mod diagnose;
 mod endpoints;
+mod scripting;
 
 use std::path::Path;
 use std::process::Command;
@@ -131,7 +132,8 @@ impl ScriptTarget for CtlTarget<'_> {
             [(self.member.endpoint(), "ENDPOINT"), (format!("{}", self.folder().display()), "DIR")];
         let stdout = mask(&e2e::without_descriptions(stdout), &places, args);
         let mut stderr = mask::logs(&mask(&e2e::without_descriptions(stderr), &places, args));
-        for message in LIBRARY_LOGS {
+        // Only `pintle ctl` names the line of an invalid input, and has this flag.
+        for message in LIBRARY_LOGS.into_iter().chain(["standard input, line ", "--kill-on-loss"]) {
             let lines = stderr.split_inclusive('\n');
             stderr = lines.filter(|line| !line.contains(message)).collect();
         }
