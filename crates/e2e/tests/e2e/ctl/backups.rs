@@ -46,8 +46,7 @@ fn a_snapshot_is_saved_through_pipes_descriptors_and_links() {
         "ctl snapshot save out >s.db",
         "ctl snapshot save /dev/fd/3 3>s.db | grep 'Snapshot saved'",
         "mkfifo pipe; timeout 200 cat pipe >s.db & ctl snapshot save pipe; test -p pipe; wait",
-        "mkdir d; ln -s ../s.db d/link; ctl snapshot save d/link; test -L d/link",
-        "echo old >s.db; ctl snapshot save d/link; test -L d/link",
+        "mkdir d; echo old >d/1.db; ln -s d/1.db s.db; ctl snapshot save s.db; grep -x old d/1.db",
         "ctl snapshot save s.db & ctl snapshot save s.db; wait $!",
     ] {
         run_ok(&member, dir.path(), &format!("{script}\nutl snapshot status s.db; rm s.db"));

@@ -23,18 +23,19 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Follows symbolic links, and opens a stream. Blocks until a named pipe has a reader.
+    /// Opens the stream that the path leads to, if any. Blocks until a named pipe has a reader.
     ///
-    /// A link of another user is replaced instead, as by etcdctl, and a pipe of another user is
-    /// refused: with them, that user could let root overwrite any file, or read all keys.
+    /// A symbolic link to a file is replaced, as by etcdctl: `latest.db` may point to an older
+    /// backup. So is any link of another user, and a pipe of another user is refused: with them,
+    /// that user could read all keys.
     pub(super) fn open(path: &Path) -> io::Result<Target> {
-        let mut path = path.to_owned();
+        let (file, mut path) = (Target::File(path.to_owned()), path.to_owned());
         for _ in 0..MAX_LINKS {
             // The creation of the file reports any error.
-            let Ok(metadata) = path.symlink_metadata() else { return Ok(Target::File(path)) };
+            let Ok(metadata) = path.symlink_metadata() else { return Ok(file) };
             let is_trusted = [0, rustix::process::geteuid().as_raw()].contains(&metadata.uid());
             if metadata.is_file() || (metadata.is_symlink() && !is_trusted) {
-                return Ok(Target::File(path));
+                return Ok(file);
             }
             if metadata.file_type().is_fifo() && !is_trusted {
                 let text = "the pipe belongs to another user: save to /dev/stdout, and redirect it";
