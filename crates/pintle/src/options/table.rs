@@ -258,7 +258,7 @@ pub(crate) const OPTIONS: &[OptionRow] = &[
         "discovery-fallback",
         FALLBACK,
         "exit",
-        "What to do if discovery fails; exit is the only valid value.",
+        "No effect: the member always exits if discovery fails.",
     )
     .no_key(),
     clustering("discovery-proxy", TEXT, "", "HTTP proxy for connections to the --discovery URL."),
@@ -398,7 +398,7 @@ pub(crate) const OPTIONS: &[OptionRow] = &[
         "basic, or extensive to add histograms of request durations.",
     ),
     monitoring("listen-metrics-urls", URLS, "", "Additional URLs for /metrics and /health."),
-    logging("logger", TEXT, "zap", "Logger; zap is the only valid value."),
+    logging("logger", TEXT, "zap", "No effect: the log always has zap's format."),
     logging(
         "log-outputs",
         ValueKind::Paths,
