@@ -3,6 +3,7 @@
 //! It only reads files, so it is fast enough to run after each save. A rule is a function that
 //! checks a file and returns findings. A finding is printed as one line, `file:line: message`.
 
+mod cycles;
 mod exceptions;
 mod files;
 mod layers;
@@ -39,6 +40,7 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
         source::check(file, &mut exceptions, &mut findings);
     }
     layers::check(&files, &mut findings);
+    cycles::check(&files, &mut findings);
     exceptions.report_unneeded(&mut findings);
     findings.sort();
     for finding in &findings {
