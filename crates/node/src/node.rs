@@ -205,6 +205,11 @@ impl Node {
         Err(no_space.into())
     }
 
+    /// Returns the registry of the metrics of this member.
+    pub fn metrics_registry(&self) -> &prometheus::Registry {
+        prometheus::default_registry()
+    }
+
     /// Returns the hub of the watchers.
     pub fn watch_hub(&self) -> &Hub {
         &self.shared.hub
