@@ -8,8 +8,8 @@ use std::time::Duration;
 use net::{
     AcceptedStream, BoundSocket, Connection, ConnectionLimit, Listener, LocalAddress, Security,
 };
-use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::connection_info::{ConnectionInfo, ListenerKind};
@@ -32,9 +32,12 @@ pub enum ListenError {
 }
 
 /// The client side of a member: accepts connections and answers calls until it is stopped.
-pub struct Server<H = Services> {
+///
+/// Dropping it is a [`Server::stop`] that does not wait for calls.
+pub struct Server<H: Host = Services> {
     host: Arc<H>,
     workers: Vec<Worker>,
+    threads: Vec<JoinHandle<()>>,
     /// Time that active calls have to finish; set when the server stops.
     grace: Arc<OnceLock<Duration>>,
 }
@@ -43,7 +46,6 @@ pub struct Server<H = Services> {
 struct Worker {
     inbox: mpsc::Sender<Task>,
     runtime: Handle,
-    thread: JoinHandle<()>,
 }
 
 /// The requests that a listener serves, and its TLS settings.
@@ -69,22 +71,38 @@ enum Task {
 }
 
 impl<H: Host> Server<H> {
-    /// Starts `threads` runtimes.
+    /// Starts `threads` runtimes. After an error, none of the threads is left.
     pub fn start(host: &Arc<H>, threads: usize) -> io::Result<Self> {
-        let mut workers = Vec::new();
-        let grace = Arc::new(OnceLock::new());
+        let mut server = Self {
+            host: Arc::clone(host),
+            workers: Vec::new(),
+            threads: Vec::new(),
+            grace: Arc::default(),
+        };
         for number in 0..threads.max(1) {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let (inbox, tasks) = mpsc::channel(INBOX_CONNECTIONS);
-            let (worker_host, stopped) = (Arc::clone(host), host.stop().subscribe());
-            let grace = Arc::clone(&grace);
-            let handle = runtime.handle().clone();
-            let thread = std::thread::Builder::new()
-                .name(format!("api-{number}"))
-                .spawn(move || runtime.block_on(run_worker(worker_host, tasks, stopped, grace)))?;
-            workers.push(Worker { inbox, runtime: handle, thread });
+            server.start_worker(number)?;
         }
-        Ok(Self { host: Arc::clone(host), workers, grace })
+        Ok(server)
+    }
+
+    fn start_worker(&mut self, number: usize) -> io::Result<()> {
+        let (inbox, tasks) = mpsc::channel(INBOX_CONNECTIONS);
+        let (host, grace) = (Arc::clone(&self.host), Arc::clone(&self.grace));
+        let stop = host.stop().subscribe();
+        // The thread comes first. A runtime without one would be dropped here, which panics if the
+        // caller is async.
+        let (runtime_sender, runtime) = oneshot::channel::<Runtime>();
+        let run = move || {
+            if let Ok(runtime) = runtime.blocking_recv() {
+                runtime.block_on(run_worker(host, tasks, stop, grace));
+            }
+        };
+        self.threads.push(std::thread::Builder::new().name(format!("api-{number}")).spawn(run)?);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        self.workers.push(Worker { inbox, runtime: runtime.handle().clone() });
+        // The thread waits for it.
+        let _ = runtime_sender.send(runtime);
+        Ok(())
     }
 
     /// Serves the socket's connections. Returns its address, with the actual port.
@@ -112,10 +130,16 @@ impl<H: Host> Server<H> {
     pub fn stop(self, grace: Duration) {
         // It is set only once, as this consumes the server.
         let _ = self.grace.set(grace);
+        drop(self);
+    }
+}
+
+impl<H: Host> Drop for Server<H> {
+    fn drop(&mut self) {
         self.host.stop().send_replace(true);
-        for worker in self.workers {
-            drop(worker.inbox);
-            worker.thread.join().expect("a panicking worker has ended the process");
+        for thread in self.threads.drain(..) {
+            // The panic hook has reported a panic of the thread.
+            let _ = thread.join();
         }
     }
 }
@@ -191,5 +215,21 @@ fn start_task<H: Host>(
                 drop(permit);
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::TestMember;
+
+    #[tokio::test]
+    async fn a_dropped_server_has_ended_its_threads() {
+        let member = TestMember::new().await;
+        let server = Server::start(&member.services, 3).expect("the threads start");
+        assert_eq!(Arc::strong_count(&member.services), 5, "test, server and threads");
+        drop(server);
+        assert_eq!(Arc::strong_count(&member.services), 1);
+        member.stop();
     }
 }
