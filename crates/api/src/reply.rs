@@ -1,7 +1,6 @@
 //! Encodes the results of applied requests as gRPC responses.
 
 use bytes::Bytes;
-use mvcc::RemainingRows;
 use proto::Message;
 use proto::etcdserverpb::{
     AlarmResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
@@ -11,7 +10,6 @@ use proto::etcdserverpb::{
 use state::{AuthReply, DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
 
 use crate::encode::{Encoder, field_len};
-use crate::unary_reply::UnaryReply;
 
 /// Capacity for a header with all fields.
 const HEADER_CAPACITY: usize = 48;
@@ -105,19 +103,6 @@ pub(crate) fn range(header: ResponseHeader, reply: &RangeReply) -> Bytes {
     }
     encoder.bool(3, reply.more).int64(4, reply.count);
     encoder.finish()
-}
-
-/// Encodes a `RangeResponse` up to the rows in `reply`. The others are encoded later.
-pub(crate) fn large_range(
-    header: ResponseHeader,
-    reply: RangeReply,
-    remaining: Box<RemainingRows>,
-) -> UnaryReply {
-    let mut last = Encoder::default();
-    last.bool(3, reply.more).int64(4, reply.count);
-    // Fields with zero values are omitted.
-    let first = range(header, &RangeReply { more: false, count: 0, ..reply });
-    UnaryReply::of_large_range(first, remaining, last.finish())
 }
 
 /// Encodes rows of a `RangeResponse`.

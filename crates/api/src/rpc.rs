@@ -12,6 +12,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use proto::Message as _;
 use proto::etcdserverpb::RangeRequest;
+use proto::opentelemetry::KeyValue;
 
 use crate::metrics::RpcMetrics;
 use crate::status::Status;
@@ -38,6 +39,24 @@ pub struct Caller {
     pub(crate) trace: Option<Box<TraceContext>>,
     /// The current span, if the call is traced.
     pub(crate) span: Option<Arc<Span>>,
+}
+
+impl Caller {
+    /// Returns the tracing headers, to be filled.
+    pub(crate) fn trace_context(&mut self) -> &mut TraceContext {
+        self.trace.get_or_insert_default()
+    }
+
+    /// Returns the caller with a new child span in place of its span, if the call is traced.
+    pub(crate) fn with_child_span(
+        self,
+        name: &str,
+        attributes: impl FnOnce() -> Vec<KeyValue>,
+    ) -> Self {
+        let Some(span) = &self.span else { return self };
+        let span = span.child(name, attributes());
+        Self { span, ..self }
+    }
 }
 
 /// Credentials of a caller. Only the certificate is verified.

@@ -5,6 +5,7 @@
 //! A finished span goes into a bounded queue for the exporter. If the queue is full, the span is
 //! dropped and counted; calls never wait.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,7 +20,6 @@ use proto::opentelemetry::{self as otel, AnyValue, KeyValue};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::rpc::Caller;
 use crate::status::{Code, Status};
 
 /// Maximum number of finished spans in the queue, the default of OpenTelemetry's libraries.
@@ -64,10 +64,11 @@ impl Tracer {
     pub(crate) fn begin(
         self: &Arc<Self>,
         name: impl FnOnce() -> String,
-        caller: &Caller,
+        context: Option<&TraceContext>,
+        local: Option<SocketAddr>,
         now: Duration,
     ) -> Option<Arc<Span>> {
-        let parent = caller.trace.as_deref().and_then(TraceContext::parent);
+        let parent = context.and_then(TraceContext::parent);
         if parent.as_ref().map_or(self.sampling_rate == 0, |parent| parent.flags & SAMPLED == 0) {
             return None;
         }
@@ -79,12 +80,12 @@ impl Tracer {
             return None;
         }
         let remote = if parent_span_id.is_empty() { 0 } else { IS_REMOTE };
-        let state = caller.trace.as_ref().filter(|_| remote != 0);
+        let state = context.filter(|_| remote != 0);
         let trace_state = state.and_then(|context| context.trace_state()).unwrap_or_default();
         let name = name();
         let mut attributes = vec![text("rpc.method", name.as_bytes())];
         attributes.push(text("rpc.system.name", b"grpc"));
-        if let Some(local) = caller.local {
+        if let Some(local) = local {
             attributes.push(text("server.address", local.ip().to_string().as_bytes()));
             attributes.push(number("server.port", local.port().into()));
         }
@@ -247,24 +248,6 @@ impl Drop for Span {
     }
 }
 
-impl Caller {
-    /// Returns the tracing headers, to be filled.
-    pub(crate) fn trace_context(&mut self) -> &mut TraceContext {
-        self.trace.get_or_insert_default()
-    }
-
-    /// Returns the caller with a new child span in place of its span, if the call is traced.
-    pub(crate) fn with_child_span(
-        self,
-        name: &str,
-        attributes: impl FnOnce() -> Vec<KeyValue>,
-    ) -> Self {
-        let Some(span) = &self.span else { return self };
-        let span = span.child(name, attributes());
-        Self { span, ..self }
-    }
-}
-
 /// Returns the name of a code as in the gRPC specification, for example `NOT_FOUND`.
 fn canonical_name(code: Code) -> String {
     if code == Code::Canceled {
@@ -388,6 +371,7 @@ pub(crate) fn watch_attributes(create: &WatchCreateRequest) -> Vec<KeyValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rpc::Caller;
 
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
@@ -399,7 +383,12 @@ mod tests {
 
     fn begin(sampling_rate: u32, parent: &str) -> Option<otel::Span> {
         let (tracer, mut spans) = Tracer::open(sampling_rate);
-        let span = tracer.begin(|| "a.S/M".to_owned(), &caller(parent), Duration::from_nanos(7));
+        let span = tracer.begin(
+            || "a.S/M".to_owned(),
+            caller(parent).trace.as_deref(),
+            None,
+            Duration::from_nanos(7),
+        );
         span.as_ref()?.set_outcome(None);
         drop(span);
         spans.try_recv().ok()
@@ -451,7 +440,8 @@ mod tests {
     fn child_spans_belong_to_the_call_and_server_errors_are_recorded() {
         let (tracer, mut spans) = Tracer::open(0);
         let mut caller = caller(PARENT);
-        caller.span = tracer.begin(|| "a.S/M".to_owned(), &caller, Duration::ZERO);
+        caller.span =
+            tracer.begin(|| "a.S/M".to_owned(), caller.trace.as_deref(), None, Duration::ZERO);
         let call = caller.span.clone().expect("the call is sampled");
         let put_caller = caller.with_child_span("put", || vec![text("key", &[b'k'; 5000])]);
         put_caller.span.as_ref().expect("the call is sampled").event("an event", Vec::new());
@@ -470,7 +460,12 @@ mod tests {
     #[test]
     fn a_dropped_call_is_recorded_as_cancelled() {
         let (tracer, mut spans) = Tracer::open(0);
-        drop(tracer.begin(|| "a.S/M".to_owned(), &caller(PARENT), Duration::ZERO));
+        drop(tracer.begin(
+            || "a.S/M".to_owned(),
+            caller(PARENT).trace.as_deref(),
+            None,
+            Duration::ZERO,
+        ));
         let call = spans.try_recv().expect("the span is finished");
         assert!(call.attributes.contains(&text("rpc.response.status_code", b"CANCELLED")));
         assert_eq!(call.status, None);
@@ -480,7 +475,7 @@ mod tests {
     fn spans_beyond_the_queue_are_counted_as_dropped() {
         let (tracer, _spans) = Tracer::open(0);
         for _ in 0..MAX_QUEUED_SPANS + 3 {
-            drop(tracer.begin(String::new, &caller(PARENT), Duration::ZERO));
+            drop(tracer.begin(String::new, caller(PARENT).trace.as_deref(), None, Duration::ZERO));
         }
         assert_eq!((tracer.take_dropped(), tracer.take_dropped()), (3, 0));
     }

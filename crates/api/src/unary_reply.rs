@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use mvcc::RemainingRows;
+use proto::etcdserverpb::ResponseHeader;
+use state::RangeReply;
 
+use crate::encode::Encoder;
 use crate::reply;
 use crate::status::Status;
 
@@ -29,9 +32,17 @@ impl From<Bytes> for UnaryReply {
 }
 
 impl UnaryReply {
-    /// Creates the reply of a range from its first part, its other rows and the fields after them.
-    pub(crate) fn of_large_range(first: Bytes, rows: Box<RemainingRows>, last: Bytes) -> Self {
-        Self { first, rest: Some(Box::new(ReplyRest { rows, last })) }
+    /// Encodes a `RangeResponse` up to the rows in `range`. The other `rows` are encoded later.
+    pub(crate) fn of_large_range(
+        header: ResponseHeader,
+        range: RangeReply,
+        rows: Box<RemainingRows>,
+    ) -> Self {
+        let mut last = Encoder::default();
+        last.bool(3, range.more).int64(4, range.count);
+        // Fields with zero values are omitted.
+        let first = reply::range(header, &RangeReply { more: false, count: 0, ..range });
+        Self { first, rest: Some(Box::new(ReplyRest { rows, last: last.finish() })) }
     }
 
     /// Returns the length of the message.

@@ -16,7 +16,8 @@ pub(super) fn begin(
 ) -> (Caller, Option<Arc<Span>>) {
     if let Some(tracer) = services.tracer.get() {
         let name = || format!("{}/{}", call.service, call.method);
-        caller.span = tracer.begin(name, &caller, services.node.wall_clock());
+        caller.span =
+            tracer.begin(name, caller.trace.as_deref(), caller.local, services.node.wall_clock());
     }
     let span = caller.span.clone();
     (caller, span)

@@ -42,7 +42,7 @@ pub(super) async fn range(
     services.check_auth_revision(permitted)?;
     let header = range_header(&services, &rows);
     if let Some(remaining) = remaining {
-        let reply = reply::large_range(header, rows, remaining);
+        let reply = UnaryReply::of_large_range(header, rows, remaining);
         check_reply_size(reply.message_len())?;
         return Ok(reply);
     }
