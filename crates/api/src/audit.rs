@@ -1,6 +1,8 @@
 //! The audit log: one JSON line for each call, with user, client address, keys and outcome. Off
 //! unless an [`Audit`] is set. Lines go into a bounded queue, so calls never wait for the writer.
 
+mod running_call;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -15,6 +17,8 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use serde_json::{Value, json};
 
 use crate::status::{Code, Status};
+
+pub(crate) use running_call::{AuditSlot, AuditedUser, RunningCall};
 
 /// Maximum number of lines in the queue. More are lost; the next line contains their number.
 const MAX_QUEUED_LINES: usize = 4096;

@@ -13,6 +13,10 @@
 //! encoded are copied into replies unchanged. This crate has no state but sessions and streams, and
 //! does not know raft, the log or the db file.
 //!
+//! [`Services`] owns all state of a member, including its metrics, so a process can have several.
+//! Only the handlers in `service/` use all of it. `auth/`, `pipeline/`, `ops/` and `v2/` each have
+//! a struct with their part, and `grpc/` and `gateway/` use traits.
+//!
 //! Files in reading order: `host`, `rpc`, `pipeline/`, `auth/`, `service/`, `audit`, `trace`,
 //! `reply`, `unary_reply`, `encode`, `error`, `status`; then `server`, `http_connection`, `grpc/`,
 //! `http_body`, `ops/`, `gateway/`, `v2/`, `metrics`.
@@ -48,10 +52,11 @@ pub use host::Host;
 pub use http_body::{HttpBody, Request};
 pub use http_response::{text_response, typed_response};
 pub use limits::{Keepalive, Limits};
-pub use ops::{Access, metrics_page, pprof_page};
+pub use metrics::register_metric;
+pub use ops::{Access, MetricsPage, pprof_page};
 pub use rpc::{
-    BoxFuture, Caller, Credentials, Kind, Replies, Requests, Rpc, Streaming, Table, Unary, next,
-    send,
+    BoxFuture, Caller, Credentials, Kind, Replies, Requests, Row, Rpc, Streaming, Table, Unary,
+    next, send,
 };
 pub use server::{ListenError, Server};
 pub use service::Services;

@@ -1,137 +1,185 @@
 //! Metrics of calls and watches, with etcd's names.
 
-use std::cell::RefCell;
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use prometheus::core::Collector;
 use prometheus::{
-    Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, exponential_buckets,
-    register_histogram, register_int_counter, register_int_counter_vec,
+    Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets,
 };
 
 use crate::status::Code;
 
-/// Registers a counter with labels. Names and labels are constants, so this cannot fail.
-fn register_counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    register_int_counter_vec!(Opts::new(name, help), labels).expect("the name is registered once")
+/// Number of pairs of call kind and API version that are counted without a lookup by labels.
+const CACHED_CLIENT_COUNTERS: usize = 32;
+
+/// Adds a new metric to a registry, and returns it. Panics if its name is invalid or taken.
+pub fn register_metric<M: Collector + Clone + 'static>(
+    registry: &Registry,
+    metric: prometheus::Result<M>,
+) -> M {
+    let metric = metric.expect("name and labels are well formed");
+    registry.register(Box::new(metric.clone())).expect("the name is registered once");
+    metric
 }
 
-static STARTED: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    register_counters(
-        "grpc_server_started_total",
-        "Total number of RPCs started on the server.",
-        &["grpc_type", "grpc_service", "grpc_method"],
-    )
-});
-static HANDLED: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    register_counters(
-        "grpc_server_handled_total",
-        "Total number of RPCs completed on the server, regardless of success or failure.",
-        &["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
-    )
-});
-static RECEIVED: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    register_counters(
-        "grpc_server_msg_received_total",
-        "Total number of RPC stream messages received on the server.",
-        &["grpc_type", "grpc_service", "grpc_method"],
-    )
-});
-static SENT: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    register_counters(
-        "grpc_server_msg_sent_total",
-        "Total number of gRPC stream messages sent by the server.",
-        &["grpc_type", "grpc_service", "grpc_method"],
-    )
-});
-static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    register_counters(
-        "etcd_server_client_requests_total",
-        "The total number of client requests per client version.",
-        &["type", "client_api_version"],
-    )
-});
-/// Bytes received from clients, as gRPC messages.
-pub(crate) static RECEIVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!(
-        "etcd_network_client_grpc_received_bytes_total",
-        "The total number of bytes received from grpc clients."
-    )
-    .expect("the name is registered once")
-});
-/// Bytes sent to clients, as gRPC messages.
-pub(crate) static SENT_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!(
-        "etcd_network_client_grpc_sent_bytes_total",
-        "The total number of bytes sent to grpc clients."
-    )
-    .expect("the name is registered once")
-});
-
-/// Registers a histogram of the send loop of watches, with 14 buckets from 1 ms that double.
-fn register_send_loop_histogram(name: &str, help: &str) -> Histogram {
-    let buckets = exponential_buckets(0.001, 2.0, 14).expect("start and count are positive");
-    register_histogram!(HistogramOpts::new(name, help).buckets(buckets))
-        .expect("the name is registered once")
+pub(crate) fn register_counter(registry: &Registry, name: &str, help: &str) -> IntCounter {
+    register_metric(registry, IntCounter::new(name, help))
 }
 
-/// Events sent to watchers.
-pub(crate) static EVENTS: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!(
-        "etcd_debugging_mvcc_events_total",
-        "Total number of events sent by this member."
-    )
-    .expect("the name is registered once")
-});
-/// Time to send a batch of events to a client.
-pub(crate) static WATCH_SEND: LazyLock<Histogram> = LazyLock::new(|| {
-    register_send_loop_histogram(
-        "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds",
-        "The total duration in seconds of running through the send loop watch stream response all \
-         events.",
-    )
-});
-/// [`WATCH_SEND`] divided by the number of events.
-pub(crate) static WATCH_SEND_EVENT: LazyLock<Histogram> = LazyLock::new(|| {
-    register_send_loop_histogram(
-        "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",
-        "The average duration in seconds of running through the send loop watch stream response, \
-         per event.",
-    )
-});
-/// Time to handle a request on a watch stream.
-pub(crate) static WATCH_CONTROL: LazyLock<Histogram> = LazyLock::new(|| {
-    register_send_loop_histogram(
-        "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
-        "The total duration in seconds of running through the send loop control stream response.",
-    )
-});
-/// Time to send progress notifications.
-pub(crate) static WATCH_PROGRESS: LazyLock<Histogram> = LazyLock::new(|| {
-    register_send_loop_histogram(
-        "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
-        "The total duration in seconds of running through the progress loop control stream \
-         response.",
-    )
-});
+/// Registers a family of counters. Each appears in `/metrics` after the first lookup of its labels.
+pub(crate) fn register_counters(
+    registry: &Registry,
+    name: &str,
+    help: &str,
+    labels: &[&str],
+) -> IntCounterVec {
+    register_metric(registry, IntCounterVec::new(Opts::new(name, help), labels))
+}
 
-/// Counts a call by the client's API version.
-pub(crate) fn count_client(kind: &'static str, api_version: Option<&str>) {
-    thread_local! {
-        /// The last counter, since consecutive calls are mostly of the same kind and version.
-        static LAST: RefCell<Option<(&'static str, String, IntCounter)>> =
-            const { RefCell::new(None) };
+/// The metrics of the send loop of watch streams.
+pub(crate) struct WatchMetrics {
+    /// Events sent to watchers.
+    pub(crate) events: IntCounter,
+    /// Time to send a batch of events to a client.
+    pub(crate) send: Histogram,
+    /// `send` divided by the number of events.
+    pub(crate) send_event: Histogram,
+    /// Time to handle a request on a watch stream.
+    pub(crate) control: Histogram,
+    /// Time to send progress notifications.
+    pub(crate) progress: Histogram,
+}
+
+impl WatchMetrics {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let buckets = exponential_buckets(0.001, 2.0, 14).expect("start and count are positive");
+        let histogram = |name: &str, help: &str| {
+            let opts = HistogramOpts::new(name, help).buckets(buckets.clone());
+            register_metric(registry, Histogram::with_opts(opts))
+        };
+        Self {
+            events: register_counter(
+                registry,
+                "etcd_debugging_mvcc_events_total",
+                "Total number of events sent by this member.",
+            ),
+            send: histogram(
+                "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds",
+                "The total duration in seconds of running through the send loop watch stream \
+                 response all events.",
+            ),
+            send_event: histogram(
+                "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",
+                "The average duration in seconds of running through the send loop watch stream \
+                 response, per event.",
+            ),
+            control: histogram(
+                "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
+                "The total duration in seconds of running through the send loop control stream \
+                 response.",
+            ),
+            progress: histogram(
+                "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
+                "The total duration in seconds of running through the progress loop control \
+                 stream response.",
+            ),
+        }
     }
-    let version = api_version.unwrap_or("unknown");
-    LAST.with_borrow_mut(|last| match last {
-        Some((of_kind, of_version, counter)) if *of_kind == kind && of_version == version => {
-            counter.inc();
+}
+
+/// The number of calls by their kind and the API version of the client.
+pub(crate) struct ClientMetrics {
+    requests: IntCounterVec,
+    /// The counters that were used first, with their labels. Clients have few different versions.
+    cached: [OnceLock<(&'static str, String, IntCounter)>; CACHED_CLIENT_COUNTERS],
+}
+
+impl ClientMetrics {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let requests = register_counters(
+            registry,
+            "etcd_server_client_requests_total",
+            "The total number of client requests per client version.",
+            &["type", "client_api_version"],
+        );
+        Self { requests, cached: [const { OnceLock::new() }; CACHED_CLIENT_COUNTERS] }
+    }
+
+    pub(crate) fn count(&self, kind: &'static str, api_version: Option<&str>) {
+        let version = api_version.unwrap_or("unknown");
+        let look_up = || self.requests.with_label_values(&[kind, version]);
+        for slot in &self.cached {
+            let (of_kind, of_version, counter) =
+                slot.get_or_init(|| (kind, version.to_owned(), look_up()));
+            if *of_kind == kind && of_version == version {
+                return counter.inc();
+            }
         }
-        _ => {
-            let counter = REQUESTS.with_label_values(&[kind, version]);
-            counter.inc();
-            *last = Some((kind, version.to_owned(), counter));
+        look_up().inc();
+    }
+}
+
+/// The families of counters that all RPCs of a table share.
+pub(crate) struct RpcFamilies {
+    started: IntCounterVec,
+    handled: IntCounterVec,
+    received: IntCounterVec,
+    sent: IntCounterVec,
+    received_bytes: LazyCounter,
+    sent_bytes: LazyCounter,
+}
+
+impl RpcFamilies {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        const LABELS: &[&str] = &["grpc_type", "grpc_service", "grpc_method"];
+        let counters = |name, help, labels| register_counters(registry, name, help, labels);
+        let lazy = |name, help| LazyCounter(counters(name, help, &[]), OnceLock::new());
+        Self {
+            started: counters(
+                "grpc_server_started_total",
+                "Total number of RPCs started on the server.",
+                LABELS,
+            ),
+            handled: counters(
+                "grpc_server_handled_total",
+                "Total number of RPCs completed on the server, regardless of success or failure.",
+                &["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
+            ),
+            received: counters(
+                "grpc_server_msg_received_total",
+                "Total number of RPC stream messages received on the server.",
+                LABELS,
+            ),
+            sent: counters(
+                "grpc_server_msg_sent_total",
+                "Total number of gRPC stream messages sent by the server.",
+                LABELS,
+            ),
+            received_bytes: lazy(
+                "etcd_network_client_grpc_received_bytes_total",
+                "The total number of bytes received from grpc clients.",
+            ),
+            sent_bytes: lazy(
+                "etcd_network_client_grpc_sent_bytes_total",
+                "The total number of bytes sent to grpc clients.",
+            ),
         }
-    });
+    }
+
+    /// Makes the counters of bytes appear before the first call.
+    pub(crate) fn show_bytes(&self) {
+        self.received_bytes.get();
+        self.sent_bytes.get();
+    }
+}
+
+/// A counter without labels that appears in `/metrics` after its first use.
+struct LazyCounter(IntCounterVec, OnceLock<IntCounter>);
+
+impl LazyCounter {
+    fn get(&self) -> &IntCounter {
+        self.1.get_or_init(|| self.0.with_label_values::<&str>(&[]))
+    }
 }
 
 /// The metrics of an RPC. Each appears in `/metrics` after its first use or after [`Self::show`].
@@ -141,6 +189,7 @@ pub(crate) struct RpcMetrics {
 }
 
 struct Counters {
+    families: Arc<RpcFamilies>,
     labels: [&'static str; 3],
     started: OnceLock<IntCounter>,
     handled: [OnceLock<IntCounter>; Code::ALL.len()],
@@ -149,8 +198,14 @@ struct Counters {
 }
 
 impl RpcMetrics {
-    pub(crate) fn new(service: &'static str, method: &'static str, kind: &'static str) -> Self {
+    pub(crate) fn new(
+        families: &Arc<RpcFamilies>,
+        service: &'static str,
+        method: &'static str,
+        kind: &'static str,
+    ) -> Self {
         let counters = Counters {
+            families: Arc::clone(families),
             labels: [kind, service, method],
             started: OnceLock::new(),
             handled: [const { OnceLock::new() }; Code::ALL.len()],
@@ -181,44 +236,58 @@ impl RpcMetrics {
 
     pub(crate) fn received(&self, bytes: usize) {
         self.counters.received().inc();
-        RECEIVED_BYTES.inc_by(bytes as u64);
+        self.counters.families.received_bytes.get().inc_by(bytes as u64);
     }
 
     pub(crate) fn sent(&self, bytes: usize) {
         self.counters.sent().inc();
-        SENT_BYTES.inc_by(bytes as u64);
+        self.counters.families.sent_bytes.get().inc_by(bytes as u64);
     }
 }
 
 impl Counters {
     fn started(&self) -> &IntCounter {
-        self.started.get_or_init(|| STARTED.with_label_values(&self.labels))
+        self.started.get_or_init(|| self.families.started.with_label_values(&self.labels))
     }
 
     fn handled(&self, code: Code) -> &IntCounter {
         self.handled[code as usize].get_or_init(|| {
             let [kind, service, method] = self.labels;
-            HANDLED.with_label_values(&[kind, service, method, code.name()])
+            self.families.handled.with_label_values(&[kind, service, method, code.name()])
         })
     }
 
     fn received(&self) -> &IntCounter {
-        self.received.get_or_init(|| RECEIVED.with_label_values(&self.labels))
+        self.received.get_or_init(|| self.families.received.with_label_values(&self.labels))
     }
 
     fn sent(&self) -> &IntCounter {
-        self.sent.get_or_init(|| SENT.with_label_values(&self.labels))
+        self.sent.get_or_init(|| self.families.sent.with_label_values(&self.labels))
     }
 }
 
-/// Registers the metrics, so that they appear in `/metrics` before their first use.
-pub(crate) fn register() {
-    LazyLock::force(&RECEIVED_BYTES);
-    LazyLock::force(&SENT_BYTES);
-    LazyLock::force(&REQUESTS);
-    LazyLock::force(&EVENTS);
-    LazyLock::force(&WATCH_SEND);
-    LazyLock::force(&WATCH_SEND_EVENT);
-    LazyLock::force(&WATCH_CONTROL);
-    LazyLock::force(&WATCH_PROGRESS);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_are_counted_by_version_also_beyond_the_cache() {
+        let metrics = ClientMetrics::new(&Registry::new());
+        for version in (0..CACHED_CLIENT_COUNTERS).map(|minor| format!("3.{minor}")) {
+            for kind in ["unary", "stream", "unary"] {
+                metrics.count(kind, Some(&version));
+            }
+            let count = |kind: &str| metrics.requests.with_label_values(&[kind, &version]).get();
+            assert_eq!((count("unary"), count("stream")), (2, 1), "{version}");
+        }
+    }
+
+    #[test]
+    fn bytes_appear_after_their_first_use() {
+        let registry = Registry::new();
+        let families = RpcFamilies::new(&registry);
+        assert_eq!(registry.gather().len(), 0);
+        families.show_bytes();
+        assert_eq!(registry.gather().len(), 2);
+    }
 }

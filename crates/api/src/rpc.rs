@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use prometheus::Registry;
 use proto::Message as _;
 use proto::etcdserverpb::RangeRequest;
 use proto::opentelemetry::KeyValue;
 
-use crate::metrics::RpcMetrics;
+use crate::metrics::{RpcFamilies, RpcMetrics};
 use crate::status::Status;
 use crate::trace::{Span, TraceContext};
 use crate::unary_reply::UnaryReply;
@@ -194,18 +195,23 @@ pub(crate) fn has_initial_metrics(service: &str) -> bool {
     !matches!(service, "v3lockpb.Lock" | "v3electionpb.Election")
 }
 
+/// Service, method and handler of a call.
+pub type Row<H> = (&'static str, &'static str, Kind<H>);
+
 /// The rpc table, by path (`/etcdserverpb.KV/Put`).
 pub struct Table<H> {
     rows: HashMap<String, Arc<Rpc<H>>>,
+    pub(crate) metrics: Arc<RpcFamilies>,
 }
 
 impl<H> Table<H> {
-    /// Creates the table from service, method and handler of each call.
-    pub fn new(rows: Vec<(&'static str, &'static str, Kind<H>)>) -> Self {
+    /// Creates the table and registers the metrics of its calls.
+    pub fn new(rows: Vec<Row<H>>, registry: &Registry) -> Self {
+        let families = Arc::new(RpcFamilies::new(registry));
         let rows = rows
             .into_iter()
             .map(|(service, method, kind)| {
-                let metrics = RpcMetrics::new(service, method, kind.label());
+                let metrics = RpcMetrics::new(&families, service, method, kind.label());
                 if has_initial_metrics(service) {
                     metrics.show();
                 }
@@ -214,7 +220,7 @@ impl<H> Table<H> {
                 (format!("/{service}/{method}"), rpc)
             })
             .collect();
-        Self { rows }
+        Self { rows, metrics: families }
     }
 
     /// Returns the row of a path.
@@ -249,7 +255,7 @@ mod tests {
     #[test]
     fn unknown_paths_get_the_errors_of_grpc() {
         let kind = Kind::<()>::Unary(|_, _, _| Box::pin(async { Ok(Bytes::new().into()) }));
-        let table = Table::new(vec![("a.S", "M", kind)]);
+        let table = Table::new(vec![("a.S", "M", kind)], &Registry::new());
         let text = |path| table.unknown(path).message;
         assert!(table.find("/a.S/M").is_some());
         assert_eq!(text("/a.S/N"), "unknown method N for service a.S");

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::metrics;
+use crate::metrics::Metrics;
 
 /// The maximum number of entries, as in etcd.
 const MAX_ENTRIES: usize = 2048;
@@ -62,8 +62,9 @@ pub(crate) enum Lookup {
     Miss,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Cache {
+    metrics: Metrics,
     inner: Mutex<Inner>,
 }
 
@@ -91,6 +92,10 @@ struct Entry {
 }
 
 impl Cache {
+    pub(crate) fn new(metrics: Metrics) -> Self {
+        Self { metrics, inner: Mutex::default() }
+    }
+
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().expect("no thread panics while holding this lock")
     }
@@ -103,16 +108,16 @@ impl Cache {
         let mut inner = self.inner();
         if revision > 0 && revision < inner.compacted {
             inner.remove(cache_key);
-            metrics::CACHE_HITS.inc();
+            self.metrics.cache_hits.inc();
             return Lookup::Compacted;
         }
         match inner.touch(cache_key) {
             Some(reply) => {
-                metrics::CACHE_HITS.inc();
+                self.metrics.cache_hits.inc();
                 Lookup::Reply(reply)
             }
             None => {
-                metrics::CACHE_MISSES.inc();
+                self.metrics.cache_misses.inc();
                 Lookup::Miss
             }
         }
@@ -153,7 +158,7 @@ impl Cache {
             let oldest = oldest.clone();
             inner.remove(&oldest);
         }
-        inner.update_metrics();
+        inner.update_metrics(&self.metrics);
     }
 
     /// Removes all entries that overlap with the ranges, now and again when the returned guard is
@@ -175,7 +180,7 @@ impl Cache {
                 inner.recent_writes.pop_front();
             }
         }
-        inner.update_metrics();
+        inner.update_metrics(&self.metrics);
     }
 
     /// Sets the compacted revision. Entries for older revisions are no longer returned.
@@ -196,7 +201,7 @@ impl Cache {
             ..Inner::default()
         };
         *inner = emptied;
-        inner.update_metrics();
+        inner.update_metrics(&self.metrics);
     }
 }
 
@@ -217,8 +222,8 @@ fn size(cache_key: &CacheKey, reply: &Bytes) -> usize {
 }
 
 impl Inner {
-    fn update_metrics(&self) {
-        metrics::CACHE_KEYS.set(i64::try_from(self.entries.len()).unwrap_or(i64::MAX));
+    fn update_metrics(&self, metrics: &Metrics) {
+        metrics.cache_keys.set(i64::try_from(self.entries.len()).unwrap_or(i64::MAX));
     }
 
     fn touch(&mut self, cache_key: &CacheKey) -> Option<Bytes> {
@@ -288,7 +293,7 @@ mod tests {
 
     #[test]
     fn a_write_invalidates_overlapping_ranges() {
-        let cache = Cache::default();
+        let cache = Cache::new(Metrics::for_test());
         let all = [("b", ""), ("c", ""), ("a", "c"), ("c", "e"), ("a", "\0"), ("d", "\0")];
         for (written, invalidated) in [
             (("b", ""), &[("b", ""), ("a", "c"), ("a", "\0")][..]),
@@ -310,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_read_during_a_write_is_not_cached() {
-        let cache = Cache::default();
+        let cache = Cache::new(Metrics::for_test());
         let read_start = cache.start_read();
         let invalidation = cache.invalidate(vec![keys("a", "")]);
         cache.add(cache_key("a", ""), keys("a", ""), 0, Bytes::from("old"), read_start);
@@ -327,7 +332,7 @@ mod tests {
 
     #[test]
     fn the_cache_is_limited_and_evicts_the_least_recently_used() {
-        let cache = Cache::default();
+        let cache = Cache::new(Metrics::for_test());
         add(&cache, "kept", "");
         for number in 0..MAX_ENTRIES * 2 {
             let key = Bytes::from(number.to_string());
@@ -342,7 +347,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_entry_expires_even_if_it_is_used() {
-        let cache = Cache::default();
+        let cache = Cache::new(Metrics::for_test());
         add(&cache, "a", "");
         tokio::time::advance(MAX_AGE - Duration::from_secs(1)).await;
         assert!(has(&cache, "a", ""), "a lookup does not extend the lifetime");
@@ -353,7 +358,7 @@ mod tests {
 
     #[test]
     fn reads_below_the_compacted_revision_are_rejected() {
-        let cache = Cache::default();
+        let cache = Cache::new(Metrics::for_test());
         let read_start = cache.start_read();
         cache.add(cache_key("a", ""), keys("a", ""), 3, Bytes::from("it"), read_start);
         drop(cache.invalidate(vec![keys("a", "")]));

@@ -1,39 +1,45 @@
 //! The metrics of the proxy, with etcd's names.
 
-use std::sync::LazyLock;
+use api::register_metric;
+use prometheus::{IntCounter, IntGauge, Registry};
 
-use prometheus::{IntCounter, IntGauge, register_int_counter, register_int_gauge};
-
-fn gauge(name: &str, help: &str) -> IntGauge {
-    register_int_gauge!(name, help).expect("each metric is registered only once")
+/// The metrics of the cache and of shared watches. Clones update the same values.
+#[derive(Debug, Clone)]
+pub(crate) struct Metrics {
+    pub(crate) watchers: IntGauge,
+    pub(crate) events: IntCounter,
+    pub(crate) cache_keys: IntGauge,
+    pub(crate) cache_hits: IntGauge,
+    pub(crate) cache_misses: IntGauge,
 }
 
-pub(crate) static WATCHERS: LazyLock<IntGauge> = LazyLock::new(|| {
-    gauge(
-        "etcd_grpc_proxy_watchers_coalescing_total",
-        "Total number of current watchers coalescing",
-    )
-});
-pub(crate) static EVENTS: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!(
-        "etcd_grpc_proxy_events_coalescing_total",
-        "Total number of events coalescing"
-    )
-    .expect("each metric is registered only once")
-});
-pub(crate) static CACHE_KEYS: LazyLock<IntGauge> = LazyLock::new(|| {
-    gauge("etcd_grpc_proxy_cache_keys_total", "Total number of keys/ranges cached")
-});
-pub(crate) static CACHE_HITS: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits"));
-pub(crate) static CACHE_MISSES: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("etcd_grpc_proxy_cache_misses_total", "Total number of cache misses"));
+impl Metrics {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let gauge = |name: &str, help: &str| register_metric(registry, IntGauge::new(name, help));
+        let events = IntCounter::new(
+            "etcd_grpc_proxy_events_coalescing_total",
+            "Total number of events coalescing",
+        );
+        Self {
+            watchers: gauge(
+                "etcd_grpc_proxy_watchers_coalescing_total",
+                "Total number of current watchers coalescing",
+            ),
+            events: register_metric(registry, events),
+            cache_keys: gauge(
+                "etcd_grpc_proxy_cache_keys_total",
+                "Total number of keys/ranges cached",
+            ),
+            cache_hits: gauge("etcd_grpc_proxy_cache_hits_total", "Total number of cache hits"),
+            cache_misses: gauge(
+                "etcd_grpc_proxy_cache_misses_total",
+                "Total number of cache misses",
+            ),
+        }
+    }
 
-/// Registers all metrics, so that they are exported before their first use.
-pub(crate) fn register() {
-    LazyLock::force(&WATCHERS);
-    LazyLock::force(&EVENTS);
-    LazyLock::force(&CACHE_KEYS);
-    LazyLock::force(&CACHE_HITS);
-    LazyLock::force(&CACHE_MISSES);
+    #[cfg(test)]
+    pub(crate) fn for_test() -> Self {
+        Self::new(&Registry::new())
+    }
 }

@@ -4,23 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{
-    BoxFuture, Caller, Host, HttpBody, Keepalive, Kind, ListenerKind, Request, Rpc, Status, Table,
-    metrics_page, pprof_page, text_response,
+    BoxFuture, Caller, Host, HttpBody, Keepalive, Kind, ListenerKind, MetricsPage, Request, Rpc,
+    Status, Table, pprof_page, text_response,
 };
 use bytes::Bytes;
 use client::{Channel, ChannelOptions, Error, RetryPolicy};
 use http::{Response, StatusCode};
 use net::ClientTls;
+use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::cache::Cache;
 use crate::cluster::{self, Registration};
+use crate::metrics::Metrics;
 use crate::namespace::Namespace;
 use crate::ordering::SerializableOrdering;
 use crate::watch::Broadcasts;
-use crate::{forward, health, kv, leader, lease, member_metrics, metrics};
+use crate::{forward, health, kv, leader, lease, member_metrics};
 
 /// The default maximum message size of gRPC.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -57,6 +59,7 @@ pub struct Proxy {
     pub(crate) ordering: Option<SerializableOrdering>,
     pub(crate) broadcasts: Arc<Broadcasts>,
     table: Table<Proxy>,
+    metrics_page: MetricsPage,
     leader_lost: watch::Sender<bool>,
     stop: watch::Sender<bool>,
     /// Background tasks. They are aborted when the proxy is dropped.
@@ -67,7 +70,8 @@ impl Proxy {
     /// Creates the proxy. Connections to members and background tasks run on the current tokio
     /// runtime.
     pub fn start(options: Options) -> Result<Arc<Self>, Error> {
-        metrics::register();
+        let registry = Registry::new();
+        let metrics = Metrics::new(&registry);
         let channel = Channel::new(options.members.clone())?;
         let namespace = Namespace::new(&options.namespace);
         let leader_lost = watch::Sender::new(false);
@@ -84,13 +88,19 @@ impl Proxy {
         let ordering =
             options.ordering.then(|| SerializableOrdering::new(options.members.endpoints.len()));
         Ok(Arc::new(Self {
-            broadcasts: Broadcasts::new(channel.clone(), namespace.clone(), Handle::current()),
+            broadcasts: Broadcasts::new(
+                channel.clone(),
+                namespace.clone(),
+                Handle::current(),
+                metrics.clone(),
+            ),
             options,
             channel,
             namespace,
-            cache: Cache::default(),
+            cache: Cache::new(metrics),
             ordering,
-            table: Table::new(rpc_table()),
+            table: Table::new(rpc_table(), &registry),
+            metrics_page: MetricsPage::new(&registry, false),
             leader_lost,
             stop: watch::Sender::new(false),
             _tasks: tasks,
@@ -119,7 +129,7 @@ impl Proxy {
                 let tls = &self.options.metrics_tls;
                 member_metrics::response(endpoint, tls, is_tls).await
             }
-            "/proxy/metrics" => metrics_page(parts, false),
+            "/proxy/metrics" => self.metrics_page.answer(parts),
             "/health" => health::response(self, false).await,
             "/proxy/health" => health::response(self, true).await,
             path => {

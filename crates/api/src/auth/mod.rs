@@ -1,8 +1,8 @@
 //! Authentication and authorization of client calls.
 //!
 //! ```text
-//!   rpc table ─> Services::authorize ─ access_rule: admin? user? ─> handler
-//!                                                                      │
+//!   rpc table ─> Authorizer::authorize ─ access_rule: admin? user? ─> handler
+//!                                                                        │
 //!     reads: read barrier, permit (authenticate, check permission), read, check_auth_revision
 //!     writes: propose with the user in the entry's header; apply checks the permission ('state')
 //! ```
@@ -29,7 +29,6 @@ use sha2::{Digest as _, Sha256};
 use state::Reply;
 
 use crate::rpc::{Caller, Credentials};
-use crate::service::Services;
 use crate::status::Status;
 use crate::{error, trace};
 
@@ -171,7 +170,17 @@ fn token_fingerprint(token: &str) -> String {
     digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
 }
 
-impl Services {
+/// Checks callers against the users and roles of a member.
+pub(crate) struct Authorizer {
+    node: Node,
+    auth: Arc<Auth>,
+}
+
+impl Authorizer {
+    pub(crate) fn new(node: Node, auth: Arc<Auth>) -> Self {
+        Self { node, auth }
+    }
+
     /// Applies the [`AccessRule`] of a call before its handler runs.
     pub(crate) async fn authorize(
         &self,
@@ -229,13 +238,13 @@ impl Services {
     }
 
     /// Refuses a token, forwarded by another member, whose user may not change the membership.
-    pub async fn require_admin_token(&self, token: Option<Bytes>) -> Result<(), Error> {
+    pub(crate) async fn require_admin_token(&self, token: Option<Bytes>) -> Result<(), Error> {
         let credentials = Credentials { authorization: token, ..Credentials::default() };
         let caller = Caller { credentials, ..Caller::default() };
         self.permit(&caller, RequiredPermission::Admin).await.map(drop)
     }
 
-    /// Like [`Services::permit`], but refuses callers without a user in any case.
+    /// Like [`Authorizer::permit`], but refuses callers without a user in any case.
     pub(crate) async fn permit_authenticated(
         &self,
         caller: &Caller,
@@ -249,7 +258,7 @@ impl Services {
     }
 
     /// Refuses the result of a permitted read if users or roles were changed since
-    /// [`Services::permit`].
+    /// [`Authorizer::permit`].
     pub(crate) fn check_auth_revision(&self, permitted: Option<AuthInfo>) -> Result<(), Status> {
         match permitted {
             Some(user) if user.revision != 0 && user.revision != self.node.auth().revision() => {

@@ -47,7 +47,7 @@ impl TestMember {
             concurrent_streams: u32::MAX,
             watch_progress_interval: Duration::from_secs(600),
             warning_unary_duration: Duration::from_secs(600),
-            extensive_metrics: false,
+            extensive_metrics: true,
             stop_serving_on_defrag: false,
             go_metrics: false,
             pprof: false,
@@ -56,7 +56,8 @@ impl TestMember {
         };
         let auth = Auth::new(TokenOptions::Simple, 4, true).expect("simple tokens need no keys");
         let node = running.node().clone();
-        let services = Services::new(node, limits, Access::default(), auth);
+        let access = Access { gateway: true, ..Access::default() };
+        let services = Services::new(node, limits, access, auth);
         Self { services, running }
     }
 

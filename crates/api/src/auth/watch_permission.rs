@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use node::{AuthInfo, Error, Rejected, RequiredPermission};
 
+use super::Authorizer;
 use crate::rpc::Caller;
-use crate::service::Services;
 
 /// Keys that a user was permitted to watch.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct WatchPermission {
     revision: u64,
 }
 
-impl Services {
+impl Authorizer {
     /// Refuses callers who may not read the keys. Returns `None` while auth is off.
     pub(crate) async fn permit_watch(
         &self,
@@ -50,7 +50,7 @@ impl Services {
         self.node.auth().password(username).ok().map(|(hash, _)| hash)
     }
 
-    /// Refuses what was permitted by [`Services::permit_watch`], if the user may no longer read the
+    /// Refuses what was permitted by [`Self::permit_watch`], if the user may no longer read the
     /// keys or has another password. A watch that began while auth was off belongs to no user.
     pub(crate) fn recheck_watch(
         &self,

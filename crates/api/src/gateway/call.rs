@@ -8,16 +8,16 @@ use http::Response;
 use proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
 
+use super::call_counter::CallCounter;
+use super::host::GatewayHost;
 use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
 use super::{headers, reply};
 use crate::connection_info::ConnectionInfo;
 use crate::error;
-use crate::host::Host as _;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::{Caller, Kind, Rpc, Unary};
-use crate::service::Services;
 use crate::status::{Code, Status};
 use crate::unary_reply::UnaryReply;
 
@@ -28,8 +28,8 @@ const INLINE_ENCODE_BYTES: usize = 1 << 20;
 const DRAIN_LIMIT_BYTES: usize = 256 << 10;
 
 /// Calls the RPC of a route.
-pub(super) async fn answer(
-    services: &Arc<Services>,
+pub(super) async fn answer<H: GatewayHost>(
+    host: &Arc<H>,
     route: Route,
     request: Request,
 ) -> Result<Response<HttpBody>, Status> {
@@ -37,10 +37,10 @@ pub(super) async fn answer(
     caller.remote = request.peer;
     caller.local =
         request.parts.extensions.get::<ConnectionInfo>().and_then(|connection| connection.local);
-    let Some(rpc) = services.table.find(route.path).cloned() else {
-        return Err(services.table.unknown(route.path));
+    let Some(rpc) = host.table().find(route.path).cloned() else {
+        return Err(host.table().unknown(route.path));
     };
-    let mut values = JsonValues::new(request.body, route.request, services.limits.message_bytes());
+    let mut values = JsonValues::new(request.body, route.request, host.message_bytes());
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
             let message = single_message(&mut values, request.is_endless).await?;
@@ -52,10 +52,10 @@ pub(super) async fn answer(
             };
             let reply = tokio::select! {
                 biased;
-                reply = call_unary(services, &rpc, handler, caller, message, deadline) => reply?,
+                reply = call_unary(host, &rpc, handler, caller, message, deadline) => reply?,
                 () = client_gone => return Err(Status::new(Code::Canceled, "context canceled")),
             };
-            let body = encode_reply(services, route.response, reply).await?;
+            let body = encode_reply(&**host, route.response, reply).await?;
             return Ok(reply::success(HttpBody::Whole(body)));
         }
         Kind::ServerStream(handler) => {
@@ -66,7 +66,7 @@ pub(super) async fn answer(
     };
     let client_gone = request.client_gone;
     let stream_call = StreamCall { route, rpc, handler, caller, source, deadline, client_gone };
-    let response = stream::open(services, stream_call).await;
+    let response = stream::open(host, stream_call).await;
     Ok(response.unwrap_or_else(|status| reply::stream_error_response(&status)))
 }
 
@@ -87,10 +87,10 @@ async fn single_message(values: &mut JsonValues, endless: bool) -> Result<Bytes,
     Ok(message?.unwrap_or_default())
 }
 
-async fn call_unary(
-    services: &Arc<Services>,
-    rpc: &Arc<Rpc<Services>>,
-    handler: Unary<Services>,
+async fn call_unary<H: GatewayHost>(
+    host: &Arc<H>,
+    rpc: &Arc<Rpc<H>>,
+    handler: Unary<H>,
     caller: Caller,
     message: Bytes,
     deadline: Option<Instant>,
@@ -98,11 +98,11 @@ async fn call_unary(
     if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
         return Err(error::DEADLINE_EXCEEDED);
     }
-    let count = CallCounter::begin(rpc);
+    let count = CallCounter::begin(&rpc.metrics);
     rpc.metrics.received(message.len());
     let call = async {
-        services.admit(&caller, rpc, Some(&message))?;
-        handler(Arc::clone(services), caller, message).await
+        host.admit(&caller, rpc, Some(&message))?;
+        handler(Arc::clone(host), caller, message).await
     };
     let outcome = match deadline {
         Some(deadline) => {
@@ -118,35 +118,12 @@ async fn call_unary(
 }
 
 /// Encodes a reply as JSON, on a blocking thread if it is large.
-async fn encode_reply(
-    services: &Services,
+async fn encode_reply<H: GatewayHost>(
+    host: &H,
     schema: &'static Schema,
     reply: UnaryReply,
 ) -> Result<Bytes, Status> {
     let is_small = reply.message_len() <= INLINE_ENCODE_BYTES;
     let encode = move || reply::message(schema, &reply.into_message()?);
-    if is_small { encode() } else { services.node.run_blocking(encode).await? }
-}
-
-/// Counts a call in the metrics. One that is dropped counts as cancelled.
-pub(super) struct CallCounter {
-    rpc: Arc<Rpc<Services>>,
-    code: Code,
-}
-
-impl CallCounter {
-    pub(super) fn begin(rpc: &Arc<Rpc<Services>>) -> Self {
-        rpc.metrics.started();
-        Self { rpc: Arc::clone(rpc), code: Code::Canceled }
-    }
-
-    pub(super) fn end(mut self, code: Code) {
-        self.code = code;
-    }
-}
-
-impl Drop for CallCounter {
-    fn drop(&mut self) {
-        self.rpc.metrics.handled(self.code);
-    }
+    if is_small { encode() } else { host.encode_blocking(encode).await }
 }

@@ -8,11 +8,13 @@
 //! Responses, including error texts, are those of etcd's grpc-gateway. RPCs are called in the same
 //! process, without a gRPC connection. When a client disconnects, its call is dropped.
 //!
-//! Files in reading order: `paths`, `headers`, `json_values`, `call`, `stream`, `reply`,
-//! `websocket`.
+//! Files in reading order: `host`, `paths`, `headers`, `json_values`, `call`, `stream`,
+//! `call_counter`, `reply`, `websocket`.
 
 mod call;
+mod call_counter;
 mod headers;
+mod host;
 mod json_values;
 mod paths;
 mod reply;
@@ -24,8 +26,9 @@ use std::sync::Arc;
 use http::{Method, Response};
 
 use crate::http_body::{HttpBody, Request};
-use crate::service::Services;
 use crate::status::{Code, Status};
+
+pub(crate) use host::GatewayHost;
 
 /// Returns whether the gateway serves a path.
 pub(crate) fn is_gateway_path(path: &str) -> bool {
@@ -33,14 +36,14 @@ pub(crate) fn is_gateway_path(path: &str) -> bool {
 }
 
 /// Answers a request or upgrades it to a WebSocket.
-pub(crate) async fn answer(services: &Arc<Services>, request: Request) -> Response<HttpBody> {
+pub(crate) async fn answer<H: GatewayHost>(host: &Arc<H>, request: Request) -> Response<HttpBody> {
     if websocket::is_websocket_request(&request.parts) {
-        return websocket::answer(services, request);
+        return websocket::answer(host, request);
     }
-    post(services, request).await
+    post(host, request).await
 }
 
-async fn post(services: &Arc<Services>, mut request: Request) -> Response<HttpBody> {
+async fn post<H: GatewayHost>(host: &Arc<H>, mut request: Request) -> Response<HttpBody> {
     let method = headers::method_override(&request.parts);
     let Some(route) = paths::route(request.parts.uri.path()) else {
         return reply::error_response(&Status::new(Code::NotFound, "Not Found"));
@@ -52,6 +55,6 @@ async fn post(services: &Arc<Services>, mut request: Request) -> Response<HttpBo
         // grpc-gateway parses the form first, which leaves an empty body.
         request.body = crate::http_body::empty_body();
     }
-    let outcome = call::answer(services, route, request).await;
+    let outcome = call::answer(host, route, request).await;
     outcome.unwrap_or_else(|status| reply::error_response(&status))
 }

@@ -15,26 +15,25 @@ use hyper::body::{Body, Frame};
 use proto::json::Schema;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::call::CallCounter;
+use super::call_counter::CallCounter;
 use super::json_values::JsonValues;
 use super::paths::Route;
 use super::reply;
 use crate::error;
-use crate::host::Host as _;
+use crate::host::Host;
 use crate::http_body::HttpBody;
 use crate::metrics::RpcMetrics;
 use crate::rpc::{BoxFuture, Caller, Replies, Requests, Rpc, Streaming, until_leader_lost};
-use crate::service::Services;
 use crate::status::{Code, Status};
 
 /// A handler may send until this much is queued; then it waits until the queue is written.
 const QUEUE_BYTES: usize = 64 << 10;
 
 /// The parts of a streaming call that is about to start.
-pub(super) struct StreamCall {
+pub(super) struct StreamCall<H> {
     pub(super) route: Route,
-    pub(super) rpc: Arc<Rpc<Services>>,
-    pub(super) handler: Streaming<Services>,
+    pub(super) rpc: Arc<Rpc<H>>,
+    pub(super) handler: Streaming<H>,
     pub(super) caller: Caller,
     pub(super) source: RequestSource,
     pub(super) deadline: Option<Instant>,
@@ -50,13 +49,13 @@ pub(super) enum RequestSource {
 }
 
 /// Starts a stream and waits for its first message. An error before that becomes the HTTP status.
-pub(super) async fn open(
-    services: &Arc<Services>,
-    call: StreamCall,
+pub(super) async fn open<H: Host>(
+    host: &Arc<H>,
+    call: StreamCall<H>,
 ) -> Result<Response<HttpBody>, Status> {
     let StreamCall { route, rpc, handler, caller, source, deadline, client_gone } = call;
-    let count = CallCounter::begin(&rpc);
-    if let Err(status) = services.admit(&caller, &rpc, None) {
+    let count = CallCounter::begin(&rpc.metrics);
+    if let Err(status) = host.admit(&caller, &rpc, None) {
         count.end(status.code);
         return Err(status);
     }
@@ -64,11 +63,11 @@ pub(super) async fn open(
     let requests = StreamRequests { source, metrics: rpc.metrics.clone() };
     let replies = StreamReplies { sent: Arc::clone(&sent), metrics: rpc.metrics.clone() };
     let require_leader = caller.require_leader;
-    let mut handler = handler(Arc::clone(services), caller, Box::new(requests), Box::new(replies));
+    let mut handler = handler(Arc::clone(host), caller, Box::new(requests), Box::new(replies));
     if require_leader {
-        handler = Box::pin(until_leader_lost(services.leaderless(), handler));
+        handler = Box::pin(until_leader_lost(host.leaderless(), handler));
     }
-    let mut stop = services.stop.subscribe();
+    let mut stop = host.stop().subscribe();
     let mut stream = JsonStream {
         active: Some(ActiveCall {
             handler,

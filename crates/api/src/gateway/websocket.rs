@@ -26,10 +26,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 
+use super::host::GatewayHost;
 use crate::http_body::{HttpBody, Request, Upload};
-use crate::ops;
+use crate::http_response::text_response;
 use crate::rpc::BoxFuture;
-use crate::service::Services;
 
 /// Appended to the client's key before it is hashed for the response (RFC 6455).
 const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -52,7 +52,7 @@ fn has_list_value(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
 
 /// Upgrades the connection. Errors of the call itself, such as an unknown path, are sent as
 /// messages.
-pub(super) fn answer(services: &Arc<Services>, mut request: Request) -> Response<HttpBody> {
+pub(super) fn answer<H: GatewayHost>(host: &Arc<H>, mut request: Request) -> Response<HttpBody> {
     let parts = &mut request.parts;
     if parts.method != Method::GET {
         return bad_handshake(StatusCode::METHOD_NOT_ALLOWED);
@@ -79,7 +79,7 @@ pub(super) fn answer(services: &Arc<Services>, mut request: Request) -> Response
     parts.headers = forwarded_headers(&parts.headers);
     parts.method = Method::POST;
     (request.is_endless, request.client_gone) = (true, None);
-    upgraded.set(Box::pin(session(Arc::clone(services), request, on_upgrade)));
+    upgraded.set(Box::pin(session(Arc::clone(host), request, on_upgrade)));
     response
 }
 
@@ -100,7 +100,7 @@ fn accept_value(key: &HeaderValue) -> HeaderValue {
 
 fn bad_handshake(code: StatusCode) -> Response<HttpBody> {
     let text = code.canonical_reason().unwrap_or_default();
-    let mut response = ops::text_response(code, format!("{text}\n"));
+    let mut response = text_response(code, format!("{text}\n"));
     response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
     HttpBody::whole(response)
 }
@@ -128,9 +128,9 @@ fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Runs the call and sends its response until either side is done.
-async fn session(services: Arc<Services>, mut request: Request, on_upgrade: OnUpgrade) {
+async fn session<H: GatewayHost>(host: Arc<H>, mut request: Request, on_upgrade: OnUpgrade) {
     let Ok(io) = on_upgrade.await else { return };
-    let limit = services.limits.message_bytes() * 4;
+    let limit = host.message_bytes() * 4;
     // Without a write buffer, each message is sent immediately.
     let config = WebSocketConfig::default()
         .max_message_size(Some(limit))
@@ -140,9 +140,9 @@ async fn session(services: Arc<Services>, mut request: Request, on_upgrade: OnUp
     let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
     let upload = Arc::new(Upload::default());
     request.body = upload.reader();
-    let mut stop = services.stop.subscribe();
+    let mut stop = host.stop().subscribe();
     let mut response_state =
-        ResponseState::Pending(Box::pin(async move { super::post(&services, request).await }));
+        ResponseState::Pending(Box::pin(async move { super::post(&host, request).await }));
     loop {
         let event = tokio::select! {
             biased;

@@ -5,7 +5,7 @@ mod large_replies;
 use std::future::{pending, poll_fn};
 use std::io::{Read as _, Write as _};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -22,10 +22,9 @@ use tokio::sync::Notify;
 use super::{ConnectionStart, message, serve};
 use crate::connection_info::{ConnectionInfo, ListenerKind};
 use crate::limits::{Keepalive, Limits};
-use crate::rpc::{self, Caller, Kind, Replies, Requests, Table};
+use crate::rpc::{self, Caller, Kind, Replies, Requests, Row};
 use crate::service::Services;
 use crate::status::{Code, Status};
-use crate::v2::EventLines;
 use crate::{Access, Auth, TokenOptions};
 
 const MESSAGE_LIMIT: usize = 8 << 20;
@@ -89,16 +88,16 @@ async fn flood(
     Ok(())
 }
 
-fn table() -> Table<Services> {
+fn rows() -> Vec<Row<Services>> {
     const T: &str = "t.T";
-    Table::new(vec![
+    vec![
         (T, "Echo", Kind::Unary(|s, c, r| Box::pin(async { echo(s, c, r).await.map(Into::into) }))),
         (T, "Fail", Kind::Unary(|s, c, r| Box::pin(async { fail(s, c, r).await.map(Into::into) }))),
         (T, "Wait", Kind::Unary(|s, c, r| Box::pin(async { wait(s, c, r).await.map(Into::into) }))),
         (T, "Never", Kind::Unary(|_, _, _| Box::pin(pending()))),
         (T, "Chat", Kind::Bidi(|s, c, q, r| Box::pin(chat(s, c, q, r)))),
         (T, "Flood", Kind::ServerStream(|s, c, q, r| Box::pin(flood(s, c, q, r)))),
-    ])
+    ]
 }
 
 /// Returns a member, which the services require. The handlers do not use it.
@@ -142,25 +141,10 @@ fn services(keepalive: Keepalive) -> Arc<Services> {
         stop_serving_on_defrag: false,
         keepalive,
     };
-    let stop = tokio::sync::watch::Sender::new(false);
-    let serving = tokio::sync::watch::Sender::new(true);
-    let (node, table, access) = (node(), table(), Access::default());
-    let audit = std::sync::OnceLock::new();
     let auth = Auth::new(TokenOptions::Simple, 4, false).expect("there is nothing to read");
-    let tracer = OnceLock::new();
-    let v2_event_lines = EventLines::default();
-    Arc::new(Services {
-        node,
-        table,
-        limits,
-        access,
-        auth,
-        audit,
-        tracer,
-        v2_event_lines,
-        serving,
-        stop,
-    })
+    // The tests share the member, so they cannot use its registry.
+    let registry = prometheus::Registry::new();
+    Services::with_rows(node(), limits, Access::default(), auth, rows(), &registry)
 }
 
 struct Client {

@@ -1,23 +1,23 @@
 //! `/debug/vars`: command line, memory and raft status as JSON, in the format of Go's `expvar`.
 
 use bytes::Bytes;
-use http::{Response, StatusCode, request};
+use http::{Response, StatusCode};
+use node::Node;
 use serde_json::{Value, json};
 
 use super::process_metrics;
 use crate::http_response::typed_response;
-use crate::service::Services;
 
 const JSON: &str = "application/json; charset=utf-8";
 
-pub(super) fn answer(services: &Services, _: &request::Parts) -> Response<Bytes> {
+pub(super) fn answer(node: &Node) -> Response<Bytes> {
     // As in Go's JSON, invalid UTF-8 becomes replacement characters.
     let arguments: Vec<_> = std::env::args_os().map(|it| it.display().to_string()).collect();
     let facts = [
         ("cmdline", json!(arguments)),
         ("file_descriptor_limit", json!(net::descriptor_limit())),
         ("memstats", memstats()),
-        ("raft.status", raft_status(services)),
+        ("raft.status", raft_status(node)),
     ];
     let lines: Vec<String> = facts.iter().map(|(key, fact)| format!("\"{key}\": {fact}")).collect();
     typed_response(StatusCode::OK, JSON, format!("{{\n{}\n}}\n", lines.join(",\n")))
@@ -37,8 +37,7 @@ fn memstats() -> Value {
     })
 }
 
-fn raft_status(services: &Services) -> Value {
-    let node = &services.node;
+fn raft_status(node: &Node) -> Value {
     let (header, status) = (node.header(), node.status());
     let (me, leader) = (format!("{:x}", header.member_id), format!("{:x}", status.leader));
     let leads = node.is_leader();

@@ -2,48 +2,53 @@
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use http::{Response, StatusCode, request};
-use prometheus::{
-    IntCounter, IntCounterVec, IntGaugeVec, Opts, register_int_counter, register_int_counter_vec,
-    register_int_gauge_vec,
-};
+use node::Node;
+use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
 use proto::etcdserverpb::AlarmType;
 
 use crate::http_response::{TEXT, text_response, typed_response};
-use crate::service::Services;
+use crate::metrics::{register_counter, register_counters, register_metric};
 use crate::status::Status;
 
-static SUCCESSES: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!(
-        "etcd_server_health_success",
-        "The total number of successful health checks"
-    )
-    .expect("the name is registered once")
-});
-static FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
-    register_int_counter!("etcd_server_health_failures", "The total number of failed health checks")
-        .expect("the name is registered once")
-});
-static CHECK: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let opts = Opts::new("etcd_server_healthcheck", "The result of each kind of healthcheck.");
-    register_int_gauge_vec!(opts, &["type", "name"]).expect("the name is registered once")
-});
-static CHECKS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let opts = Opts::new(
-        "etcd_server_healthchecks_total",
-        "The total number of each kind of healthcheck.",
-    );
-    register_int_counter_vec!(opts, &["type", "name", "status"])
-        .expect("the name is registered once")
-});
+/// The metrics of health checks.
+pub(super) struct HealthMetrics {
+    successes: IntCounter,
+    failures: IntCounter,
+    last_results: IntGaugeVec,
+    checks: IntCounterVec,
+}
 
-/// Makes the counters visible before the first check.
-pub(crate) fn register() {
-    LazyLock::force(&SUCCESSES);
-    LazyLock::force(&FAILURES);
+impl HealthMetrics {
+    pub(super) fn new(registry: &Registry) -> Self {
+        let opts = Opts::new("etcd_server_healthcheck", "The result of each kind of healthcheck.");
+        Self {
+            successes: register_counter(
+                registry,
+                "etcd_server_health_success",
+                "The total number of successful health checks",
+            ),
+            failures: register_counter(
+                registry,
+                "etcd_server_health_failures",
+                "The total number of failed health checks",
+            ),
+            last_results: register_metric(registry, IntGaugeVec::new(opts, &["type", "name"])),
+            checks: register_counters(
+                registry,
+                "etcd_server_healthchecks_total",
+                "The total number of each kind of healthcheck.",
+                &["type", "name", "status"],
+            ),
+        }
+    }
+
+    fn count(&self, kind: &str, name: &str, ok: bool) {
+        self.last_results.with_label_values(&[kind, name]).set(i64::from(ok));
+        self.checks.with_label_values(&[kind, name, if ok { "success" } else { "error" }]).inc();
+    }
 }
 
 /// Returns the values of a query parameter, which may be repeated.
@@ -55,21 +60,25 @@ fn parameters<'a>(request: &'a request::Parts, name: &'a str) -> impl Iterator<I
 }
 
 /// Responds to `/health`, which checks alarms, the leader and a read.
-pub(super) async fn health(services: &Arc<Services>, request: &request::Parts) -> Response<Bytes> {
+pub(super) async fn health(
+    node: &Node,
+    metrics: &HealthMetrics,
+    request: &request::Parts,
+) -> Response<Bytes> {
     let serializable = parameters(request, "serializable").any(|value| value == "true");
     let excluded: Vec<_> = parameters(request, "exclude").collect();
-    let reason = match alarm(services, &excluded) {
+    let reason = match alarm(node, &excluded) {
         Some(reason) => Some(reason),
-        None if !serializable && !services.node.has_leader() => Some("RAFT NO LEADER".to_owned()),
-        None => read(services, serializable).await.err().map(|text| format!("RANGE ERROR:{text}")),
+        None if !serializable && !node.has_leader() => Some("RAFT NO LEADER".to_owned()),
+        None => read(node, serializable).await.err().map(|text| format!("RANGE ERROR:{text}")),
     };
     match reason {
         None => {
-            SUCCESSES.inc();
+            metrics.successes.inc();
             typed_response(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#)
         }
         Some(reason) => {
-            FAILURES.inc();
+            metrics.failures.inc();
             let body = format!("{}\n", serde_json::json!({ "health": "false", "reason": reason }));
             tracing::warn!(output = body.trim_end(), "status-code" = 503, "/health error");
             text_response(StatusCode::SERVICE_UNAVAILABLE, body)
@@ -77,16 +86,16 @@ pub(super) async fn health(services: &Arc<Services>, request: &request::Parts) -
     }
 }
 
-fn alarm(services: &Services, excluded: &[&str]) -> Option<String> {
-    services.node.alarms().into_iter().find_map(|alarm| {
+fn alarm(node: &Node, excluded: &[&str]) -> Option<String> {
+    node.alarms().into_iter().find_map(|alarm| {
         let name = AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |kind| kind.as_str_name());
         (!excluded.contains(&name)).then(|| format!("ALARM {name}"))
     })
 }
 
-async fn read(services: &Services, serializable: bool) -> Result<(), Cow<'static, str>> {
+async fn read(node: &Node, serializable: bool) -> Result<(), Cow<'static, str>> {
     // gRPC clients get the same text.
-    services.node.probe_read(serializable).await.map_err(|failure| Status::from(failure).message)
+    node.probe_read(serializable).await.map_err(|failure| Status::from(failure).message)
 }
 
 /// A check of `/livez` or `/readyz`.
@@ -111,24 +120,22 @@ impl Check {
         }
     }
 
-    async fn run(self, services: &Services) -> Result<(), Cow<'static, str>> {
+    async fn run(self, node: &Node) -> Result<(), Cow<'static, str>> {
         match self {
             Self::DataCorruption => {
                 let corrupt = |alarm: &proto::etcdserverpb::AlarmMember| {
                     alarm.alarm == AlarmType::Corrupt as i32
                 };
-                if services.node.alarms().iter().any(corrupt) {
+                if node.alarms().iter().any(corrupt) {
                     return Err("alarm activated: CORRUPT".into());
                 }
                 Ok(())
             }
-            Self::SerializableRead => read(services, true).await,
-            Self::LinearizableRead => read(services, false).await,
-            Self::NonLearner if services.node.is_learner() => {
-                Err("not supported for learner".into())
-            }
+            Self::SerializableRead => read(node, true).await,
+            Self::LinearizableRead => read(node, false).await,
+            Self::NonLearner if node.is_learner() => Err("not supported for learner".into()),
             Self::NonLearner => Ok(()),
-            Self::RaftLog if services.node.has_lost_log() => {
+            Self::RaftLog if node.has_lost_log() => {
                 Err("this member has lost a part of its raft log and does not vote; `pintle ctl \
                  diagnose` tells whether it is safe to replace it"
                     .into())
@@ -178,7 +185,8 @@ impl Probe {
 
     pub(super) async fn answer(
         self,
-        services: &Arc<Services>,
+        node: &Node,
+        metrics: &HealthMetrics,
         request: &request::Parts,
     ) -> Response<Bytes> {
         let mut excluded: Vec<_> = if self.root {
@@ -194,8 +202,8 @@ impl Probe {
                 excluded.remove(at);
                 continue;
             }
-            let outcome = check.run(services).await;
-            self::count(self.kind, check.name(), outcome.is_ok());
+            let outcome = check.run(node).await;
+            metrics.count(self.kind, check.name(), outcome.is_ok());
             failed |= outcome.is_err();
             // Writing to a String cannot fail.
             let _ = match outcome {
@@ -218,9 +226,4 @@ impl Probe {
         }
         text_response(StatusCode::OK, if verbose { lines + "ok\n" } else { "ok\n".to_owned() })
     }
-}
-
-fn count(kind: &str, name: &str, ok: bool) {
-    CHECK.with_label_values(&[kind, name]).set(i64::from(ok));
-    CHECKS.with_label_values(&[kind, name, if ok { "success" } else { "error" }]).inc();
 }

@@ -1,7 +1,6 @@
 //! `/metrics`: all metrics in the text format of Prometheus.
 
 use std::io::{self, Write as _};
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -9,84 +8,82 @@ use flate2::write::GzEncoder;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use http::{HeaderValue, Response, StatusCode, request};
 use prometheus::proto::MetricFamily;
-use prometheus::{
-    Encoder as _, IntCounter, IntCounterVec, IntGauge, Opts, TextEncoder, register_int_counter_vec,
-    register_int_gauge,
-};
+use prometheus::{Encoder as _, IntCounter, IntGauge, Registry, TextEncoder};
 
-use super::{go_metrics, process_metrics};
+use super::go_metrics;
+use super::process_metrics::{self, ProcessMetrics};
 use crate::http_response::{text_response, typed_response};
-use crate::service::Services;
+use crate::metrics::{register_counters, register_metric};
 
 /// etcd's content type, whatever the client accepts.
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
-/// Metrics about `/metrics` itself.
-struct Scrapes {
+/// The page with the metrics of a registry.
+pub struct MetricsPage {
+    registry: Registry,
+    /// Whether it has substitutes for the metrics of Go's runtime.
+    go: bool,
+    process: ProcessMetrics,
     in_flight: IntGauge,
     succeeded: IntCounter,
     failed: IntCounter,
 }
 
-static SCRAPES: LazyLock<Scrapes> = LazyLock::new(|| {
-    let total: IntCounterVec = register_int_counter_vec!(
-        Opts::new(
+impl MetricsPage {
+    /// Adds the metrics of the process and of the page itself to a registry. With `go`, the page
+    /// also has the substitutes for those of Go's runtime.
+    pub fn new(registry: &Registry, go: bool) -> Self {
+        let total = register_counters(
+            registry,
             "promhttp_metric_handler_requests_total",
-            "Total number of scrapes by HTTP status code."
-        ),
-        &["code"]
-    )
-    .expect("the name is registered once");
-    // etcd shows all three codes from the start; 503 never occurs.
-    total.with_label_values(&["503"]);
-    Scrapes {
-        in_flight: register_int_gauge!(
+            "Total number of scrapes by HTTP status code.",
+            &["code"],
+        );
+        // etcd shows all three codes from the start; 503 never occurs.
+        total.with_label_values(&["503"]);
+        let in_flight = IntGauge::new(
             "promhttp_metric_handler_requests_in_flight",
-            "Current number of scrapes being served."
-        )
-        .expect("the name is registered once"),
-        succeeded: total.with_label_values(&["200"]),
-        failed: total.with_label_values(&["500"]),
-    }
-});
-
-pub(super) fn register() {
-    LazyLock::force(&SCRAPES);
-}
-
-pub(super) fn answer(services: &Services, request: &request::Parts) -> Response<Bytes> {
-    services.node.refresh_metrics();
-    page(request, services.limits.go_metrics)
-}
-
-/// Returns all metrics of this process; with `go`, also the substitutes for those of Go's runtime.
-pub fn page(request: &request::Parts, go: bool) -> Response<Bytes> {
-    SCRAPES.in_flight.inc();
-    process_metrics::refresh();
-    let encoded = encoded(go);
-    let wants_gzip = request.headers.get_all(ACCEPT_ENCODING).iter().any(accepts_gzip);
-    let answer = encoded.and_then(|body| if wants_gzip { compressed(&body) } else { Ok(body) });
-    SCRAPES.in_flight.dec();
-    match answer {
-        Ok(body) => {
-            SCRAPES.succeeded.inc();
-            let mut response = typed_response(StatusCode::OK, TEXT, body);
-            if wants_gzip {
-                let headers = response.headers_mut();
-                headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            }
-            response
+            "Current number of scrapes being served.",
+        );
+        Self {
+            registry: registry.clone(),
+            go,
+            process: ProcessMetrics::new(registry),
+            in_flight: register_metric(registry, in_flight),
+            succeeded: total.with_label_values(&["200"]),
+            failed: total.with_label_values(&["500"]),
         }
-        Err(failure) => {
-            SCRAPES.failed.inc();
-            text_response(StatusCode::INTERNAL_SERVER_ERROR, format!("{failure}\n"))
+    }
+
+    /// Responds to a request for the page.
+    pub fn answer(&self, request: &request::Parts) -> Response<Bytes> {
+        self.in_flight.inc();
+        process_metrics::refresh(&self.process);
+        let encoded = encoded(&self.registry, self.go);
+        let wants_gzip = request.headers.get_all(ACCEPT_ENCODING).iter().any(accepts_gzip);
+        let answer = encoded.and_then(|body| if wants_gzip { compressed(&body) } else { Ok(body) });
+        self.in_flight.dec();
+        match answer {
+            Ok(body) => {
+                self.succeeded.inc();
+                let mut response = typed_response(StatusCode::OK, TEXT, body);
+                if wants_gzip {
+                    let headers = response.headers_mut();
+                    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+                }
+                response
+            }
+            Err(failure) => {
+                self.failed.inc();
+                text_response(StatusCode::INTERNAL_SERVER_ERROR, format!("{failure}\n"))
+            }
         }
     }
 }
 
 /// Encodes all metrics, sorted by name.
-fn encoded(go: bool) -> io::Result<Vec<u8>> {
-    let families = prometheus::gather();
+fn encoded(registry: &Registry, go: bool) -> io::Result<Vec<u8>> {
+    let families = registry.gather();
     let encode = |families: &[MetricFamily], body: &mut Vec<u8>| {
         TextEncoder::new().encode(families, body).map_err(io::Error::other)
     };

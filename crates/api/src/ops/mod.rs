@@ -17,43 +17,73 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{ALLOW, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
+use node::Node;
+use prometheus::Registry;
 
 pub use access::Access;
-pub use metrics::page as metrics_page;
+use health::HealthMetrics;
+pub use metrics::MetricsPage;
 pub use pprof::answer as pprof_page;
 use routes::{Handler, Route};
 
 use crate::connection_info::ListenerKind;
+use crate::gateway::{self, GatewayHost};
 use crate::http_body::{HttpBody, Request};
-pub(crate) use crate::http_response::text_response;
-use crate::http_response::typed_response;
-use crate::service::Services;
+use crate::http_response::{text_response, typed_response};
+use crate::limits::Limits;
+use crate::v2::V2Api;
 
 const JSON: &str = "application/json";
 
-/// Makes the metrics of plain HTTP visible before the first request.
-pub(crate) fn register() {
-    health::register();
-    metrics::register();
+/// The options of the routes of a member, and the state of their handlers.
+pub(crate) struct Router {
+    node: Node,
+    access: Access,
+    has_pprof: bool,
+    has_v2: bool,
+    pub(crate) v2: V2Api,
+    metrics_page: MetricsPage,
+    health_metrics: HealthMetrics,
 }
 
-/// Responds to a request of plain HTTP.
+impl Router {
+    pub(crate) fn new(
+        node: Node,
+        limits: &Limits,
+        access: Access,
+        v2: V2Api,
+        registry: &Registry,
+    ) -> Self {
+        Self {
+            node,
+            access,
+            has_pprof: limits.pprof,
+            has_v2: limits.v2,
+            v2,
+            metrics_page: MetricsPage::new(registry, limits.go_metrics),
+            health_metrics: HealthMetrics::new(registry),
+        }
+    }
+}
+
+/// Responds to a request of plain HTTP. The JSON gateway calls the rpc table of `host`.
 pub(crate) async fn answer(
-    services: &Arc<Services>,
+    router: &Router,
+    host: &Arc<impl GatewayHost>,
     listener: ListenerKind,
     request: Request,
 ) -> Response<HttpBody> {
     if !matches!(listener, ListenerKind::Everything | ListenerKind::Http) {
-        let route = routes::find(services, listener, request.parts.uri.path());
-        return respond(services, route, request).await;
+        let route = routes::find(router, listener, request.parts.uri.path());
+        return respond(router, host, route, request).await;
     }
     let parts = &request.parts;
-    if let Some(refusal) = services.access.check_host(parts) {
+    if let Some(refusal) = router.access.check_host(parts) {
         return HttpBody::whole(refusal);
     }
     let origin = parts.headers.get(ORIGIN).cloned();
-    let route = routes::find(services, listener, parts.uri.path());
-    let lacks_slash = |path: &str| routes::lacks_slash(services, listener, path);
+    let route = routes::find(router, listener, parts.uri.path());
+    let lacks_slash = |path: &str| routes::lacks_slash(router, listener, path);
     let mut response = if parts.method == Method::OPTIONS {
         HttpBody::whole(Response::new(Bytes::new()))
     } else if route.is_none_or(Route::needs_canonical_path)
@@ -61,9 +91,9 @@ pub(crate) async fn answer(
     {
         HttpBody::whole(redirect::response(&parts.method, &location))
     } else {
-        respond(services, route, request).await
+        respond(router, host, route, request).await
     };
-    services.access.add_cors_headers(origin.as_ref(), response.headers_mut());
+    router.access.add_cors_headers(origin.as_ref(), response.headers_mut());
     sort_headers(response.headers_mut());
     response
 }
@@ -81,7 +111,8 @@ fn sort_headers(headers: &mut HeaderMap) {
 
 /// Calls the handler of the request's route.
 async fn respond(
-    services: &Arc<Services>,
+    router: &Router,
+    host: &Arc<impl GatewayHost>,
     route: Option<&Route>,
     request: Request,
 ) -> Response<HttpBody> {
@@ -91,8 +122,13 @@ async fn respond(
         return HttpBody::whole(method_not_allowed(route.methods));
     }
     match route.handler {
-        Handler::Immediate(handler) => HttpBody::whole(handler(services, parts)),
-        Handler::Async(handler) => handler(Arc::clone(services), request).await,
+        Handler::Immediate(handler) => HttpBody::whole(handler(router, parts)),
+        Handler::Async(handler) => handler(router, request).await,
+        Handler::JsonGateway => {
+            debug_assert!(gateway::is_gateway_path(parts.uri.path()), "the gateway has this path");
+            // Boxed, so that other requests do not need its memory.
+            Box::pin(gateway::answer(host, request)).await
+        }
     }
 }
 
@@ -105,14 +141,14 @@ fn method_not_allowed(allowed: &[Method]) -> Response<Bytes> {
     response
 }
 
-fn version(services: &Services, _: &request::Parts) -> Response<Bytes> {
+fn version(router: &Router, _: &request::Parts) -> Response<Bytes> {
     let unless_empty = |text: String, otherwise: &str| {
         if text.is_empty() { otherwise.to_owned() } else { text }
     };
     let body = serde_json::json!({
-        "etcdserver": services.node.server_version(),
-        "etcdcluster": unless_empty(services.node.cluster_version(), "not_decided"),
-        "storage": unless_empty(services.node.storage_version(), "unknown"),
+        "etcdserver": router.node.server_version(),
+        "etcdcluster": unless_empty(router.node.cluster_version(), "not_decided"),
+        "storage": unless_empty(router.node.storage_version(), "unknown"),
     });
     // Scripts compare the text, so the order of the keys must be etcd's.
     let body = format!(

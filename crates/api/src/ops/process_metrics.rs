@@ -1,11 +1,13 @@
 //! Metrics of the process: CPU, memory, file descriptors and network traffic.
 
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use prometheus::{Counter, Gauge, Opts, Registry};
+use prometheus::{Counter, Gauge, Registry};
+
+use crate::metrics::register_metric;
 
 /// Metrics that are read from `/proc` when they are requested.
-struct Process {
+pub(super) struct ProcessMetrics {
     cpu_seconds: Total,
     received_bytes: Total,
     sent_bytes: Total,
@@ -37,58 +39,53 @@ impl Total {
     }
 }
 
-fn registry() -> &'static Registry {
-    prometheus::default_registry()
+impl ProcessMetrics {
+    pub(super) fn new(registry: &Registry) -> Self {
+        let gauge = |name: &str, help: &str| register_metric(registry, Gauge::new(name, help));
+        let total = |name: &str, help: &str| Total {
+            counter: register_metric(registry, Counter::new(name, help)),
+            seen: Mutex::new(0.0),
+        };
+        Self {
+            cpu_seconds: total(
+                "process_cpu_seconds_total",
+                "Total user and system CPU time spent in seconds.",
+            ),
+            received_bytes: total(
+                "process_network_receive_bytes_total",
+                "Number of bytes received by the process over the network.",
+            ),
+            sent_bytes: total(
+                "process_network_transmit_bytes_total",
+                "Number of bytes sent by the process over the network.",
+            ),
+            start_time: gauge(
+                "process_start_time_seconds",
+                "Start time of the process since unix epoch in seconds.",
+            ),
+            open_fds: gauge("process_open_fds", "Number of open file descriptors."),
+            max_fds: gauge("process_max_fds", "Maximum number of open file descriptors."),
+            resident_bytes: gauge(
+                "process_resident_memory_bytes",
+                "Resident memory size in bytes.",
+            ),
+            virtual_bytes: gauge("process_virtual_memory_bytes", "Virtual memory size in bytes."),
+            virtual_max_bytes: gauge(
+                "process_virtual_memory_max_bytes",
+                "Maximum amount of virtual memory available in bytes.",
+            ),
+            fd_used: gauge("os_fd_used", "The number of used file descriptors."),
+            fd_limit: gauge("os_fd_limit", "The file descriptor limit."),
+        }
+    }
 }
-
-fn gauge(name: &str, help: &str) -> Gauge {
-    let gauge = Gauge::with_opts(Opts::new(name, help)).expect("the name is well formed");
-    registry().register(Box::new(gauge.clone())).expect("the name is registered once");
-    gauge
-}
-
-fn total(name: &str, help: &str) -> Total {
-    let counter = Counter::with_opts(Opts::new(name, help)).expect("the name is well formed");
-    registry().register(Box::new(counter.clone())).expect("the name is registered once");
-    Total { counter, seen: Mutex::new(0.0) }
-}
-
-static PROCESS: LazyLock<Process> = LazyLock::new(|| Process {
-    cpu_seconds: total(
-        "process_cpu_seconds_total",
-        "Total user and system CPU time spent in seconds.",
-    ),
-    received_bytes: total(
-        "process_network_receive_bytes_total",
-        "Number of bytes received by the process over the network.",
-    ),
-    sent_bytes: total(
-        "process_network_transmit_bytes_total",
-        "Number of bytes sent by the process over the network.",
-    ),
-    start_time: gauge(
-        "process_start_time_seconds",
-        "Start time of the process since unix epoch in seconds.",
-    ),
-    open_fds: gauge("process_open_fds", "Number of open file descriptors."),
-    max_fds: gauge("process_max_fds", "Maximum number of open file descriptors."),
-    resident_bytes: gauge("process_resident_memory_bytes", "Resident memory size in bytes."),
-    virtual_bytes: gauge("process_virtual_memory_bytes", "Virtual memory size in bytes."),
-    virtual_max_bytes: gauge(
-        "process_virtual_memory_max_bytes",
-        "Maximum amount of virtual memory available in bytes.",
-    ),
-    fd_used: gauge("os_fd_used", "The number of used file descriptors."),
-    fd_limit: gauge("os_fd_limit", "The file descriptor limit."),
-});
 
 /// Linux counts CPU time in hundredths of a second for user space, whatever the kernel's tick.
 const TICKS_PER_SECOND: f64 = 100.0;
 const PAGE_BYTES: f64 = 4096.0;
 
 /// Updates all values. A value that cannot be read stays as it was.
-pub(super) fn refresh() {
-    let process = &*PROCESS;
+pub(super) fn refresh(process: &ProcessMetrics) {
     if let Ok(stat) = std::fs::read_to_string("/proc/self/stat") {
         read_stat(process, &stat);
     }
@@ -142,7 +139,7 @@ fn memory_of(status: &str) -> Memory {
     }
 }
 
-fn read_stat(process: &Process, stat: &str) {
+fn read_stat(process: &ProcessMetrics, stat: &str) {
     // The second field is a name in parentheses, which may contain spaces.
     let fields: Vec<f64> = stat
         .rsplit(')')

@@ -1,16 +1,12 @@
 //! The table of HTTP routes.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Method, Response, request};
 
-use super::{debug_vars, health, metrics, not_found, pprof, version};
+use super::{Router, debug_vars, health, not_found, pprof, version};
 use crate::connection_info::ListenerKind;
-use crate::gateway;
 use crate::http_body::{HttpBody, Request};
-use crate::rpc::BoxFuture;
-use crate::service::Services;
 use crate::v2;
 
 /// A row of the table.
@@ -21,7 +17,7 @@ pub(super) struct Route {
     listeners: &'static [ListenerKind],
     pub(super) handler: Handler,
     /// Whether the options of this member enable the route.
-    is_enabled: fn(&Services) -> bool,
+    is_enabled: fn(&Router) -> bool,
 }
 
 /// The paths of a route.
@@ -40,12 +36,14 @@ enum PathPattern {
 /// The function that responds to a request.
 pub(super) enum Handler {
     /// Responds without waiting.
-    Immediate(fn(&Services, &request::Parts) -> Response<Bytes>),
+    Immediate(fn(&Router, &request::Parts) -> Response<Bytes>),
     /// Waits for the member or for the body of the request.
-    Async(fn(Arc<Services>, Request) -> BoxFuture<Response<HttpBody>>),
+    Async(fn(&Router, Request) -> BoxFuture<'_, Response<HttpBody>>),
+    /// Calls the rpc table.
+    JsonGateway,
 }
 
-use Handler::{Async, Immediate};
+use Handler::{Async, Immediate, JsonGateway};
 use PathPattern::{Exact, Prefix, Raw, Subtree};
 
 const ANY: &[Method] = &[];
@@ -58,13 +56,13 @@ const ALL: &[ListenerKind] = &[ListenerKind::Everything, ListenerKind::Http, Lis
 
 /// All routes. The first one that matches is used.
 static ROUTES: &[Route] = &[
-    route(Subtree("/v3/"), ANY, CLIENT, JSON_GATEWAY).enabled_if(has_gateway),
-    route(Prefix("/v3beta/"), ANY, CLIENT, JSON_GATEWAY).enabled_if(has_gateway),
+    route(Subtree("/v3/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
+    route(Prefix("/v3beta/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
     route(Raw("/v2/"), ANY, CLIENT, V2).enabled_if(has_v2),
     route(Exact("/version"), GET, CLIENT, Immediate(version)),
-    route(Exact("/debug/vars"), GET, CLIENT, Immediate(debug_vars::answer)),
+    route(Exact("/debug/vars"), GET, CLIENT, Immediate(variables)),
     route(Prefix("/debug/pprof/"), ANY, CLIENT, Immediate(profile)).enabled_if(has_pprof),
-    route(Exact("/metrics"), ANY, ALL, Immediate(metrics::answer)),
+    route(Exact("/metrics"), ANY, ALL, Immediate(metrics)),
     route(Exact("/health"), GET, ALL, HEALTH),
     route(Exact("/livez"), GET, ALL, PROBE),
     route(Exact("/livez/serializable_read"), GET, ALL, PROBE),
@@ -76,10 +74,9 @@ static ROUTES: &[Route] = &[
     route(Exact("/readyz/raft_log"), GET, ALL, PROBE),
 ];
 
-const JSON_GATEWAY: Handler = Async(|services, request| Box::pin(json_gateway(services, request)));
-const V2: Handler = Async(|services, request| Box::pin(v2::answer(services, request)));
-const HEALTH: Handler = Async(|services, request| Box::pin(health_check(services, request)));
-const PROBE: Handler = Async(|services, request| Box::pin(probe(services, request)));
+const V2: Handler = Async(|router, request| Box::pin(v2::answer(&router.v2, request)));
+const HEALTH: Handler = Async(|router, request| Box::pin(health_check(router, request)));
+const PROBE: Handler = Async(|router, request| Box::pin(probe(router, request)));
 
 const fn route(
     path: PathPattern,
@@ -91,7 +88,7 @@ const fn route(
 }
 
 impl Route {
-    const fn enabled_if(self, is_enabled: fn(&Services) -> bool) -> Self {
+    const fn enabled_if(self, is_enabled: fn(&Router) -> bool) -> Self {
         Self { is_enabled, ..self }
     }
 
@@ -116,58 +113,58 @@ impl PathPattern {
 }
 
 /// Returns the routes that a listener of this member serves.
-fn served(services: &Services, listener: ListenerKind) -> impl Iterator<Item = &'static Route> {
+fn served(router: &Router, listener: ListenerKind) -> impl Iterator<Item = &'static Route> {
     ROUTES
         .iter()
-        .filter(move |route| route.listeners.contains(&listener) && (route.is_enabled)(services))
+        .filter(move |route| route.listeners.contains(&listener) && (route.is_enabled)(router))
 }
 
 /// Returns the route of a path.
-pub(super) fn find(
-    services: &Services,
-    listener: ListenerKind,
-    path: &str,
-) -> Option<&'static Route> {
-    served(services, listener).find(|route| route.path.matches(path))
+pub(super) fn find(router: &Router, listener: ListenerKind, path: &str) -> Option<&'static Route> {
+    served(router, listener).find(|route| route.path.matches(path))
 }
 
 /// Returns whether a path is that of a subtree without the slash at its end.
-pub(super) fn lacks_slash(services: &Services, listener: ListenerKind, path: &str) -> bool {
-    served(services, listener).any(|route| match route.path {
+pub(super) fn lacks_slash(router: &Router, listener: ListenerKind, path: &str) -> bool {
+    served(router, listener).any(|route| match route.path {
         Subtree(subtree) => subtree.strip_suffix('/') == Some(path),
         Exact(_) | Prefix(_) | Raw(_) => false,
     })
 }
 
-fn has_gateway(services: &Services) -> bool {
-    services.access.gateway
+fn has_gateway(router: &Router) -> bool {
+    router.access.gateway
 }
 
-fn has_v2(services: &Services) -> bool {
-    services.limits.v2
+fn has_v2(router: &Router) -> bool {
+    router.has_v2
 }
 
-fn has_pprof(services: &Services) -> bool {
-    services.limits.pprof
+fn has_pprof(router: &Router) -> bool {
+    router.has_pprof
 }
 
-async fn json_gateway(services: Arc<Services>, request: Request) -> Response<HttpBody> {
-    debug_assert!(gateway::is_gateway_path(request.parts.uri.path()), "the gateway has this path");
-    gateway::answer(&services, request).await
+fn metrics(router: &Router, request: &request::Parts) -> Response<Bytes> {
+    router.node.refresh_metrics();
+    router.metrics_page.answer(request)
 }
 
-async fn health_check(services: Arc<Services>, request: Request) -> Response<HttpBody> {
-    HttpBody::whole(health::health(&services, &request.parts).await)
+fn variables(router: &Router, _: &request::Parts) -> Response<Bytes> {
+    debug_vars::answer(&router.node)
 }
 
-async fn probe(services: Arc<Services>, request: Request) -> Response<HttpBody> {
+async fn health_check(router: &Router, request: Request) -> Response<HttpBody> {
+    HttpBody::whole(health::health(&router.node, &router.health_metrics, &request.parts).await)
+}
+
+async fn probe(router: &Router, request: Request) -> Response<HttpBody> {
     HttpBody::whole(match health::Probe::of(request.parts.uri.path()) {
-        Some(probe) => probe.answer(&services, &request.parts).await,
+        Some(probe) => probe.answer(&router.node, &router.health_metrics, &request.parts).await,
         None => not_found(),
     })
 }
 
-fn profile(_: &Services, request: &request::Parts) -> Response<Bytes> {
+fn profile(_: &Router, request: &request::Parts) -> Response<Bytes> {
     let name = request.uri.path().strip_prefix("/debug/pprof/").unwrap_or_default();
     pprof::answer(name, request.uri.query().unwrap_or_default()).unwrap_or_else(not_found)
 }

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use super::Pipeline;
 use crate::rpc::Caller;
-use crate::service::Services;
 
 /// Returns the caller's user name; `None` without an audit log, which alone needs it here.
-/// [`Services::authorize`] and the handlers authenticate the caller for themselves.
-pub(super) async fn authenticate(services: &Services, caller: &Caller) -> Option<Arc<str>> {
-    if services.audit.get().is_some() { services.username_of(caller).await } else { None }
+/// The step `authorize` and the handlers authenticate the caller for themselves.
+pub(super) async fn authenticate(pipeline: &Pipeline, caller: &Caller) -> Option<Arc<str>> {
+    if pipeline.audit.get().is_some() {
+        pipeline.authorizer.username_of(caller).await
+    } else {
+        None
+    }
 }

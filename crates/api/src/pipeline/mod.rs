@@ -1,7 +1,7 @@
-//! The steps around the handler of each call. The rpc table wraps all handlers in a [`Pipeline`],
-//! so gRPC and the JSON gateway share it.
+//! The steps around the handler of each call. The rpc table wraps all handlers in them, so gRPC
+//! and the JSON gateway share them.
 //!
-//! [`Pipeline::unary`] and [`Pipeline::stream`] are the list of the steps. Each step is in the file
+//! [`Call::unary`] and [`Call::stream`] are the list of the steps. Each step is in the file
 //! with its name; `authorize` is in `auth`, the handlers are in `service`.
 
 mod audit;
@@ -11,59 +11,67 @@ mod time;
 mod trace;
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
-use prometheus::Histogram;
+use node::Node;
 
+use crate::audit::AuditSlot;
+use crate::auth::Authorizer;
 use crate::rpc::{Caller, Replies, Requests};
-use crate::service::Services;
 use crate::status::Status;
+use crate::trace::Tracer;
 use crate::unary_reply::UnaryReply;
 
-pub(crate) use audit::{AuditedUser, RunningCall};
 use authenticate::authenticate;
-pub(crate) use time::show_histogram;
+pub(crate) use time::CallDurations;
 
-/// The steps around the handler of one call of the rpc table.
+/// The state of the steps, which all calls of a member share.
 pub(crate) struct Pipeline {
-    /// The full service name, as in `etcdserverpb.KV`.
-    service: &'static str,
-    method: &'static str,
-    /// The value of the metric label `grpc_type`.
-    kind: &'static str,
-    /// The histogram of the call's duration, once the first call was timed.
-    duration: OnceLock<Histogram>,
+    /// The source of the wall clock time.
+    pub(crate) node: Node,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) audit: AuditSlot,
+    /// Set if calls are traced.
+    pub(crate) tracer: OnceLock<Arc<Tracer>>,
+    /// `None` unless `--metrics=extensive` is set.
+    pub(crate) durations: Option<CallDurations>,
+    /// Slower unary calls are logged.
+    pub(crate) warning_unary_duration: Duration,
 }
 
-impl Pipeline {
-    pub(crate) const fn new(
-        service: &'static str,
-        method: &'static str,
-        kind: &'static str,
-    ) -> Self {
-        Self { service, method, kind, duration: OnceLock::new() }
-    }
+/// A call of the rpc table.
+pub(crate) struct Call {
+    /// The full service name, as in `etcdserverpb.KV`.
+    pub(crate) service: &'static str,
+    pub(crate) method: &'static str,
+    /// Its position in the table.
+    pub(crate) row: usize,
+}
 
+impl Call {
     /// Runs a call with one request and one response. If the client gives up, the future is
     /// dropped, and the steps that have begun end with that.
-    pub(crate) async fn unary<F, R>(
+    pub(crate) async fn unary<H: AsRef<Pipeline>, F, R>(
         &'static self,
-        services: Arc<Services>,
+        host: Arc<H>,
         caller: Caller,
         request: Bytes,
-        handler: impl FnOnce(Arc<Services>, Caller, Bytes) -> F,
+        handler: impl FnOnce(Arc<H>, Caller, Bytes) -> F,
     ) -> Result<UnaryReply, Status>
     where
         F: Future<Output = Result<R, Status>>,
         R: Into<UnaryReply>,
     {
-        let _timer = time::start(self, &services);
-        let (caller, span) = trace::begin(self, &services, caller);
-        let user = authenticate(&services, &caller).await;
-        let audit = audit::begin(self, &services, &caller, user, Some(&request));
-        let stats = request_stats::begin(self, &services, &caller, &request);
-        let outcome = match services.authorize(&caller, self.service, self.method).await {
-            Ok(()) => handler(services, caller, request).await.map(Into::into),
+        let pipeline = H::as_ref(&host);
+        let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
+        let (caller, span) = trace::begin(self, pipeline, caller);
+        let user = authenticate(pipeline, &caller).await;
+        let audit = audit::begin(self, pipeline, &caller, user, Some(&request));
+        let stats = request_stats::begin(self, pipeline, &caller, &request);
+        let outcome = match pipeline.authorizer.authorize(&caller, self.service, self.method).await
+        {
+            Ok(()) => handler(Arc::clone(&host), caller, request).await.map(Into::into),
             Err(status) => Err(status),
         };
         trace::end(span, &outcome);
@@ -73,23 +81,25 @@ impl Pipeline {
     }
 
     /// Runs a call with a stream of requests or responses.
-    pub(crate) async fn stream<F>(
+    pub(crate) async fn stream<H: AsRef<Pipeline>, F>(
         &'static self,
-        services: Arc<Services>,
+        host: Arc<H>,
         caller: Caller,
         requests: Box<dyn Requests>,
         replies: Box<dyn Replies>,
-        handler: impl FnOnce(Arc<Services>, Caller, Box<dyn Requests>, Box<dyn Replies>) -> F,
+        handler: impl FnOnce(Arc<H>, Caller, Box<dyn Requests>, Box<dyn Replies>) -> F,
     ) -> Result<(), Status>
     where
         F: Future<Output = Result<(), Status>>,
     {
-        let _timer = time::start(self, &services);
-        let (caller, span) = trace::begin(self, &services, caller);
-        let user = authenticate(&services, &caller).await;
-        let audit = audit::begin(self, &services, &caller, user, None);
-        let outcome = match services.authorize(&caller, self.service, self.method).await {
-            Ok(()) => handler(services, caller, requests, replies).await,
+        let pipeline = H::as_ref(&host);
+        let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
+        let (caller, span) = trace::begin(self, pipeline, caller);
+        let user = authenticate(pipeline, &caller).await;
+        let audit = audit::begin(self, pipeline, &caller, user, None);
+        let outcome = match pipeline.authorizer.authorize(&caller, self.service, self.method).await
+        {
+            Ok(()) => handler(Arc::clone(&host), caller, requests, replies).await,
             Err(status) => Err(status),
         };
         trace::end(span, &outcome);

@@ -1,7 +1,6 @@
 //! The log line `request stats` of slow unary calls; at log level debug, of all unary calls.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,16 +12,15 @@ use proto::etcdserverpb::{
 };
 use tokio::time::Instant;
 
-use super::Pipeline;
+use super::{Call, Pipeline};
 use crate::rpc::Caller;
-use crate::service::Services;
 use crate::status::Status;
 use crate::unary_reply::UnaryReply;
 
 /// A running unary call that is logged when this is dropped, if it was slow.
-pub(super) struct RunningCall {
-    call: &'static Pipeline,
-    services: Arc<Services>,
+pub(super) struct RunningCall<'a> {
+    call: &'static Call,
+    pipeline: &'a Pipeline,
     remote: Option<SocketAddr>,
     request: Bytes,
     /// The response without the rows of a large range; `None` if the call failed or the client
@@ -33,15 +31,15 @@ pub(super) struct RunningCall {
 }
 
 /// Begins to measure a call.
-pub(super) fn begin(
-    call: &'static Pipeline,
-    services: &Arc<Services>,
+pub(super) fn begin<'a>(
+    call: &'static Call,
+    pipeline: &'a Pipeline,
     caller: &Caller,
     request: &Bytes,
-) -> RunningCall {
+) -> RunningCall<'a> {
     RunningCall {
         call,
-        services: Arc::clone(services),
+        pipeline,
         remote: caller.remote,
         request: request.clone(),
         response: None,
@@ -50,16 +48,16 @@ pub(super) fn begin(
 }
 
 /// Logs a call that has an outcome, if it was slow.
-pub(super) fn end(mut running: RunningCall, outcome: &Result<UnaryReply, Status>) {
+pub(super) fn end(mut running: RunningCall<'_>, outcome: &Result<UnaryReply, Status>) {
     if let Ok(reply) = outcome {
         running.response = Some((reply.without_large_rows().clone(), reply.message_len()));
     }
 }
 
-impl Drop for RunningCall {
+impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
         let took = self.begun.elapsed();
-        let slow = took > self.services.limits.warning_unary_duration;
+        let slow = took > self.pipeline.warning_unary_duration;
         if slow || tracing::enabled!(tracing::Level::DEBUG) {
             self.log(took, slow);
         }
@@ -93,9 +91,9 @@ macro_rules! log_line {
     };
 }
 
-impl RunningCall {
+impl RunningCall<'_> {
     fn log(&self, took: Duration, slow: bool) {
-        let start = std::time::UNIX_EPOCH + self.services.node.wall_clock().saturating_sub(took);
+        let start = std::time::UNIX_EPOCH + self.pipeline.node.wall_clock().saturating_sub(took);
         let remote = self
             .remote
             .map_or_else(|| "No remote client info.".to_owned(), |remote| remote.to_string());
@@ -112,7 +110,7 @@ impl RunningCall {
 }
 
 /// Summarizes a call; `response` is with its length.
-fn summarize(call: &Pipeline, request: &Bytes, response: Option<(&Bytes, usize)>) -> Summary {
+fn summarize(call: &Call, request: &Bytes, response: Option<(&Bytes, usize)>) -> Summary {
     let (response, response_len) = response.unzip();
     let of_kv = call.service == "etcdserverpb.KV";
     let known = match call.method {
@@ -181,7 +179,7 @@ mod tests {
     /// The numbers are those of etcd 3.7.1 for the same requests.
     #[test]
     fn requests_are_logged_without_values() {
-        static PUT: Pipeline = Pipeline::new("etcdserverpb.KV", "Put", "unary");
+        static PUT: Call = Call { service: "etcdserverpb.KV", method: "Put", row: 0 };
         let put = PutRequest { key: "a".into(), value: "x\"y".into(), ..Default::default() };
         let expected = Summary {
             request_count: 1,
@@ -195,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_txn_is_logged_with_the_branch_it_took() {
-        static TXN: Pipeline = Pipeline::new("etcdserverpb.KV", "Txn", "unary");
+        static TXN: Call = Call { service: "etcdserverpb.KV", method: "Txn", row: 0 };
         let range = RangeRequest { key: "b".into(), ..Default::default() };
         let delete =
             DeleteRangeRequest { key: "c".into(), range_end: "d".into(), ..Default::default() };
@@ -213,7 +211,7 @@ mod tests {
 
     #[test]
     fn other_calls_are_logged_by_name_only() {
-        static GRANT: Pipeline = Pipeline::new("etcdserverpb.Lease", "LeaseGrant", "unary");
+        static GRANT: Call = Call { service: "etcdserverpb.Lease", method: "LeaseGrant", row: 0 };
         let found = summarize(&GRANT, &Bytes::new(), Some((&Bytes::from("abc"), 3)));
         assert_eq!((found.request_size, found.response_size), (-1, -1));
         assert_eq!(found.content, "");

@@ -1,35 +1,41 @@
 //! The histogram of call durations, with `--metrics=extensive`.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
-use prometheus::{HistogramOpts, HistogramTimer, HistogramVec, register_histogram_vec};
+use prometheus::{Histogram, HistogramOpts, HistogramTimer, HistogramVec, Registry};
 
-use super::Pipeline;
-use crate::service::Services;
+use crate::metrics::register_metric;
+use crate::rpc::{Row, has_initial_metrics};
 
-static HANDLING: LazyLock<HistogramVec> = LazyLock::new(|| {
-    let opts = HistogramOpts::new(
-        "grpc_server_handling_seconds",
-        "Histogram of response latency (seconds) of gRPC that had been application-level handled \
-         by the server.",
-    );
-    register_histogram_vec!(opts, &["grpc_type", "grpc_service", "grpc_method"])
-        .expect("the name is registered once")
-});
-
-/// Makes the histogram of a method visible before its first call.
-pub(crate) fn show_histogram(kind: &str, service: &str, method: &str) {
-    HANDLING.with_label_values(&[kind, service, method]);
+/// The histograms of all calls.
+pub(crate) struct CallDurations {
+    family: HistogramVec,
+    /// Labels and histogram of each row of the rpc table.
+    rows: Vec<([&'static str; 3], OnceLock<Histogram>)>,
 }
 
-/// Returns a timer that observes the call's duration when it is dropped; `None` unless
-/// `--metrics=extensive` is set.
-pub(super) fn start(call: &Pipeline, services: &Services) -> Option<HistogramTimer> {
-    if !services.limits.extensive_metrics {
-        return None;
+impl CallDurations {
+    pub(crate) fn new<H>(rows: &[Row<H>], registry: &Registry) -> Self {
+        let opts = HistogramOpts::new(
+            "grpc_server_handling_seconds",
+            "Histogram of response latency (seconds) of gRPC that had been application-level \
+             handled by the server.",
+        );
+        let family = HistogramVec::new(opts, &["grpc_type", "grpc_service", "grpc_method"]);
+        let family = register_metric(registry, family);
+        let rows = rows.iter().map(|&(service, method, kind)| {
+            let labels = [kind.label(), service, method];
+            if has_initial_metrics(service) {
+                family.with_label_values(&labels);
+            }
+            (labels, OnceLock::new())
+        });
+        Self { rows: rows.collect(), family }
     }
-    let duration = call
-        .duration
-        .get_or_init(|| HANDLING.with_label_values(&[call.kind, call.service, call.method]));
-    Some(duration.start_timer())
+
+    /// Returns a timer that observes the duration of a call when it is dropped.
+    pub(super) fn start(&self, row: usize) -> HistogramTimer {
+        let (labels, histogram) = &self.rows[row];
+        histogram.get_or_init(|| self.family.with_label_values(labels)).start_timer()
+    }
 }

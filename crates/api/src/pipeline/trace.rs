@@ -2,22 +2,21 @@
 
 use std::sync::Arc;
 
-use super::Pipeline;
+use super::{Call, Pipeline};
 use crate::rpc::Caller;
-use crate::service::Services;
 use crate::status::Status;
 use crate::trace::Span;
 
 /// Begins the span of a call, and adds it to the caller.
 pub(super) fn begin(
-    call: &Pipeline,
-    services: &Services,
+    call: &Call,
+    pipeline: &Pipeline,
     mut caller: Caller,
 ) -> (Caller, Option<Arc<Span>>) {
-    if let Some(tracer) = services.tracer.get() {
+    if let Some(tracer) = pipeline.tracer.get() {
         let name = || format!("{}/{}", call.service, call.method);
         caller.span =
-            tracer.begin(name, caller.trace.as_deref(), caller.local, services.node.wall_clock());
+            tracer.begin(name, caller.trace.as_deref(), caller.local, pipeline.node.wall_clock());
     }
     let span = caller.span.clone();
     (caller, span)

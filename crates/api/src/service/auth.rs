@@ -54,7 +54,7 @@ pub(super) async fn status(
     let auth_status = Some(Box::new(decode::<pb::AuthStatusRequest>(request)?));
     let proposal = InternalRaftRequest { auth_status, ..Default::default() };
     let node = &services.node;
-    let (reply, revision) = match services.propose(&caller, proposal).await {
+    let (reply, revision) = match services.authorizer.propose(&caller, proposal).await {
         Err(node::Error::OlderMembers { .. }) => {
             node.read_barrier().await?;
             let (enabled, revision) = (node.is_auth_enabled(), node.auth().revision());

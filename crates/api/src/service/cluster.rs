@@ -28,7 +28,7 @@ pub(super) async fn member_list(
     if request.linearizable {
         services.node.read_barrier().await?;
     }
-    services.require_user(&caller).await?;
+    services.authorizer.require_user(&caller).await?;
     let members = services.node.members();
     Ok(encode(&MemberListResponse { header: header(&services), members }))
 }
@@ -40,7 +40,7 @@ pub(super) async fn member_add(
 ) -> Result<Bytes, Status> {
     let request: MemberAddRequest = decode(request)?;
     let urls = peer_urls(&request.peer_urls).ok_or(error::MEMBER_BAD_URLS)?;
-    services.require_admin(&caller).await?;
+    services.authorizer.require_admin(&caller).await?;
     let (member, members) = services.node.add_member(&urls, request.is_learner).await?;
     let header = header(&services);
     Ok(encode(&MemberAddResponse { header, member: Some(member), members }))
@@ -60,7 +60,7 @@ pub(super) async fn member_remove(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: MemberRemoveRequest = decode(request)?;
-    services.require_admin(&caller).await?;
+    services.authorizer.require_admin(&caller).await?;
     let members = services.node.remove_member(request.id).await?;
     Ok(encode(&MemberRemoveResponse { header: header(&services), members }))
 }
@@ -71,7 +71,7 @@ pub(super) async fn member_update(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: MemberUpdateRequest = decode(request)?;
-    services.require_admin(&caller).await?;
+    services.authorizer.require_admin(&caller).await?;
     let members = services.node.update_member(request.id, &request.peer_urls).await?;
     Ok(encode(&MemberUpdateResponse { header: header(&services), members }))
 }
@@ -82,7 +82,7 @@ pub(super) async fn member_promote(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: MemberPromoteRequest = decode(request)?;
-    services.require_admin(&caller).await?;
+    services.authorizer.require_admin(&caller).await?;
     let token = caller.credentials.token.or(caller.credentials.authorization);
     let members = services.node.promote_member(request.id, token).await?;
     Ok(encode(&MemberPromoteResponse { header: header(&services), members }))

@@ -6,65 +6,105 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use node::Node;
+use prometheus::Registry;
 use tokio::sync::watch::Sender;
 
 use super::{Services, health, rpc_table};
-use crate::audit::Audit;
-use crate::auth::Auth;
+use crate::audit::{Audit, AuditSlot};
+use crate::auth::{Auth, Authorizer};
 use crate::connection_info::ListenerKind;
+use crate::error;
+use crate::gateway::GatewayHost;
 use crate::host::Host;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::{Keepalive, Limits};
-use crate::ops::Access;
-use crate::rpc::{BoxFuture, Caller, Kind, Rpc, Table};
+use crate::metrics::{ClientMetrics, WatchMetrics};
+use crate::ops::{self, Access, Router};
+use crate::pipeline::{CallDurations, Pipeline};
+use crate::rpc::{BoxFuture, Caller, Kind, Row, Rpc, Table};
 use crate::status::Status;
 use crate::trace::Tracer;
-use crate::v2::EventLines;
-use crate::{error, metrics, ops, pipeline, rpc};
+use crate::v2::V2Api;
 
 impl Services {
-    /// Creates the services of a member.
+    /// Creates the services of a member, and adds their metrics to its registry. Panics if the
+    /// member already has services.
     pub fn new(node: Node, limits: Limits, access: Access, auth: Auth) -> Arc<Self> {
-        ops::register();
-        metrics::register();
-        let rows = rpc_table::rows();
-        if limits.extensive_metrics {
-            rows.iter().filter(|(service, ..)| rpc::has_initial_metrics(service)).for_each(
-                |(service, method, kind)| pipeline::show_histogram(kind.label(), service, method),
-            );
-        }
-        let stop = Sender::new(false);
-        let serving = Sender::new(true);
-        let (audit, tracer) = (OnceLock::new(), OnceLock::new());
-        let table = Table::new(rows);
-        let v2_event_lines = EventLines::default();
+        let registry = node.metrics_registry().clone();
+        Self::with_rows(node, limits, access, auth, rpc_table::rows(), &registry)
+    }
+
+    pub(crate) fn with_rows(
+        node: Node,
+        limits: Limits,
+        access: Access,
+        auth: Auth,
+        rows: Vec<Row<Self>>,
+        registry: &Registry,
+    ) -> Arc<Self> {
+        let (auth, audit, stop) = (Arc::new(auth), AuditSlot::default(), Sender::new(false));
+        let authorizer = Arc::new(Authorizer::new(node.clone(), Arc::clone(&auth)));
+        let v2 = V2Api::new(node.clone(), Arc::clone(&auth), Arc::clone(&audit), stop.subscribe());
+        let router = Router::new(node.clone(), &limits, access, v2, registry);
+        let pipeline = Pipeline {
+            node: node.clone(),
+            authorizer: Arc::clone(&authorizer),
+            audit,
+            tracer: OnceLock::new(),
+            durations: limits.extensive_metrics.then(|| CallDurations::new(&rows, registry)),
+            warning_unary_duration: limits.warning_unary_duration,
+        };
+        let table = Table::new(rows, registry);
+        table.metrics.show_bytes();
         Arc::new(Self {
             node,
             table,
             limits,
-            access,
             auth,
-            audit,
-            tracer,
-            v2_event_lines,
-            serving,
+            authorizer,
+            pipeline,
+            router,
+            client_metrics: ClientMetrics::new(registry),
+            watch_metrics: WatchMetrics::new(registry),
+            serving: Sender::new(true),
             stop,
         })
     }
 
     /// Sets the audit log for all calls from now on. It cannot be replaced.
     pub fn audit(&self, audit: Audit) {
-        let _ = self.audit.set(audit);
+        let _ = self.pipeline.audit.set(audit);
     }
 
     /// Sets the tracer for all calls from now on. It cannot be replaced.
     pub fn trace(&self, tracer: Arc<Tracer>) {
-        let _ = self.tracer.set(tracer);
+        let _ = self.pipeline.tracer.set(tracer);
     }
 
     /// Has the gRPC health service report that the member is ready.
     pub fn announce(&self) {
         health::announce_serving(self);
+    }
+
+    /// Refuses a token, forwarded by another member, whose user may not change the membership.
+    pub async fn require_admin_token(&self, token: Option<Bytes>) -> Result<(), node::Error> {
+        self.authorizer.require_admin_token(token).await
+    }
+}
+
+impl AsRef<Pipeline> for Services {
+    fn as_ref(&self) -> &Pipeline {
+        &self.pipeline
+    }
+}
+
+impl GatewayHost for Services {
+    fn encode_blocking(
+        &self,
+        encode: impl FnOnce() -> Result<Bytes, Status> + Send + 'static,
+    ) -> BoxFuture<Result<Bytes, Status>> {
+        let node = self.node.clone();
+        Box::pin(async move { node.run_blocking(encode).await? })
     }
 }
 
@@ -99,7 +139,7 @@ impl Host for Services {
             return Err(error::NOT_FOR_LEARNERS);
         }
         let label = if matches!(rpc.kind, Kind::Unary(_)) { "unary" } else { "stream" };
-        metrics::count_client(label, caller.api_version.as_deref());
+        self.client_metrics.count(label, caller.api_version.as_deref());
         if caller.require_leader && !self.node.had_leader_recently() {
             return Err(error::NO_LEADER);
         }
@@ -123,6 +163,47 @@ impl Host for Services {
         listener_kind: ListenerKind,
         request: Request,
     ) -> BoxFuture<Response<HttpBody>> {
-        Box::pin(async move { ops::answer(&self, listener_kind, request).await })
+        Box::pin(async move { ops::answer(&self.router, &self, listener_kind, request).await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::{BodyExt as _, Full};
+
+    use super::*;
+    use crate::auth::TestMember;
+
+    async fn send(member: &TestMember, method: &str, path: &str) -> String {
+        let request = http::Request::builder().method(method).uri(path).body(());
+        let (parts, ()) = request.expect("a valid request").into_parts();
+        let body = Full::new(Bytes::from("{}")).map_err(|never| match never {}).boxed_unsync();
+        let request = Request::new(parts, body, None);
+        let response = Arc::clone(&member.services).answer(ListenerKind::Http, request).await;
+        let body = response.into_body().collect().await.expect("it cannot fail").to_bytes();
+        String::from_utf8_lossy(&body).into_owned()
+    }
+
+    #[tokio::test]
+    async fn each_member_has_its_own_metrics() {
+        let members = [(TestMember::new().await, 1), (TestMember::new().await, 2)];
+        for (member, calls) in members {
+            for _ in 0..calls {
+                send(&member, "GET", "/health").await;
+                send(&member, "POST", "/v3/maintenance/status").await;
+            }
+            let page = send(&member, "GET", "/metrics").await;
+            for start in [
+                "etcd_server_health_success",
+                "etcd_server_client_requests_total",
+                "grpc_server_started_total{grpc_method=\"Status\"",
+                "grpc_server_handling_seconds_count{grpc_method=\"Status\"",
+            ] {
+                let line = page.lines().find(|line| line.starts_with(start)).expect(start);
+                assert!(line.ends_with(&format!(" {calls}")), "{line}");
+            }
+            assert_eq!(Arc::strong_count(&member.services), 1, "no call holds the services");
+            member.stop();
+        }
     }
 }

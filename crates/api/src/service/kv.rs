@@ -35,11 +35,11 @@ pub(super) async fn range(
     let caller = caller.with_child_span("range", || trace::range_attributes(&request, false));
     let mut permitted = None;
     let permit = async {
-        permitted = services.permit(&caller, read_permission(&request)).await?;
+        permitted = services.authorizer.permit(&caller, read_permission(&request)).await?;
         Ok(())
     };
     let RangeRead { reply: rows, remaining } = services.node.read_range(&request, permit).await?;
-    services.check_auth_revision(permitted)?;
+    services.authorizer.check_auth_revision(permitted)?;
     let header = range_header(&services, &rows);
     if let Some(remaining) = remaining {
         let reply = UnaryReply::of_large_range(header, rows, remaining);
@@ -98,10 +98,10 @@ pub(super) async fn range_stream(
     if !request.serializable {
         services.node.read_barrier().await?;
     }
-    let permitted = services.permit(&caller, read_permission(&request)).await?;
+    let permitted = services.authorizer.permit(&caller, read_permission(&request)).await?;
     if request.sort_target != SortTarget::Key as i32 {
         send_sorted_range(&services, &request, &mut *replies).await?;
-        return services.check_auth_revision(permitted);
+        return services.authorizer.check_auth_revision(permitted);
     }
     let limit = request.limit.max(0);
     let mut sent = 0;
@@ -121,7 +121,7 @@ pub(super) async fn range_stream(
             rows.count = total;
             let message = reply::range(header, &rows);
             rpc::send(&mut *replies, wrap_in_stream_response(&message)).await?;
-            return services.check_auth_revision(permitted);
+            return services.authorizer.check_auth_revision(permitted);
         }
         let last = rows.kvs.last().and_then(|kv| mvcc::KvFields::parse(kv).ok());
         request.key = last.map(|kv| next_key(kv.key)).unwrap_or_default();
@@ -228,11 +228,11 @@ pub(super) async fn txn(
     }
     let mut permitted = None;
     let permit = async {
-        permitted = services.permit(&caller, RequiredPermission::Txn(&request)).await?;
+        permitted = services.authorizer.permit(&caller, RequiredPermission::Txn(&request)).await?;
         Ok(())
     };
     let reply = Reply::Txn(services.node.read_txn(&request, permit).await?);
-    services.check_auth_revision(permitted)?;
+    services.authorizer.check_auth_revision(permitted)?;
     let header = services.node.header();
     encode_reply(&services.node, reply::rows_len(&reply), move || reply::encode(header, &reply))
         .await
@@ -263,7 +263,7 @@ pub(super) async fn propose(
     caller: &Caller,
     request: InternalRaftRequest,
 ) -> Result<Bytes, Status> {
-    let (reply, revision) = services.propose(caller, request).await?;
+    let (reply, revision) = services.authorizer.propose(caller, request).await?;
     let header = ResponseHeader { revision, ..services.node.header() };
     encode_reply(&services.node, reply::rows_len(&reply), move || reply::encode(header, &reply))
         .await

@@ -33,7 +33,7 @@ pub(super) async fn grant(
     let caller = caller.with_child_span("lease_grant", || {
         vec![trace::number("id", request.id), trace::number("ttl", request.ttl)]
     });
-    services.require_user(&caller).await?;
+    services.authorizer.require_user(&caller).await?;
     let proposal = InternalRaftRequest { lease_grant: Some(request), ..Default::default() };
     kv::propose(&services, &caller, proposal).await
 }
@@ -75,7 +75,10 @@ async fn renew(
     let LeaseKeepAliveRequest { id } = decode_received(request?)?;
     // Read first, since the revision must not be newer than the state that the renewal saw.
     let header = Some(services.node.header());
-    services.permit_authenticated(caller, RequiredPermission::WriteLeaseKeys(LeaseId(id))).await?;
+    services
+        .authorizer
+        .permit_authenticated(caller, RequiredPermission::WriteLeaseKeys(LeaseId(id)))
+        .await?;
     let span = caller.span.as_ref();
     let _span = span.map(|span| span.child("lease_renew", vec![trace::number("id", id)]));
     let ttl = services.node.renew_lease(id).await?.unwrap_or(0);
@@ -91,12 +94,15 @@ pub(super) async fn time_to_live(
     let header = Some(services.node.header());
     let permitted = match request.keys {
         true => {
-            services.permit(&caller, RequiredPermission::ReadLeaseKeys(LeaseId(request.id))).await?
+            services
+                .authorizer
+                .permit(&caller, RequiredPermission::ReadLeaseKeys(LeaseId(request.id)))
+                .await?
         }
         false => None,
     };
     let lease = services.node.lease_time_to_live(request.id, request.keys).await?;
-    services.check_auth_revision(permitted)?;
+    services.authorizer.check_auth_revision(permitted)?;
     let Some(lease) = lease else {
         let expired =
             LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() };
@@ -117,7 +123,7 @@ pub(super) async fn leases(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let LeaseLeasesRequest {} = decode(request)?;
-    services.permit(&caller, RequiredPermission::ReadAllLeaseKeys).await?;
+    services.authorizer.permit(&caller, RequiredPermission::ReadAllLeaseKeys).await?;
     let leases = services.node.leases().into_iter().map(|id| LeaseStatus { id }).collect();
     Ok(encode(&LeaseLeasesResponse { header: Some(services.node.header()), leases }))
 }

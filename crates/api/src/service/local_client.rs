@@ -91,7 +91,8 @@ impl LocalClient {
         start_revision: i64,
     ) -> Result<KeyWatcher, Status> {
         let services = Arc::clone(&self.services);
-        let permitted = services.permit_watch(&self.caller, key.clone(), range_end.clone());
+        let permitted =
+            services.authorizer.permit_watch(&self.caller, key.clone(), range_end.clone());
         let permission = permitted.await.map_err(client_error)?;
         let mut stream = services.node.watch_hub().open_stream();
         let filters = WatchFilters::default();
@@ -121,7 +122,7 @@ impl KeyWatcher {
                 WatchNext::Batch(batch) => match &batch.content {
                     WatchContent::Events(_) => {
                         let permission = self.permission.as_mut();
-                        self.services.recheck_watch(permission).map_err(client_error)?;
+                        self.services.authorizer.recheck_watch(permission).map_err(client_error)?;
                         return Ok(batch);
                     }
                     WatchContent::Progress => {}

@@ -30,8 +30,8 @@ pub(super) async fn alarm(
 ) -> Result<Bytes, Status> {
     let request: AlarmRequest = decode(request)?;
     match request.action == AlarmAction::Get as i32 {
-        true => services.require_user(&caller).await?,
-        false => services.require_admin(&caller).await?,
+        true => services.authorizer.require_user(&caller).await?,
+        false => services.authorizer.require_admin(&caller).await?,
     }
     let proposal = InternalRaftRequest { alarm: Some(request), ..Default::default() };
     kv::propose(&services, &caller, proposal).await

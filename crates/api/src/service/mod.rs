@@ -17,36 +17,34 @@ mod queued_key;
 mod rpc_table;
 mod watch;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use node::Node;
 use proto::Message;
 use tokio::sync::watch::Sender;
 
-use crate::audit::Audit;
-use crate::auth::Auth;
+use crate::auth::{Auth, Authorizer};
 use crate::limits::Limits;
-use crate::ops::Access;
+use crate::metrics::{ClientMetrics, WatchMetrics};
+use crate::ops::Router;
+use crate::pipeline::Pipeline;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
-use crate::trace::Tracer;
-use crate::v2::EventLines;
 
 /// The state that all calls of a member share.
 pub struct Services {
     pub(crate) node: Node,
     pub(crate) table: Table<Self>,
     pub(crate) limits: Limits,
-    pub(crate) access: Access,
-    pub(crate) auth: Auth,
-    /// Set if there is an audit log.
-    pub(crate) audit: OnceLock<Audit>,
-    /// Set if calls are traced.
-    pub(crate) tracer: OnceLock<Arc<Tracer>>,
-    pub(crate) v2_event_lines: EventLines,
+    auth: Arc<Auth>,
+    authorizer: Arc<Authorizer>,
+    pipeline: Pipeline,
+    pub(crate) router: Router,
+    client_metrics: ClientMetrics,
+    watch_metrics: WatchMetrics,
     /// The status that the gRPC health service reports.
-    pub(crate) serving: Sender<bool>,
+    serving: Sender<bool>,
     /// Set when the member stops.
     pub(crate) stop: Sender<bool>,
 }

@@ -1,34 +1,42 @@
 //! The rpc table of a member.
 
 use super::{Services, auth, cluster, election, health, kv, lease, lock, maintenance, watch};
-use crate::pipeline::Pipeline;
-use crate::rpc::Kind;
+use crate::pipeline::Call;
+use crate::rpc::{Kind, Row};
 
 /// The row of a call with one request and one reply.
 macro_rules! unary {
-    ($service:expr, $method:literal, $handler:path) => {
+    ($row:expr, $service:expr, $method:literal, $handler:path) => {
         ($service, $method, {
-            static PIPELINE: Pipeline = Pipeline::new($service, $method, "unary");
+            const CALL: &Call = &Call { service: $service, method: $method, row: $row };
             Kind::Unary(|services, caller, request| {
-                Box::pin(PIPELINE.unary(services, caller, request, $handler))
+                Box::pin(CALL.unary(services, caller, request, $handler))
             })
         })
     };
 }
 /// The row of a stream.
 macro_rules! streaming {
-    ($kind:ident, $label:literal, $service:expr, $method:literal, $handler:path) => {
+    ($row:expr, $kind:ident, $service:expr, $method:literal, $handler:path) => {
         ($service, $method, {
-            static PIPELINE: Pipeline = Pipeline::new($service, $method, $label);
+            const CALL: &Call = &Call { service: $service, method: $method, row: $row };
             Kind::$kind(|services, caller, requests, replies| {
-                Box::pin(PIPELINE.stream(services, caller, requests, replies, $handler))
+                Box::pin(CALL.stream(services, caller, requests, replies, $handler))
             })
         })
     };
 }
+/// A vector of rows. It passes the position of each row to its macro, as the first argument.
+macro_rules! numbered {
+    (@ $row:expr, [$($done:expr,)*]) => { vec![$($done),*] };
+    (@ $row:expr, [$($done:expr,)*] $next:ident!($($arguments:tt)*), $($rest:tt)*) => {
+        numbered!(@ $row + 1, [$($done,)* $next!($row, $($arguments)*),] $($rest)*)
+    };
+    ($($rows:tt)*) => { numbered!(@ 0, [] $($rows)*) };
+}
 
 /// Returns service, method and handler of each call.
-pub(super) fn rows() -> Vec<(&'static str, &'static str, Kind<Services>)> {
+pub(super) fn rows() -> Vec<Row<Services>> {
     const KV: &str = "etcdserverpb.KV";
     const WATCH: &str = "etcdserverpb.Watch";
     const LEASE: &str = "etcdserverpb.Lease";
@@ -38,17 +46,17 @@ pub(super) fn rows() -> Vec<(&'static str, &'static str, Kind<Services>)> {
     const HEALTH: &str = "grpc.health.v1.Health";
     const LOCK: &str = "v3lockpb.Lock";
     const ELECTION: &str = "v3electionpb.Election";
-    vec![
+    numbered![
         unary!(KV, "Range", kv::range),
-        streaming!(ServerStream, "server_stream", KV, "RangeStream", kv::range_stream),
+        streaming!(ServerStream, KV, "RangeStream", kv::range_stream),
         unary!(KV, "Put", kv::put),
         unary!(KV, "DeleteRange", kv::delete_range),
         unary!(KV, "Txn", kv::txn),
         unary!(KV, "Compact", kv::compact),
-        streaming!(Bidi, "bidi_stream", WATCH, "Watch", watch::watch),
+        streaming!(Bidi, WATCH, "Watch", watch::watch),
         unary!(LEASE, "LeaseGrant", lease::grant),
         unary!(LEASE, "LeaseRevoke", lease::revoke),
-        streaming!(Bidi, "bidi_stream", LEASE, "LeaseKeepAlive", lease::keep_alive),
+        streaming!(Bidi, LEASE, "LeaseKeepAlive", lease::keep_alive),
         unary!(LEASE, "LeaseTimeToLive", lease::time_to_live),
         unary!(LEASE, "LeaseLeases", lease::leases),
         unary!(CLUSTER, "MemberAdd", cluster::member_add),
@@ -61,7 +69,7 @@ pub(super) fn rows() -> Vec<(&'static str, &'static str, Kind<Services>)> {
         unary!(MAINTENANCE, "Defragment", maintenance::defragment),
         unary!(MAINTENANCE, "Hash", maintenance::hash),
         unary!(MAINTENANCE, "HashKV", maintenance::hash_kv),
-        streaming!(ServerStream, "server_stream", MAINTENANCE, "Snapshot", maintenance::snapshot),
+        streaming!(ServerStream, MAINTENANCE, "Snapshot", maintenance::snapshot),
         unary!(MAINTENANCE, "MoveLeader", maintenance::move_leader),
         unary!(MAINTENANCE, "Downgrade", maintenance::downgrade),
         unary!(AUTH, "AuthEnable", auth::enable),
@@ -83,13 +91,13 @@ pub(super) fn rows() -> Vec<(&'static str, &'static str, Kind<Services>)> {
         unary!(AUTH, "RoleRevokePermission", auth::role_revoke_permission),
         unary!(HEALTH, "Check", health::check),
         unary!(HEALTH, "List", health::list),
-        streaming!(ServerStream, "server_stream", HEALTH, "Watch", health::watch),
+        streaming!(ServerStream, HEALTH, "Watch", health::watch),
         unary!(LOCK, "Lock", lock::lock),
         unary!(LOCK, "Unlock", lock::unlock),
         unary!(ELECTION, "Campaign", election::campaign),
         unary!(ELECTION, "Proclaim", election::proclaim),
         unary!(ELECTION, "Leader", election::leader),
-        streaming!(ServerStream, "server_stream", ELECTION, "Observe", election::observe),
+        streaming!(ServerStream, ELECTION, "Observe", election::observe),
         unary!(ELECTION, "Resign", election::resign),
     ]
 }

@@ -19,10 +19,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::{Services, decode_received};
 use crate::auth::WatchPermission;
 use crate::encode::Encoder;
+use crate::error;
+use crate::metrics::WatchMetrics;
 use crate::rpc::{self, Caller, Replies, Requests};
 use crate::status::{Code, Status};
 use crate::trace::{self, Span};
-use crate::{error, metrics};
 
 use response::field;
 
@@ -65,7 +66,7 @@ pub(super) async fn watch(
             sent_bytes = 0;
             tokio::task::yield_now().await;
         }
-        duration_kind.observe(started.elapsed());
+        duration_kind.observe(&session.services.watch_metrics, started.elapsed());
     }
 }
 
@@ -101,16 +102,16 @@ impl DurationKind {
         }
     }
 
-    fn observe(self, duration: Duration) {
+    fn observe(self, metrics: &WatchMetrics, duration: Duration) {
         let seconds = duration.as_secs_f64();
         match self {
-            Self::Request => metrics::WATCH_CONTROL.observe(seconds),
-            Self::Progress => metrics::WATCH_PROGRESS.observe(seconds),
+            Self::Request => metrics.control.observe(seconds),
+            Self::Progress => metrics.progress.observe(seconds),
             Self::Events(count) => {
-                metrics::WATCH_SEND.observe(seconds);
+                metrics.send.observe(seconds);
                 if count > 0 {
-                    metrics::WATCH_SEND_EVENT.observe(seconds / count as f64);
-                    metrics::EVENTS.inc_by(count as u64);
+                    metrics.send_event.observe(seconds / count as f64);
+                    metrics.events.inc_by(count as u64);
                 }
             }
             Self::NotMeasured => {}
@@ -188,7 +189,8 @@ impl WatchSession {
             return Ok(None);
         }
         let key = if create.key.is_empty() { Bytes::from_static(&[0]) } else { create.key.clone() };
-        let permitted = self.services.permit_watch(&self.caller, key, create.range_end.clone());
+        let permitted =
+            self.services.authorizer.permit_watch(&self.caller, key, create.range_end.clone());
         permitted.await.map_err(cancel_reason)
     }
 
@@ -239,7 +241,7 @@ impl WatchSession {
         let WatchContent::Events(_) = &batch.content else { return Ok(true) };
         let permission = self.permissions.get_mut(&batch.watch_id);
         let has_user = permission.is_some();
-        match self.services.recheck_watch(permission) {
+        match self.services.authorizer.recheck_watch(permission) {
             Ok(()) => Ok(true),
             Err(_) if !has_user => Err(error::AUTH_WAS_ENABLED),
             Err(failure) => {

@@ -1,18 +1,14 @@
 //! The line of a request in the audit log, if there is one. That of a watch is written when the
 //! watch begins.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use http::Response;
 use net::unescape_valid;
 use serde_json::Value;
 
-use super::is_below;
-use crate::audit::V2_KEYS;
+use super::{V2Api, is_below};
+use crate::audit::{AuditedUser, RunningCall, V2_KEYS};
 use crate::http_body::{HttpBody, Request};
-use crate::pipeline::{AuditedUser, RunningCall};
-use crate::service::Services;
 use crate::status::{Code, Status};
 
 /// Paths with their names in the audit log.
@@ -28,8 +24,8 @@ const SERVICES: &[(&str, &str)] = &[
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
 /// Begins a request; `None` without an audit log, or if the API has no such request.
-pub(super) fn begin(services: &Arc<Services>, request: &mut Request) -> Option<RunningCall> {
-    services.audit.get()?;
+pub(super) fn begin<'a>(api: &'a V2Api, request: &mut Request) -> Option<RunningCall<'a>> {
+    let audit = api.audit.get()?;
     let path = unescape_valid(request.parts.uri.path());
     let path = String::from_utf8_lossy(&path);
     let (prefix, service) = SERVICES.iter().find(|(prefix, _)| is_below(&path, prefix))?;
@@ -39,11 +35,11 @@ pub(super) fn begin(services: &Arc<Services>, request: &mut Request) -> Option<R
     let user = AuditedUser::default();
     request.parts.extensions.insert(user.clone());
     let name = Some(Bytes::copy_from_slice(name.as_bytes()));
-    Some(RunningCall::new(services, service, method, request.peer, user, name))
+    Some(RunningCall::new(audit, &api.node, service, method, request.peer, user, name))
 }
 
 /// Writes the line of a request that has a response.
-pub(super) fn end(running: Option<RunningCall>, response: &Response<HttpBody>) {
+pub(super) fn end(running: Option<RunningCall<'_>>, response: &Response<HttpBody>) {
     if let Some(running) = running {
         running.end(outcome(response));
     }

@@ -6,46 +6,37 @@ use node::Node;
 use proto::etcdserverpb;
 use v2store::auth::{self, Call, Reply, Step};
 
-use super::client;
 use super::response::{add_header, read_body, status_code};
+use super::{V2Api, client};
 use crate::http_body::Request;
-use crate::service::Services;
 use crate::status::Status;
 
 /// Maximum size of a body, which is that of etcd's forms. etcd has no limit here.
 const MAX_BODY_BYTES: usize = v2store::MAX_FORM_LEN;
 
 /// Responds to a call. `path` is the decoded path after `/v2`.
-pub(super) async fn answer(
-    services: &Services,
-    path: &str,
-    mut request: Request,
-) -> Response<Bytes> {
+pub(super) async fn answer(api: &V2Api, path: &str, mut request: Request) -> Response<Bytes> {
     let body = read_body(&mut request.body, MAX_BODY_BYTES).await.unwrap_or_default();
     let path = path.strip_prefix("/auth").unwrap_or_default();
     let call = Call { method: request.parts.method.as_str(), path, body: &body };
-    let reply = run(services, &request.parts, call).await;
-    to_response(&services.node, reply.unwrap_or_else(|_| Reply::internal_error()))
+    let reply = run(api, &request.parts, call).await;
+    to_response(&api.node, reply.unwrap_or_else(|_| Reply::internal_error()))
 }
 
-async fn run(
-    services: &Services,
-    request: &request::Parts,
-    call: Call<'_>,
-) -> Result<Reply, Status> {
-    let node = &services.node;
+async fn run(api: &V2Api, request: &request::Parts, call: Call<'_>) -> Result<Reply, Status> {
+    let node = &api.node;
     if matches!(call.method, "PUT" | "DELETE") {
         node.read_barrier().await?;
     }
     let reader = node.v2_reader();
-    let client = client::authenticate(services, &reader, request).await?;
+    let client = client::authenticate(&api.auth, &reader, request).await?;
     let mut step = auth::run(&reader, &client, call);
     drop(reader);
     loop {
         step = match step {
             Step::Reply(reply) => return Ok(reply),
             Step::HashPassword(new) => {
-                let hash = services.auth.passwords.hash_as_text(new.password().to_owned()).await?;
+                let hash = api.auth.passwords.hash_as_text(new.password().to_owned()).await?;
                 new.next(hash)
             }
             Step::Propose(proposal) => {

@@ -7,9 +7,9 @@ use proto::json::{Alphabet, decode_base64};
 use v2store::Reader;
 use v2store::auth::{self, Authentication, Client, Credentials};
 
+use crate::audit::AuditedUser;
+use crate::auth::Auth;
 use crate::connection_info::ConnectionInfo;
-use crate::pipeline::AuditedUser;
-use crate::service::Services;
 use crate::status::Status;
 
 const SCHEME: &str = "Basic ";
@@ -17,11 +17,11 @@ const SCHEME: &str = "Basic ";
 /// Finds the client of a request by its user name and password, or by its certificate, also for the
 /// audit log. Fails only if the member is too busy to check a password.
 pub(super) async fn authenticate(
-    services: &Services,
+    auth: &Auth,
     reader: &Reader,
     request: &request::Parts,
 ) -> Result<Client, Status> {
-    let client = find_client(services, reader, request).await?;
+    let client = find_client(auth, reader, request).await?;
     if let (Client::User(user), Some(audited)) = (&client, request.extensions.get::<AuditedUser>())
     {
         audited.set(user.name());
@@ -30,7 +30,7 @@ pub(super) async fn authenticate(
 }
 
 async fn find_client(
-    services: &Services,
+    auth: &Auth,
     reader: &Reader,
     request: &request::Parts,
 ) -> Result<Client, Status> {
@@ -38,7 +38,7 @@ async fn find_client(
     let basic = header.and_then(parse_basic);
     let info = request.extensions.get::<ConnectionInfo>();
     let common_name = info.and_then(|info| info.common_name.as_deref());
-    let common_name = common_name.filter(|_| services.auth.client_cert_auth);
+    let common_name = common_name.filter(|_| auth.client_cert_auth);
     let credentials = match (&basic, header.unwrap_or_default()) {
         (Some((name, _)), _) => Credentials::Basic(name),
         (None, b"") => Credentials::CommonNames(common_name.as_slice()),
@@ -51,7 +51,7 @@ async fn find_client(
     let password = basic.map(|(_, password)| password).unwrap_or_default();
     let hash = Bytes::copy_from_slice(check.hash().as_bytes());
     // The hash has a random part. So there is no need for a revision that changes with it.
-    let is_right = services.auth.passwords.verify(check.user_name(), hash, 0, &password).await?;
+    let is_right = auth.passwords.verify(check.user_name(), hash, 0, &password).await?;
     Ok(check.finish(is_right))
 }
 

@@ -13,29 +13,26 @@ use v2store::{
     Operation, RejectedRequest, WatchRequest,
 };
 
-use super::client;
 use super::response::{self, read_body};
 use super::watch::WatchBody;
+use super::{V2Api, client};
 use crate::error;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::BoxFuture;
-use crate::service::Services;
 use crate::status::Status;
 
 /// Maximum number of children in a directory that is encoded at once.
 const SMALL_DIRECTORY: usize = 200;
-/// Permits to encode large directories. Each keeps a core busy, which other connections need too.
-static LARGE_READS: Semaphore = Semaphore::const_new(4);
 
 /// Responds to a request for keys.
-pub(super) async fn answer(services: Arc<Services>, mut request: Request) -> Response<HttpBody> {
-    let node = &services.node;
+pub(super) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBody> {
+    let node = &api.node;
     let keys = match parse(node, &mut request).await {
         Ok(keys) => keys,
         Err(rejected) => return whole(node.v2_member_state().reply_to_rejected(&rejected)),
     };
     let Request { parts, client_gone, .. } = request;
-    match run(&services, keys, &parts, client_gone).await {
+    match run(api, keys, &parts, client_gone).await {
         Ok(response) => response,
         Err(error) => whole(node.v2_member_state().reply_to_error(&error)),
     }
@@ -58,13 +55,13 @@ async fn parse(node: &Node, request: &mut Request) -> Result<KeysRequest, Reject
 }
 
 async fn run(
-    services: &Arc<Services>,
+    api: &V2Api,
     keys: KeysRequest,
     parts: &request::Parts,
     client_gone: Option<BoxFuture<()>>,
 ) -> Result<Response<HttpBody>, Error> {
-    check_access(services, &keys, parts).await?;
-    let node = &services.node;
+    check_access(api, &keys, parts).await?;
+    let node = &api.node;
     let reply = match keys.operation {
         Operation::Watch { is_stream, wait_index } => {
             let watcher = node.watch_v2(WatchRequest {
@@ -75,7 +72,12 @@ async fn run(
             })?;
             let reply = node.v2_member_state().reply_to_watch(watcher.start_index());
             let head = response::head(&reply);
-            let body = WatchBody::new(Arc::clone(services), watcher, client_gone);
+            let body = WatchBody::new(
+                Arc::clone(&api.event_lines),
+                api.stop.clone(),
+                watcher,
+                client_gone,
+            );
             return Ok(head.map(|()| HttpBody::Stream(body.boxed_unsync())));
         }
         Operation::Replicated(write) if write.method() != "QGET" => {
@@ -88,7 +90,8 @@ async fn run(
                 node.read_barrier().await.map_err(internal_error)?;
             }
             let found = node.v2_reader().get(&keys.path, keys.is_recursive, node.v2_time());
-            reply_to_read(node.v2_member_state(), found, keys.is_recursive).await?
+            reply_to_read(node.v2_member_state(), found, keys.is_recursive, &api.large_reads)
+                .await?
         }
     };
     Ok(whole(reply))
@@ -99,6 +102,7 @@ async fn reply_to_read(
     member: MemberState,
     found: Result<Found, Error>,
     is_recursive: bool,
+    permits: &Arc<Semaphore>,
 ) -> Result<KeysReply, Error> {
     let max_children = if is_recursive { 0 } else { SMALL_DIRECTORY };
     let is_small = |found: &Found| found.children().nth(max_children).is_none();
@@ -106,7 +110,7 @@ async fn reply_to_read(
         return Ok(member.reply_to_read(&found));
     }
     let stopped = || with_text_of(&error::STOPPED);
-    let permit = LARGE_READS.acquire().await.map_err(|_| stopped())?;
+    let permit = Arc::clone(permits).acquire_owned().await.map_err(|_| stopped())?;
     let encode = move || {
         let _permit = permit;
         member.reply_to_read(&found)
@@ -115,12 +119,12 @@ async fn reply_to_read(
 }
 
 async fn check_access(
-    services: &Services,
+    api: &V2Api,
     keys: &KeysRequest,
     request: &request::Parts,
 ) -> Result<(), Error> {
-    let reader = services.node.v2_reader();
-    let client = client::authenticate(services, &reader, request).await;
+    let reader = api.node.v2_reader();
+    let client = client::authenticate(&api.auth, &reader, request).await;
     let client = client.map_err(|status| with_text_of(&status))?;
     let is_write = !matches!(request.method.as_str(), "GET" | "HEAD");
     let key = KeyRequest { key: &keys.key, is_write, is_recursive: keys.is_recursive };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use net::Url;
-use node::{Error, Rejected};
+use node::{Error, Node, Rejected};
 use proto::etcdserverpb::Member;
 use proto::json::{Escaping, Scanner, write_json_string};
 use serde_json::Value;
@@ -16,7 +16,6 @@ use super::error_response::{JSON, json_error, method_not_allowed};
 use super::response::read_body;
 use crate::http_body::Request;
 use crate::http_response::{text_response, typed_response};
-use crate::service::Services;
 
 const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 
@@ -24,11 +23,7 @@ const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 const REQUEST_TYPE: &str = r#"struct { PeerURLs []string "json:\"peerURLs\"" }"#;
 
 /// Responds to a request.
-pub(super) async fn answer(
-    services: &Services,
-    client: &Client,
-    request: Request,
-) -> Response<Bytes> {
+pub(super) async fn answer(node: &Node, client: &Client, request: Request) -> Response<Bytes> {
     let method = request.parts.method.clone();
     if !matches!(method, Method::GET | Method::POST | Method::DELETE | Method::PUT) {
         return method_not_allowed("GET,POST,DELETE,PUT");
@@ -41,19 +36,19 @@ pub(super) async fn answer(
     let name = path.strip_prefix("/v2/members").unwrap_or_default();
     let name = name.strip_prefix('/').unwrap_or(name);
     let mut response = match method {
-        Method::GET => read(services, name),
-        Method::POST => add(services, request).await.unwrap_or_else(|refused| refused),
-        _ => change(services, name, request).await.unwrap_or_else(|refused| refused),
+        Method::GET => read(node, name),
+        Method::POST => add(node, request).await.unwrap_or_else(|refused| refused),
+        _ => change(node, name, request).await.unwrap_or_else(|refused| refused),
     };
-    let cluster_id = format!("{:x}", services.node.v2_member_state().cluster_id);
+    let cluster_id = format!("{:x}", node.v2_member_state().cluster_id);
     if let Ok(cluster_id) = HeaderValue::from_str(&cluster_id) {
         response.headers_mut().insert(CLUSTER_ID, cluster_id);
     }
     response
 }
 
-fn read(services: &Services, name: &str) -> Response<Bytes> {
-    let members = services.node.members();
+fn read(node: &Node, name: &str) -> Response<Bytes> {
+    let members = node.members();
     match name {
         "" => {
             let members: Vec<String> = members.iter().map(member_json).collect();
@@ -61,7 +56,7 @@ fn read(services: &Services, name: &str) -> Response<Bytes> {
             typed_response(StatusCode::OK, JSON, body)
         }
         "leader" => {
-            let leader = services.node.status().leader;
+            let leader = node.status().leader;
             match members.iter().find(|member| member.id == leader) {
                 Some(leader) => {
                     typed_response(StatusCode::OK, JSON, format!("{}\n", member_json(leader)))
@@ -73,9 +68,9 @@ fn read(services: &Services, name: &str) -> Response<Bytes> {
     }
 }
 
-async fn add(services: &Services, request: Request) -> Result<Response<Bytes>, Response<Bytes>> {
+async fn add(node: &Node, request: Request) -> Result<Response<Bytes>, Response<Bytes>> {
     let urls = read_peer_urls(request).await?;
-    let added = run(services, services.node.add_member(&urls, false)).await;
+    let added = run(node, node.add_member(&urls, false)).await;
     let (member, _) = added.map_err(|error| match error {
         Error::Rejected(Rejected::MemberIdExists) => {
             json_error(StatusCode::CONFLICT, "membership: ID exists")
@@ -88,7 +83,7 @@ async fn add(services: &Services, request: Request) -> Result<Response<Bytes>, R
 
 /// Removes a member, or changes its peer URLs.
 async fn change(
-    services: &Services,
+    node: &Node,
     name: &str,
     request: Request,
 ) -> Result<Response<Bytes>, Response<Bytes>> {
@@ -98,7 +93,7 @@ async fn change(
     let id = parse_id(name).ok_or_else(|| no_such_member(name))?;
     let id_text = format!("{id:x}");
     let changed = if request.parts.method == Method::DELETE {
-        run(services, services.node.remove_member(id)).await.map_err(|error| match error {
+        run(node, node.remove_member(id)).await.map_err(|error| match error {
             Error::Rejected(Rejected::MemberIdRemoved) => {
                 let text = format!("Member permanently removed: {id_text}");
                 json_error(StatusCode::GONE, &text)
@@ -107,7 +102,7 @@ async fn change(
         })
     } else {
         let urls = read_peer_urls(request).await?;
-        let updated = run(services, services.node.update_member(id, &urls)).await;
+        let updated = run(node, node.update_member(id, &urls)).await;
         updated.map_err(|error| change_error(&error, &id_text))
     };
     changed.map(|_| {
@@ -119,14 +114,11 @@ async fn change(
 
 /// Runs a change of the members within the time limit of requests. If the v3 API has
 /// authentication, it is refused: users of the v2 API have no rights there.
-async fn run<T>(
-    services: &Services,
-    change: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    if services.node.is_auth_enabled() {
+async fn run<T>(node: &Node, change: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    if node.is_auth_enabled() {
         return Err(Error::Rejected(Rejected::UserEmpty));
     }
-    services.node.within_request_timeout(change).await
+    node.within_request_timeout(change).await
 }
 
 fn change_error(error: &Error, id: &str) -> Response<Bytes> {

@@ -28,24 +28,47 @@ use std::sync::Arc;
 
 use http::{Response, StatusCode};
 use net::unescape_valid;
+use node::Node;
+use tokio::sync::Semaphore;
+use tokio::sync::watch::Receiver;
 use v2store::auth::Reply;
 use v2store::{HttpRequest, KeysRequest, RejectedRequest};
 
+use crate::audit::AuditSlot;
+use crate::auth::Auth;
 use crate::http_body::{HttpBody, Request};
 use crate::http_response::text_response;
-use crate::service::Services;
-pub(crate) use watch::EventLines;
+use watch::EventLines;
+
+/// The state that the v2 requests of a member share.
+pub(crate) struct V2Api {
+    node: Node,
+    auth: Arc<Auth>,
+    audit: AuditSlot,
+    /// Set when the member stops.
+    stop: Receiver<bool>,
+    event_lines: Arc<EventLines>,
+    /// Permits to encode large directories. Each keeps a core busy, which other connections need.
+    large_reads: Arc<Semaphore>,
+}
+
+impl V2Api {
+    pub(crate) fn new(node: Node, auth: Arc<Auth>, audit: AuditSlot, stop: Receiver<bool>) -> Self {
+        let large_reads = Arc::new(Semaphore::new(4));
+        Self { node, auth, audit, stop, event_lines: Arc::default(), large_reads }
+    }
+}
 
 /// Responds to a request below `/v2/`.
-pub(crate) async fn answer(services: Arc<Services>, mut request: Request) -> Response<HttpBody> {
-    let audit = audit::begin(&services, &mut request);
-    let response = respond(services, request).await;
+pub(crate) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBody> {
+    let audit = audit::begin(api, &mut request);
+    let response = respond(api, request).await;
     audit::end(audit, &response);
     response
 }
 
 /// Calls the handler of the path.
-async fn respond(services: Arc<Services>, request: Request) -> Response<HttpBody> {
+async fn respond(api: &V2Api, request: Request) -> Response<HttpBody> {
     let parts = &request.parts;
     let http = HttpRequest {
         method: parts.method.as_str(),
@@ -55,28 +78,26 @@ async fn respond(services: Arc<Services>, request: Request) -> Response<HttpBody
     };
     // `/v2/%6beys` is a path of keys, too, and redirects are the same for all paths.
     if http.path.starts_with("/v2/keys")
-        || KeysRequest::parse(&http, services.node.v2_time()) != Err(RejectedRequest::NotFound)
+        || KeysRequest::parse(&http, api.node.v2_time()) != Err(RejectedRequest::NotFound)
     {
-        return keys::answer(services, request).await;
+        return keys::answer(api, request).await;
     }
     let path = unescape_valid(http.path);
     let path = String::from_utf8_lossy(&path);
     match path.strip_prefix("/v2").unwrap_or_default() {
-        "/machines" => HttpBody::whole(machines::answer(&services, &parts.method)),
+        "/machines" => HttpBody::whole(machines::answer(&api.node, &parts.method)),
         "/stats/self" | "/stats/leader" | "/stats/store" => {
-            HttpBody::whole(stats::answer(&services, parts))
+            HttpBody::whole(stats::answer(&api.node, parts))
         }
-        path if is_below(path, "/auth") => {
-            HttpBody::whole(auth::answer(&services, path, request).await)
-        }
+        path if is_below(path, "/auth") => HttpBody::whole(auth::answer(api, path, request).await),
         path if is_below(path, "/members") => {
-            let reader = services.node.v2_reader();
-            let client = client::authenticate(&services, &reader, parts).await;
+            let reader = api.node.v2_reader();
+            let client = client::authenticate(&api.auth, &reader, parts).await;
             // Writes copy what a reader still has.
             drop(reader);
             HttpBody::whole(match client {
-                Ok(client) => members::answer(&services, &client, request).await,
-                Err(_) => auth::to_response(&services.node, Reply::internal_error()),
+                Ok(client) => members::answer(&api.node, &client, request).await,
+                Err(_) => auth::to_response(&api.node, Reply::internal_error()),
             })
         }
         _ => HttpBody::whole(text_response(StatusCode::NOT_FOUND, "404 page not found\n")),

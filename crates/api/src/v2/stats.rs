@@ -5,23 +5,21 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use cli::GoDuration;
 use http::{Method, Response, StatusCode, request};
-use node::{AppendRate, FollowerStats, MemberStats};
+use node::{AppendRate, FollowerStats, MemberStats, Node};
 use proto::json::{Escaping, write_json_string};
 use v2store::UnixTime;
 
 use super::error_response::{JSON, json_error, method_not_allowed};
 use crate::http_response::typed_response;
-use crate::service::Services;
 
 /// The minimum of a latency that was never measured: 2^63, as JSON of Go.
 const NO_MINIMUM: f64 = 9_223_372_036_854_775_808.0;
 
 /// Responds to a request.
-pub(super) fn answer(services: &Services, request: &request::Parts) -> Response<Bytes> {
+pub(super) fn answer(node: &Node, request: &request::Parts) -> Response<Bytes> {
     if request.method != Method::GET {
         return method_not_allowed("GET");
     }
-    let node = &services.node;
     let path = net::unescape_valid(request.uri.path());
     let body = if path.ends_with(b"/self") {
         member_json(&node.member_stats())

@@ -1,7 +1,5 @@
 //! Requests to a member, without a connection.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -27,7 +25,7 @@ impl Client<'_> {
         let body = Bytes::from(words.next().unwrap_or_default().to_owned());
         let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
         let response =
-            super::answer(Arc::clone(&self.member.services), self.request(method, uri, body));
+            super::answer(&self.member.services.router.v2, self.request(method, uri, body));
         let response = response.await;
         let status = response.status().as_u16();
         let body = response.into_body().collect().await.expect("it cannot fail").to_bytes();
@@ -164,7 +162,7 @@ async fn a_write_with_half_of_its_body_is_refused() {
     let parts = [Ok(Frame::data(Bytes::from("value=1"))), Err(BodyAborted)];
     let body = StreamBody::new(futures_util::stream::iter(parts)).boxed_unsync();
     let request = client.request("PUT", "/v2/keys/a", body);
-    let response = super::answer(Arc::clone(&member.services), request).await;
+    let response = super::answer(&member.services.router.v2, request).await;
     assert_eq!(response.status(), 400);
     assert!(client.run("GET /v2/keys/a").await.starts_with("404"));
     member.stop();
@@ -181,7 +179,7 @@ async fn a_watch_ends_with_its_client_and_with_the_member() {
             crate::http_body::empty_body(),
         );
         request.client_gone = Some(Box::pin(async { drop(gone.await) }));
-        super::answer(Arc::clone(&member.services), request)
+        super::answer(&member.services.router.v2, request)
     };
     let watchers = || member.services.node.v2_stats().watchers;
     let ((leave, gone), (_stay, not_gone)) = (oneshot::channel(), oneshot::channel());

@@ -7,10 +7,10 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
+use tokio::sync::watch;
 use v2store::{Event, Watcher, event_line};
 
 use crate::rpc::BoxFuture;
-use crate::service::Services;
 
 /// Maximum size of a part of the body. A connection takes the next part when the client has read
 /// most of the ones before.
@@ -19,7 +19,7 @@ const PART_BYTES: usize = 64 << 10;
 /// The events of a watch, one line each. It ends with the watch, with the connection, or when the
 /// member stops.
 pub(super) struct WatchBody {
-    services: Arc<Services>,
+    lines: Arc<EventLines>,
     watcher: Watcher,
     /// The end of the last line.
     unsent: Bytes,
@@ -29,16 +29,16 @@ pub(super) struct WatchBody {
 
 impl WatchBody {
     pub(super) fn new(
-        services: Arc<Services>,
+        lines: Arc<EventLines>,
+        mut stop: watch::Receiver<bool>,
         watcher: Watcher,
         client_gone: Option<BoxFuture<()>>,
     ) -> Self {
-        let mut stop = services.stop.subscribe();
         let stop = Box::pin(async move {
             // A dropped sender also means that the member has stopped.
             let _ = stop.wait_for(|stop| *stop).await;
         });
-        Self { services, watcher, unsent: Bytes::new(), client_gone, stop }
+        Self { lines, watcher, unsent: Bytes::new(), client_gone, stop }
     }
 
     /// Returns whether the client has gone or the member stops.
@@ -59,7 +59,7 @@ impl Body for WatchBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         if self.unsent.is_empty() {
             self.unsent = match self.watcher.poll_next(cx) {
-                Poll::Ready(Some(event)) => self.services.v2_event_lines.line(&event),
+                Poll::Ready(Some(event)) => self.lines.line(&event),
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending if self.is_cancelled(cx) => return Poll::Ready(None),
                 Poll::Pending => return Poll::Pending,
@@ -73,7 +73,7 @@ impl Body for WatchBody {
 /// The line of the last event. All clients that wait for the event share it, however large it is
 /// and however slowly they read.
 #[derive(Debug, Default)]
-pub(crate) struct EventLines {
+pub(super) struct EventLines {
     last: Mutex<(Weak<Event>, Bytes)>,
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Call, Channel, Error, Metadata};
 use http::HeaderValue;
+use prometheus::{IntCounter, IntGauge};
 use proto::Message as _;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 
 use super::WATCH;
 use super::response_queue::ResponseQueue;
-use crate::metrics;
+use crate::metrics::Metrics;
 use crate::namespace::Namespace;
 
 /// The delay before the watch is started again at another member.
@@ -126,13 +127,16 @@ pub(crate) struct Broadcasts {
     channel: Channel,
     namespace: Namespace,
     runtime: Handle,
+    /// Events for watchers without their own watch at a member.
+    coalesced_events: IntCounter,
     groups: Mutex<BroadcastsByKeys>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct BroadcastsByKeys {
     by_keys: HashMap<WatchedRange, Vec<Broadcast>>,
     last_id: u64,
+    coalesced_watchers: IntGauge,
 }
 
 /// Whether a broadcast continues.
@@ -143,8 +147,18 @@ enum BroadcastState {
 }
 
 impl Broadcasts {
-    pub(crate) fn new(channel: Channel, namespace: Namespace, runtime: Handle) -> Arc<Self> {
-        Arc::new(Self { channel, namespace, runtime, groups: Mutex::default() })
+    pub(crate) fn new(
+        channel: Channel,
+        namespace: Namespace,
+        runtime: Handle,
+        metrics: Metrics,
+    ) -> Arc<Self> {
+        let groups = Mutex::new(BroadcastsByKeys {
+            by_keys: HashMap::new(),
+            last_id: 0,
+            coalesced_watchers: metrics.watchers,
+        });
+        Arc::new(Self { channel, namespace, runtime, coalesced_events: metrics.events, groups })
     }
 
     fn groups(&self) -> MutexGuard<'_, BroadcastsByKeys> {
@@ -268,9 +282,9 @@ impl Broadcasts {
             }
             return BroadcastState::Ended;
         }
-        let next = group
-            .get_mut(at)
-            .map_or(BroadcastState::Ended, |broadcast| broadcast.handle_response(keys, &response));
+        let next = group.get_mut(at).map_or(BroadcastState::Ended, |broadcast| {
+            broadcast.handle_response(keys, &response, &self.coalesced_events)
+        });
         if next == BroadcastState::Ended || coalesce(group, at) {
             group.swap_remove(at);
             groups.remove_if_empty(keys);
@@ -321,7 +335,12 @@ impl Broadcast {
         rejoining
     }
 
-    fn handle_response(&mut self, keys: &WatchedRange, response: &WatchResponse) -> BroadcastState {
+    fn handle_response(
+        &mut self,
+        keys: &WatchedRange,
+        response: &WatchResponse,
+        coalesced_events: &IntCounter,
+    ) -> BroadcastState {
         self.started = true;
         let header_revision = response.header.map_or(0, |header| header.revision);
         let newest = response.events.iter().map(revision_of).max();
@@ -334,7 +353,7 @@ impl Broadcast {
             None => {}
         }
         if newest.is_some() {
-            metrics::EVENTS.inc_by(self.watchers.len().saturating_sub(1) as u64);
+            coalesced_events.inc_by(self.watchers.len().saturating_sub(1) as u64);
         }
         let next_revision = self.next_revision;
         self.watchers.retain_mut(|watcher| {
@@ -372,7 +391,7 @@ impl BroadcastsByKeys {
         let broadcasts = || self.by_keys.values().flatten();
         let watchers: usize = broadcasts().map(|broadcast| broadcast.watchers.len()).sum();
         let shared = watchers.saturating_sub(broadcasts().count());
-        metrics::WATCHERS.set(i64::try_from(shared).unwrap_or(i64::MAX));
+        self.coalesced_watchers.set(i64::try_from(shared).unwrap_or(i64::MAX));
     }
 }
 
@@ -488,6 +507,10 @@ mod tests {
         }
     }
 
+    fn handle(broadcast: &mut Broadcast, response: &WatchResponse) -> BroadcastState {
+        broadcast.handle_response(&keys(), response, &Metrics::for_test().events)
+    }
+
     fn broadcast(id: u64, next_revision: i64, watchers: Vec<Watcher>) -> Broadcast {
         let progress_request = Arc::default();
         Broadcast { id, next_revision, started: true, watchers, progress_request, task: None }
@@ -524,14 +547,11 @@ mod tests {
         let all = [&plain, &progress, &none, &previous];
         let mut broadcast = broadcast(1, 5, all.map(Clone::clone).to_vec());
         assert_eq!(
-            broadcast.handle_response(&keys(), &response(6, vec![event(5, 1), event(6, 1)])),
+            handle(&mut broadcast, &response(6, vec![event(5, 1), event(6, 1)])),
             BroadcastState::Active
         );
         assert_eq!(broadcast.next_revision, 7);
-        assert_eq!(
-            broadcast.handle_response(&keys(), &response(9, Vec::new())),
-            BroadcastState::Active
-        );
+        assert_eq!(handle(&mut broadcast, &response(9, Vec::new())), BroadcastState::Active);
         assert_eq!(broadcast.next_revision, 10, "there were no events up to revision 9");
         assert_eq!(sent_revisions(&plain), [[5, 6]]);
         assert_eq!(sent_revisions(&progress), [[0_i64; 0]]);
@@ -546,10 +566,10 @@ mod tests {
         let (requesting, other) =
             (Watcher { progress_requested: true, ..watcher(1, 5) }, watcher(2, 5));
         let mut broadcast = broadcast(1, 5, vec![requesting.clone(), other.clone()]);
-        broadcast.handle_response(&keys(), &response(5, vec![event(5, 1)]));
+        handle(&mut broadcast, &response(5, vec![event(5, 1)]));
         assert_eq!(requesting.queue.take_progress(), [], "events do not answer a progress request");
-        broadcast.handle_response(&keys(), &response(9, Vec::new()));
-        broadcast.handle_response(&keys(), &response(10, Vec::new()));
+        handle(&mut broadcast, &response(9, Vec::new()));
+        handle(&mut broadcast, &response(10, Vec::new()));
         assert_eq!(requesting.queue.take_progress(), [(1, 9)]);
         assert_eq!(other.queue.take_progress(), []);
     }
@@ -561,10 +581,10 @@ mod tests {
         let mut revision = 0;
         while slow.queue.has_room() {
             revision += 1;
-            broadcast.handle_response(&keys(), &response(revision, vec![event(revision, 1 << 20)]));
+            handle(&mut broadcast, &response(revision, vec![event(revision, 1 << 20)]));
             assert_eq!(sent_revisions(&other), [[revision]]);
         }
-        broadcast.handle_response(&keys(), &response(revision + 1, vec![event(revision + 1, 1)]));
+        handle(&mut broadcast, &response(revision + 1, vec![event(revision + 1, 1)]));
         assert_eq!(sent_revisions(&other), [[revision + 1]], "other watchers do not wait");
         assert_eq!(broadcast.watchers.len(), 1);
         let evicted = slow.queue.take_evicted();

@@ -1,0 +1,16 @@
+//! The interface between the gateway and the services behind it.
+
+use bytes::Bytes;
+
+use crate::host::Host;
+use crate::rpc::BoxFuture;
+use crate::status::Status;
+
+/// A host whose rpc table is also served as JSON.
+pub(crate) trait GatewayHost: Host {
+    /// Encodes a large reply on a blocking thread, within the host's limit of such threads.
+    fn encode_blocking(
+        &self,
+        encode: impl FnOnce() -> Result<Bytes, Status> + Send + 'static,
+    ) -> BoxFuture<Result<Bytes, Status>>;
+}
