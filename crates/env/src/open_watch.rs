@@ -23,6 +23,8 @@ struct Inotify {
     descriptor: OwnedFd,
     /// The watched files, by their watch descriptors.
     files: BTreeMap<i32, OpenHandles>,
+    /// The watch descriptor of the directory of each watched file. Files may share one.
+    directories: Vec<i32>,
 }
 
 #[derive(Default)]
@@ -37,6 +39,7 @@ struct OpenHandles {
 #[derive(Debug)]
 pub(crate) struct OpenWatch {
     id: i32,
+    directory_id: i32,
     clock: Box<dyn Clock>,
 }
 
@@ -49,15 +52,18 @@ impl OpenWatch {
             Some(instance) => instance,
             none => {
                 let descriptor = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
-                none.insert(Inotify { descriptor, files: BTreeMap::new() })
+                none.insert(Inotify { descriptor, files: BTreeMap::new(), directories: Vec::new() })
             }
         };
         let events = WatchFlags::OPEN | WatchFlags::CLOSE;
         // Linux merges equal events that follow each other. Those of the directory separate them.
-        inotify::add_watch(&instance.descriptor, path.with_file_name("."), events)?;
-        let id = inotify::add_watch(&instance.descriptor, path, events)?;
+        let directory_id =
+            inotify::add_watch(&instance.descriptor, path.with_file_name("."), events)?;
+        instance.directories.push(directory_id);
+        let id = inotify::add_watch(&instance.descriptor, path, events)
+            .inspect_err(|_| instance.release_directory(directory_id))?;
         instance.files.insert(id, OpenHandles::default());
-        Ok(Self { id, clock })
+        Ok(Self { id, directory_id, clock })
     }
 
     /// Returns whether a handle is open. Linux keeps 16,384 events between two calls.
@@ -79,10 +85,21 @@ impl Drop for OpenWatch {
         instance.files.remove(&self.id);
         // The watch of a removed file has ended already.
         let _ = inotify::remove_watch(&instance.descriptor, self.id);
+        instance.release_directory(self.directory_id);
     }
 }
 
 impl Inotify {
+    /// Ends the watch of a directory, unless another file needs it.
+    fn release_directory(&mut self, id: i32) {
+        if let Some(at) = self.directories.iter().position(|it| *it == id) {
+            self.directories.swap_remove(at);
+        }
+        if !self.directories.contains(&id) {
+            let _ = inotify::remove_watch(&self.descriptor, id);
+        }
+    }
+
     fn read_events(&mut self) {
         let mut buffer = [MaybeUninit::uninit(); 1024];
         let mut events = inotify::Reader::new(&self.descriptor, &mut buffer);
@@ -109,6 +126,23 @@ mod tests {
 
     use super::*;
     use crate::ManualClock;
+
+    #[test]
+    fn the_watch_of_a_directory_ends_with_that_of_its_last_file() {
+        let dir = TempDir::new("open-watch");
+        let files = ["a", "b"].map(|name| fs::File::create(dir.join(name)).unwrap());
+        let watches =
+            files.map(|file| OpenWatch::new(&file, Box::new(ManualClock::default())).unwrap());
+        let line = format!("inotify wd:{:x} ", watches[0].directory_id);
+        let descriptor = instance().as_ref().unwrap().descriptor.as_raw_fd();
+        let path = format!("/proc/self/fdinfo/{descriptor}");
+        let is_watched = || fs::read_to_string(&path).unwrap().contains(&line);
+        for watch in watches {
+            assert!(is_watched());
+            drop(watch);
+        }
+        assert!(!is_watched());
+    }
 
     #[test]
     fn a_file_is_open_until_its_last_handle_closes_or_an_hour_has_passed() {
