@@ -1,6 +1,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of bytes by which [`File::shorten`] truncates a file at a time.
 const SHORTEN_STEP: u64 = 1 << 20;
@@ -57,6 +58,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// if this process may not give the file away. A group without permissions may stay as it is.
     fn set_ownership(&self, _path: &Path, _ownership: Ownership) -> io::Result<()> {
         Ok(())
+    }
+    /// Returns the age of the oldest sync of a file that has not returned yet. Zero if there is
+    /// none, or if this is no [`TimedDisk`](crate::TimedDisk).
+    fn pending_sync_age(&self) -> Duration {
+        Duration::ZERO
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `pending_syncs`.
+//! `timed_disk`.
 
 mod bulk_writer;
 mod clock;
@@ -19,12 +19,12 @@ mod control_group;
 mod disk;
 mod failpoint;
 mod open_watch;
-mod pending_syncs;
 mod random;
 mod real_disk;
 mod removed_files;
 mod scheduling;
 mod sim_disk;
+mod timed_disk;
 
 pub use bulk_writer::BulkWriter;
 pub use clock::{Clock, ManualClock, RealClock, nanos};
@@ -33,9 +33,9 @@ pub use disk::{Access, Disk, File, Ownership};
 pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{configure_failpoint, failpoints};
-pub use pending_syncs::pending_sync_age;
 pub use random::Random;
 pub use real_disk::RealDisk;
 pub use removed_files::{RemovedFiles, remove_file};
 pub use scheduling::{CpuUse, lower_priority};
 pub use sim_disk::{DiskCall, SimDisk};
+pub use timed_disk::TimedDisk;

@@ -148,7 +148,7 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        crate::pending_syncs::track(|| self.file.sync_data())
+        self.file.sync_data()
     }
 
     fn len(&self) -> io::Result<u64> {

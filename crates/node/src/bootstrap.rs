@@ -496,6 +496,7 @@ impl Bootstrapper<'_> {
         } = log;
         let bootstrap_peers = self.bootstrap_peers();
         let now = self.environment.clock.now();
+        let metrics = Arc::default();
         let context = Arc::new(Context {
             environment: self.environment.clone(),
             start_time: StartTime { monotonic: now, unix: self.environment.clock.unix() },
@@ -510,15 +511,18 @@ impl Bootstrapper<'_> {
             lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
             slow_apply_log: SlowApplyLog {
+                metrics: Arc::clone(&metrics),
                 clock: Arc::clone(&self.environment.clock),
                 threshold: self.options.warning_apply_duration,
             },
+            metrics,
             peers: PeersHandle::default(),
             v2_members: V2Members::new(self.options.enable_v2),
             raft_thread: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);
         let snapshots = Snapshots {
+            metrics: Arc::clone(&context.metrics),
             disk: Arc::clone(&self.environment.disk),
             snap_dir: self.snap_dir,
             wal_dir: self.wal_dir,

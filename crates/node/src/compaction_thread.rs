@@ -8,7 +8,8 @@ use env::Clock;
 use mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
-use crate::{human_bytes, metrics};
+use crate::human_bytes;
+use crate::metrics::Metrics;
 
 /// Time between two checks whether a compaction still has to wait for readers or for a commit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -36,6 +37,7 @@ pub(crate) struct CompactionWorker {
     changes: watch::Sender<()>,
     pace: CompactionPace,
     clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
     store: Reader,
     jobs: VecDeque<CompactJob>,
     /// The time at which the first of the jobs has begun.
@@ -57,6 +59,7 @@ impl CompactionThread {
     pub(crate) fn new(
         pace: CompactionPace,
         clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
         store: Reader,
         resumed: Option<CompactJob>,
     ) -> (Self, CompactionWorker) {
@@ -66,7 +69,17 @@ impl CompactionThread {
         let (jobs, started, is_stopped) = (resumed.into_iter().collect(), None, false);
         (
             this,
-            CompactionWorker { requests, changes, pace, clock, store, jobs, started, is_stopped },
+            CompactionWorker {
+                requests,
+                changes,
+                pace,
+                clock,
+                metrics,
+                store,
+                jobs,
+                started,
+                is_stopped,
+            },
         )
     }
 
@@ -135,15 +148,15 @@ impl CompactionWorker {
             return Ok(Some(RETRY_INTERVAL));
         }
         let started = *self.started.get_or_insert_with(|| self.clock.now());
-        let timer = metrics::COMPACTION_PAUSE.start_timer();
+        let timer = self.metrics.compaction_pause.start_timer();
         let (before, in_index) = (job.deleted(), job.is_compacting_index());
         let progress = job.step(self.pace.batch)?;
         // This metric is in milliseconds.
-        metrics::COMPACTION_PAUSE.observe(timer.stop_and_discard() * 1000.0);
-        metrics::COMPACTED_KEYS.inc_by((job.deleted() - before) as u64);
+        self.metrics.compaction_pause.observe(timer.stop_and_discard() * 1000.0);
+        self.metrics.compacted_keys.inc_by((job.deleted() - before) as u64);
         let took = self.clock.now() - started;
         if in_index && !job.is_compacting_index() {
-            metrics::INDEX_COMPACTION_PAUSE.observe(millis(took));
+            self.metrics.index_compaction_pause.observe(millis(took));
             tracing::info!(revision = job.revision(), "compact tree index");
         }
         Ok(Some(match progress {
@@ -151,8 +164,8 @@ impl CompactionWorker {
             CompactionProgress::More => self.pace.pause,
             CompactionProgress::Waiting => RETRY_INTERVAL,
             CompactionProgress::Done => {
-                metrics::COMPACTION_TOTAL.observe(millis(took));
-                metrics::COMPACTION_LAST.set(self.clock.unix().as_secs() as f64);
+                self.metrics.compaction_total.observe(millis(took));
+                self.metrics.compaction_last.set(self.clock.unix().as_secs() as f64);
                 log_finished(job, took, self.store.backend());
                 self.changes.send_replace(());
                 self.jobs.pop_front();
@@ -213,8 +226,13 @@ mod tests {
         }
         let job = store.writer.compact(store.reader.current_revision()).ok();
         let pace = CompactionPace { batch: 20, pause: Duration::ZERO };
-        let (_, mut worker) =
-            CompactionThread::new(pace, Arc::new(ManualClock::default()), store.reader, job);
+        let (_, mut worker) = CompactionThread::new(
+            pace,
+            Arc::new(ManualClock::default()),
+            Arc::default(),
+            store.reader,
+            job,
+        );
         while backend.seal() {
             backend.commit_sealed().unwrap();
             assert!(backend.db().size() < 60 << 20, "{} bytes", backend.db().size());

@@ -11,6 +11,7 @@ use crate::leases::SharedLessor;
 use crate::lifecycle_log::MemberLog;
 use crate::member_stats::StartTime;
 use crate::member_status::MemberStatus;
+use crate::metrics::Metrics;
 use crate::peers::PeersHandle;
 use crate::request_ids::RequestIds;
 use crate::slow_apply_log::SlowApplyLog;
@@ -27,6 +28,7 @@ pub(crate) struct Context {
     pub(crate) member_id: u64,
     pub(crate) db_path: PathBuf,
     pub(crate) limits: Limits,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) state_opener: StateOpener,
     /// Files whose space the thread `snapshots` frees.
     pub(crate) removed_files: Arc<RemovedFiles>,

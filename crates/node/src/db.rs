@@ -17,7 +17,7 @@ use mvcc::Backend;
 use tokio::sync::{oneshot, watch};
 
 use crate::defragment::Defragmentation;
-use crate::metrics;
+use crate::metrics::Metrics;
 use crate::vacuum::Vacuum;
 
 /// Time between two checks whether another program has closed the db file.
@@ -54,6 +54,7 @@ pub(crate) struct DbWorker {
     committer: Committer,
     backend: Backend,
     clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
     vacuum: Vacuum,
     defragmentation: Option<Defragmentation>,
     /// The callers that wait for the end of the defragmentation.
@@ -69,6 +70,7 @@ impl Committer {
     pub(crate) fn new(
         backend: Backend,
         clock: Arc<dyn Clock>,
+        metrics: Arc<Metrics>,
         vacuum: Vacuum,
         done: impl Fn(Result<(), bolt::Error>) + Send + 'static,
     ) -> (Self, DbWorker) {
@@ -84,6 +86,7 @@ impl Committer {
             committer: this.clone(),
             backend,
             clock,
+            metrics,
             vacuum,
             defragmentation: None,
             callers: Vec::new(),
@@ -219,7 +222,9 @@ impl DbWorker {
     }
 
     fn defragment(&mut self) -> Result<Duration, bolt::Error> {
-        let job = self.defragmentation.get_or_insert_with(|| Defragmentation::new(&self.backend));
+        let job = self
+            .defragmentation
+            .get_or_insert_with(|| Defragmentation::new(&self.backend, &self.metrics));
         let outcome = match job.step() {
             Ok(Some(pause)) => return Ok(pause),
             Ok(None) => Ok(()),
@@ -235,7 +240,7 @@ impl DbWorker {
     }
 
     fn commit(&self) -> Result<(), Ended> {
-        let timer = metrics::BACKEND_COMMIT.start_timer();
+        let timer = self.metrics.backend_commit.start_timer();
         let committed = self.backend.commit_sealed();
         timer.observe_duration();
         match committed {
@@ -280,8 +285,13 @@ mod tests {
             keys().take(600).for_each(|key| backend.delete(Bucket::Lease, key));
             assert!(backend.seal() && backend.commit_sealed().is_ok());
             let size = backend.db().size();
-            let (committer, mut worker) =
-                Committer::new(backend.clone(), Arc::new(clock.clone()), Vacuum::new(1), drop);
+            let (committer, mut worker) = Committer::new(
+                backend.clone(),
+                Arc::new(clock.clone()),
+                Arc::default(),
+                Vacuum::new(1),
+                drop,
+            );
             let mut run = |steps| (0..steps).for_each(|_| clock.advance(worker.step().unwrap()));
             let answer = defragments.then(|| committer.vacuum());
             run(steps_before);

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use mvcc::HashKv;
 use prometheus::HistogramTimer;
 
+use crate::metrics::Metrics;
 use crate::node::blocking;
-use crate::{Error, Node, metrics};
+use crate::{Error, Node};
 
 /// A consistent snapshot of the db file.
 #[derive(Debug)]
@@ -28,8 +29,8 @@ impl DbSnapshot {
     }
 
     /// Takes a snapshot of the last commit.
-    pub(crate) fn of(backend: &mvcc::Backend) -> Self {
-        let taken = metrics::BACKEND_SNAPSHOT.start_timer();
+    pub(crate) fn of(backend: &mvcc::Backend, metrics: &Metrics) -> Self {
+        let taken = metrics.backend_snapshot.start_timer();
         Self { tx: Arc::new(backend.snapshot()), _taken: taken }
     }
 
@@ -105,14 +106,14 @@ impl Node {
     /// Takes a snapshot of the db file with everything applied by now.
     pub async fn db_snapshot(&self) -> Result<DbSnapshot, Error> {
         self.flush().await?;
-        Ok(DbSnapshot::of(&self.shared.views().backend))
+        Ok(DbSnapshot::of(&self.shared.views().backend, &self.context.metrics))
     }
 
     /// Returns the hash of the whole db file.
     pub async fn hash(&self) -> Result<u32, Error> {
         self.flush().await?;
         let reader = self.shared.views().reader.clone();
-        let timer = metrics::HASH.start_timer();
+        let timer = self.context.metrics.hash.start_timer();
         let hash = blocking(move || Ok(reader.hash()?)).await;
         timer.observe_duration();
         hash
@@ -121,7 +122,7 @@ impl Node {
     /// Returns the hash of the key history up to a revision.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let reader = self.shared.views().reader.clone();
-        let timer = metrics::HASH_REV.start_timer();
+        let timer = self.context.metrics.hash_rev.start_timer();
         let hash = blocking(move || Ok(reader.hash_kv(revision)?)).await;
         timer.observe_duration();
         hash

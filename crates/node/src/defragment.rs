@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use bolt::ShrinkStep;
 use mvcc::Backend;
+use prometheus::IntGauge;
 
+use crate::metrics::Metrics;
 use crate::vacuum::step_pages;
-use crate::{Error, Node, human_bytes, metrics};
+use crate::{Error, Node, human_bytes};
 
 /// The pause after a step that a reader has blocked.
 const READER_PAUSE: Duration = Duration::from_millis(10);
@@ -23,16 +25,18 @@ pub(crate) struct Defragmentation {
     repack: Option<bolt::Repack>,
     shrink: Option<bolt::Shrink>,
     reader_pauses: u32,
+    inflight: IntGauge,
 }
 
 impl Defragmentation {
-    pub(crate) fn new(backend: &Backend) -> Self {
-        metrics::DEFRAG_INFLIGHT.set(1);
+    pub(crate) fn new(backend: &Backend, metrics: &Metrics) -> Self {
+        metrics.defrag_inflight.set(1);
         Self {
             db: backend.db().clone(),
             repack: Some(backend.repack()),
             shrink: None,
             reader_pauses: 0,
+            inflight: metrics.defrag_inflight.clone(),
         }
     }
 
@@ -76,7 +80,7 @@ impl Defragmentation {
 
 impl Drop for Defragmentation {
     fn drop(&mut self) {
-        metrics::DEFRAG_INFLIGHT.set(0);
+        self.inflight.set(0);
     }
 }
 
@@ -102,7 +106,7 @@ impl Node {
         let flushed = self.flush().await;
         let done = self.shared.workers.committer.vacuum().await;
         let took = self.now().saturating_sub(started);
-        metrics::BACKEND_DEFRAG.observe(took.as_secs_f64());
+        self.context.metrics.backend_defrag.observe(took.as_secs_f64());
         flushed?;
         done.map_err(|_| Error::Stopped)?.map_err(Error::Storage)?;
         let (size_now, in_use_now) = sizes();

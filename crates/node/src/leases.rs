@@ -29,7 +29,7 @@ use state::LeaseId;
 
 use crate::context::Context;
 use crate::peers::PeerError;
-use crate::{Error, Node, metrics};
+use crate::{Error, Node};
 use lessor::Lessor;
 pub(crate) use lessor::SharedLessor;
 
@@ -68,7 +68,7 @@ impl Node {
         let arrived = self.now();
         let renewal = self.context.ask_lessor(|lessor, now| lessor.renew_many(now, arrived, ids));
         let ttls = self.within_request_timeout(renewal).await?;
-        metrics::LEASES_RENEWED.inc_by(ttls.iter().flatten().count() as u64);
+        self.context.metrics.leases_renewed.inc_by(ttls.iter().flatten().count() as u64);
         Ok(ttls)
     }
 
@@ -142,7 +142,7 @@ impl Context {
             self.member_status.wait_until_applied().await;
             ttl = renew().await?;
         }
-        metrics::LEASES_RENEWED.inc_by(u64::from(ttl.is_some()));
+        self.metrics.leases_renewed.inc_by(u64::from(ttl.is_some()));
         Ok(ttl)
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::peers::PeerError;
 use crate::queue::Command;
 use crate::wire::Payload;
-use crate::{Error, Node, metrics, version_compat};
+use crate::{Error, Node, version_compat};
 
 /// Time for which members must have been connected before the membership may change.
 const MIN_CONNECTED_TIME: Duration = Duration::from_secs(5);
@@ -114,13 +114,13 @@ impl Node {
     ) -> Result<Vec<MemberPb>, Error> {
         match self.promote_member_here(id).await {
             Ok(members) => {
-                metrics::LEARNERS_PROMOTED.inc();
+                self.context.metrics.learners_promoted.inc();
                 return Ok(members);
             }
             Err(Error::NotLeader) => {}
             Err(error) => {
                 let text = error.to_string();
-                metrics::PROMOTIONS_REFUSED.with_label_values(&[text.as_str()]).inc();
+                self.context.metrics.promotions_refused.with_label_values(&[text.as_str()]).inc();
                 return Err(error);
             }
         }
@@ -253,7 +253,7 @@ impl Node {
         if self.context.member_status.stopped.is_set() {
             return Err(Error::Stopped);
         }
-        let _pending = metrics::PendingProposal::new();
+        let _pending = self.context.metrics.pending_proposal();
         // A new leader silently drops conf changes until it has applied all entries of earlier
         // terms. It confirms reads only after that, too.
         while let Err(error) = self.read_barrier().await {

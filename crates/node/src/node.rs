@@ -9,13 +9,13 @@ use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use state::{AuthInfo, Reply, RequiredPermission, V2Tree, Views};
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::Error;
 use crate::context::Context;
 use crate::queue::{Proposal, Queue};
 use crate::raft_loop::{AppliedRequest, RaftLoop, no_space_alarm_request};
-use crate::request_metrics::{self, RequestKind};
+use crate::request_metrics::RequestKind;
 use crate::slow_request_log::SlowRequestLog;
 use crate::workers::Workers;
-use crate::{Error, metrics};
 
 /// Limit on queued requests; more are refused.
 const QUEUE_LIMIT: usize = 5000;
@@ -97,7 +97,7 @@ impl Node {
         // As in etcd, a request that was rejected when it was applied counts as a success.
         let success = matches!(outcome, Ok(_) | Err(Error::Rejected(_)));
         let took = self.now().saturating_sub(begun);
-        request_metrics::observe_request(kind, success, took);
+        self.context.metrics.observe_request(kind, success, took);
         outcome.map(|AppliedRequest { reply, revision, timings }| {
             self.shared.slow_request_log.proposal_done(kind, begun, took, &timings);
             (reply, revision)
@@ -107,7 +107,7 @@ impl Node {
     async fn propose_once(&self, request: InternalRaftRequest) -> Result<AppliedRequest, Error> {
         let begun = self.now();
         let outcome = self.enqueue(request)?;
-        let _pending = metrics::PendingProposal::new();
+        let _pending = self.context.metrics.pending_proposal();
         let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
             self.step_after_ready_tasks().await;
             outcome.await
@@ -116,7 +116,7 @@ impl Node {
             Ok(Ok(answered)) => answered,
             Ok(Err(_)) => Err(Error::Stopped),
             Err(_) => {
-                metrics::PROPOSALS_FAILED.inc();
+                self.context.metrics.proposals_failed.inc();
                 match self.context.member_status.leaderless_since(begun) {
                     true => Err(Error::NeverProposed),
                     false => Err(Error::Timeout),
@@ -170,7 +170,7 @@ impl Node {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(Error::Stopped),
             Err(_) => {
-                metrics::READ_INDEX_FAILED.inc();
+                self.context.metrics.read_index_failed.inc();
                 Err(Error::Timeout)
             }
         }
@@ -207,7 +207,7 @@ impl Node {
 
     /// Returns the registry of the metrics of this member.
     pub fn metrics_registry(&self) -> &prometheus::Registry {
-        prometheus::default_registry()
+        &self.context.metrics.registry
     }
 
     /// Returns the hub of the watchers.

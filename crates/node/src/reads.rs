@@ -7,7 +7,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use state::{RangeReply, TxnReply};
 
-use crate::request_metrics::{self, KeyOpCounts, RequestKind};
+use crate::request_metrics::{KeyOpCounts, RequestKind};
 use crate::{Error, Node};
 
 /// Reads of more rows run on a blocking thread, because this one serves other clients too.
@@ -53,7 +53,7 @@ impl Node {
                 confirmed.saturating_sub(begun),
             );
         }
-        request_metrics::observe_request(RequestKind::Range, outcome.is_ok(), took);
+        self.context.metrics.observe_request(RequestKind::Range, outcome.is_ok(), took);
         slow_apply_log.range_read(took, request, outcome.as_ref());
         outcome
     }
@@ -101,7 +101,7 @@ impl Node {
                 Err(error) => Err(error),
             }
         };
-        request_metrics::observe_range(
+        self.context.metrics.observe_range(
             outcome.is_ok(),
             self.context.slow_apply_log.now().saturating_sub(begun),
         );
@@ -133,7 +133,7 @@ impl Node {
         }
         // As in etcd, the duration of a transaction is counted from the confirmation of the leader.
         let took = ended.saturating_sub(confirmed);
-        request_metrics::observe_request(RequestKind::ReadonlyTxn, outcome.is_ok(), took);
+        self.context.metrics.observe_request(RequestKind::ReadonlyTxn, outcome.is_ok(), took);
         slow_apply_log.txn_read(took, request, outcome.as_ref());
         outcome
     }
@@ -148,7 +148,7 @@ impl Node {
             self.run_blocking(move || views.read_txn(&request)).await?
         };
         let reply = outcome.map_err(|error| Error::Storage(error.to_string()))??;
-        KeyOpCounts::of_reads(request, &reply).count();
+        KeyOpCounts::of_reads(request, &reply).count(&self.context.metrics);
         Ok(reply)
     }
 }

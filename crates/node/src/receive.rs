@@ -16,7 +16,7 @@ use crate::node::blocking;
 use crate::queue::Command;
 use crate::raft_loop::ReceivedSnapshot;
 use crate::wire::{self, Payload};
-use crate::{Error, Fatal, Node, member_list, metrics};
+use crate::{Error, Fatal, Node, member_list};
 
 /// A snapshot whose db file is being received. Dropping it removes the file.
 pub struct IncomingSnapshot {
@@ -102,7 +102,7 @@ impl ReceivedFile {
         let _ = env::remove_file(disk, &path);
         let file = disk.open(&path, Access::Create);
         let file = file.map_err(|error| storage_error("create", &error))?;
-        let timer = Some(metrics::SNAP_DB_SAVE.start_timer());
+        let timer = Some(context.metrics.snap_db_save.start_timer());
         let writer = Some(BulkWriter::new(file));
         Ok(Self { context, index, path, writer, is_complete: false, timer })
     }
@@ -118,7 +118,7 @@ impl ReceivedFile {
         mut message: Message<Payload>,
         cluster_id: u64,
     ) -> Result<(ReceivedSnapshot, oneshot::Receiver<()>), Error> {
-        let timer = metrics::SNAP_DB_FSYNC.start_timer();
+        let timer = self.context.metrics.snap_db_fsync.start_timer();
         let writer = self.writer.take().ok_or(Error::Stopped)?;
         writer.finish().map_err(|error| storage_error("sync", &error))?;
         timer.observe_duration();

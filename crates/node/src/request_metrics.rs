@@ -1,19 +1,16 @@
 //! Metrics of requests: durations by type, and counts of operations on keys.
 
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntGauge, exponential_buckets,
-    register_histogram_vec,
-};
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, Registry};
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
 };
 use state::{OpReply, TxnReply};
 
-use crate::metrics;
+use crate::metrics::{Metrics, histogram_opts, register};
 
 macro_rules! request_kinds {
     ($($variant:ident, $field:ident, $name:literal;)*) => {
@@ -80,6 +77,7 @@ impl RequestKind {
 
 /// A duration metric with one histogram per request type and outcome. Indexing them avoids the
 /// lookup of labels. Histograms without a value are not shown, as in etcd.
+#[derive(Debug)]
 struct DurationMetric {
     family: HistogramVec,
     /// Returns the values of all labels except `success`, which is the last.
@@ -89,11 +87,12 @@ struct DurationMetric {
 
 impl DurationMetric {
     fn new(
+        registry: &Registry,
         opts: HistogramOpts,
         names: &[&str],
         labels: fn(RequestKind) -> Vec<&'static str>,
     ) -> Self {
-        let family = register_histogram_vec!(opts, names).expect("the name is registered once");
+        let family = register(registry, HistogramVec::new(opts, names));
         Self { family, labels, histograms: std::array::from_fn(|_| Default::default()) }
     }
 
@@ -108,48 +107,48 @@ impl DurationMetric {
     }
 }
 
-fn opts(name: &str, help: &str, start: f64, count: usize) -> HistogramOpts {
-    let buckets = exponential_buckets(start, 2.0, count).expect("start and count are positive");
-    HistogramOpts::new(name, help).buckets(buckets)
+/// The durations of requests, by type and outcome.
+#[derive(Debug)]
+pub(crate) struct RequestDurations {
+    apply: DurationMetric,
+    request: DurationMetric,
+    range: DurationMetric,
 }
 
-static APPLY: LazyLock<DurationMetric> = LazyLock::new(|| {
-    let help = "The latency distributions of v2 apply called by backend.";
-    let opts = opts("etcd_server_apply_duration_seconds", help, 0.0001, 20);
-    DurationMetric::new(opts, &["version", "op", "success"], |kind| vec!["v3", kind.name()])
-});
-static REQUEST: LazyLock<DurationMetric> = LazyLock::new(|| {
-    let help = "Response latency distribution in seconds for each type.";
-    let opts = opts("etcd_server_request_duration_seconds", help, 0.001, 14);
-    DurationMetric::new(opts, &["type", "success"], |kind| vec![kind.name()])
-});
-static RANGE: LazyLock<DurationMetric> = LazyLock::new(|| {
-    let help = "The latency distributions of txn.Range";
-    let opts = opts("etcd_server_range_duration_seconds", help, 0.0001, 20);
-    DurationMetric::new(opts, &["success"], |_| Vec::new())
-});
-
-/// Registers the metrics before their first use.
-pub(crate) fn register() {
-    LazyLock::force(&APPLY);
-    LazyLock::force(&REQUEST);
-    LazyLock::force(&RANGE);
+impl RequestDurations {
+    pub(crate) fn new(registry: &Registry) -> Self {
+        let help = "The latency distributions of v2 apply called by backend.";
+        let opts = histogram_opts("etcd_server_apply_duration_seconds", help, 0.0001, 20);
+        let apply = DurationMetric::new(registry, opts, &["version", "op", "success"], |kind| {
+            vec!["v3", kind.name()]
+        });
+        let help = "Response latency distribution in seconds for each type.";
+        let opts = histogram_opts("etcd_server_request_duration_seconds", help, 0.001, 14);
+        let request =
+            DurationMetric::new(registry, opts, &["type", "success"], |kind| vec![kind.name()]);
+        let help = "The latency distributions of txn.Range";
+        let opts = histogram_opts("etcd_server_range_duration_seconds", help, 0.0001, 20);
+        let range = DurationMetric::new(registry, opts, &["success"], |_| Vec::new());
+        Self { apply, request, range }
+    }
 }
 
-/// Records the duration of an applied entry.
-pub(crate) fn observe_apply(kind: RequestKind, success: bool, took: Duration) {
-    APPLY.observe(kind, success, took);
-}
+impl Metrics {
+    /// Records the duration of an applied entry.
+    pub(crate) fn observe_apply(&self, kind: RequestKind, success: bool, took: Duration) {
+        self.durations.apply.observe(kind, success, took);
+    }
 
-/// Records the duration of a request until its response.
-pub(crate) fn observe_request(kind: RequestKind, success: bool, took: Duration) {
-    REQUEST.observe(kind, success, took);
-}
+    /// Records the duration of a request until its response.
+    pub(crate) fn observe_request(&self, kind: RequestKind, success: bool, took: Duration) {
+        self.durations.request.observe(kind, success, took);
+    }
 
-/// Records the duration of a range that did not go through the log, and counts it.
-pub(crate) fn observe_range(success: bool, took: Duration) {
-    RANGE.observe(RequestKind::Range, success, took);
-    metrics::RANGES.inc();
+    /// Records the duration of a range that did not go through the log, and counts it.
+    pub(crate) fn observe_range(&self, success: bool, took: Duration) {
+        self.durations.range.observe(RequestKind::Range, success, took);
+        self.ranges.inc();
+    }
 }
 
 /// Numbers of operations on keys. As in etcd, the reads that a put or a compare needs count, too.
@@ -194,22 +193,21 @@ impl KeyOpCounts {
     }
 
     /// Adds the numbers to the metrics. Skips zeros, as most requests are a single put or range.
-    pub(crate) fn count(self) {
+    pub(crate) fn count(self, metrics: &Metrics) {
         let Self { ranges, puts, deletes, put_bytes } = self;
-        let add = |counter: &LazyLock<IntCounter>, by: u64| {
+        let add = |counter: &IntCounter, by: u64| {
             if by > 0 {
                 counter.inc_by(by);
             }
         };
-        add(&metrics::RANGES, ranges);
-        add(&metrics::PUTS, puts);
-        add(&metrics::DELETES, deletes);
+        add(&metrics.ranges, ranges);
+        add(&metrics.puts, puts);
+        add(&metrics.deletes, deletes);
         if puts > 0 {
-            let bytes: &IntGauge = &metrics::PUT_BYTES;
-            bytes.add(i64::try_from(put_bytes).unwrap_or(i64::MAX));
+            metrics.put_bytes.add(i64::try_from(put_bytes).unwrap_or(i64::MAX));
         }
         if ranges + puts + deletes > 1 {
-            metrics::TXNS.inc();
+            metrics.txns.inc();
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use env::TimedDisk;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
@@ -20,7 +21,7 @@ use crate::queue::{Command, Input};
 use crate::snapshot::FileJob;
 use crate::vacuum::{MIN_FREE_BYTES, Vacuum};
 use crate::workers::{WorkerStates, Workers};
-use crate::{Fatal, Options, PeerTransport, metrics};
+use crate::{Fatal, Options, PeerTransport};
 
 /// Interval of checks of the cluster version.
 const VERSION_INTERVAL: Duration = Duration::from_secs(4);
@@ -39,9 +40,10 @@ pub struct Running {
 impl Running {
     /// Opens the data directory, replays the log, and starts the threads.
     pub fn start(environment: Environment, options: Options) -> Result<Self, Fatal> {
-        metrics::register();
+        let disk = Arc::new(TimedDisk::new(environment.disk, Arc::clone(&environment.clock)));
+        let environment = Environment { disk, ..environment };
         let Bootstrapped { context, mut raft_loop, .. } = bootstrap(&environment, &options)?;
-        metrics::set_member_info(context.member_id, &options.features);
+        context.metrics.set_member_info(context.member_id, &options.features);
         let cpu_holder = CpuHolder::start(Arc::clone(&environment.clock)).map_err(thread_error)?;
         let (workers, WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs }) =
             Workers::new(
@@ -275,7 +277,7 @@ fn start_syncs(
             let begun = environment.clock.now();
             let outcome = job.run().map_err(|error| error.to_string());
             let took = environment.clock.now().saturating_sub(begun);
-            metrics::WAL_FSYNC.observe(took.as_secs_f64());
+            shared.context.metrics.wal_fsync.observe(took.as_secs_f64());
             member_status.record_sync(took);
             shared.queue.push_command(Command::Synced { number, outcome });
             shared.context.wake();

@@ -7,13 +7,15 @@ use env::Clock;
 use proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
 use state::{OpReply, Outcome, Rejected, TxnReply};
 
+use crate::metrics::Metrics;
 use crate::reads::RangeRead;
-use crate::{metrics, reply_size, request_text};
+use crate::{reply_size, request_text};
 
 /// Logs requests whose execution takes longer than a threshold.
 #[derive(Debug, Clone)]
 pub(crate) struct SlowApplyLog {
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
     /// `--warning-apply-duration`.
     pub(crate) threshold: Duration,
 }
@@ -116,7 +118,7 @@ impl SlowApplyLog {
         response: &str,
         error: Option<String>,
     ) {
-        metrics::SLOW_APPLIES.inc();
+        self.metrics.slow_applies.inc();
         let expected = self.threshold;
         // Fields that are `None` are omitted.
         tracing::warn!(

@@ -13,7 +13,8 @@ use proto::{raftpb, walpb};
 use state::{EntryId, MemberId, State};
 use wal::Wal;
 
-use crate::{Fatal, metrics};
+use crate::Fatal;
+use crate::metrics::Metrics;
 
 /// Decides when a snapshot is due, and when old snapshot files and log segments are deleted.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub(crate) struct Snapshots {
     pub(crate) snap_dir: PathBuf,
     pub(crate) wal_dir: PathBuf,
     pub(crate) member_id: u64,
+    pub(crate) metrics: Arc<Metrics>,
     /// Applied entries between two snapshots (`--snapshot-count`).
     pub(crate) snapshot_count: u64,
     pub(crate) max_snapshots: usize,
@@ -134,6 +136,7 @@ pub(crate) struct WrittenSnapshot {
 pub(crate) struct SnapshotJob {
     disk: Arc<dyn Disk>,
     snap_dir: PathBuf,
+    metrics: Arc<Metrics>,
     due: DueSnapshot,
 }
 
@@ -141,7 +144,7 @@ impl SnapshotJob {
     pub(crate) fn run(self) -> Result<WrittenSnapshot, Fatal> {
         let DueSnapshot { info, forced } = self.due;
         let snapshot = info.to_snapshot();
-        write_file(&*self.disk, &self.snap_dir, &snapshot)?;
+        write_file(&*self.disk, &self.snap_dir, &snapshot, &self.metrics)?;
         Ok(WrittenSnapshot { record: to_record(&snapshot), forced })
     }
 }
@@ -199,7 +202,12 @@ impl Snapshots {
     /// Begins to save a snapshot.
     pub(crate) fn job(&mut self, due: DueSnapshot) -> SnapshotJob {
         self.is_writing = true;
-        SnapshotJob { disk: Arc::clone(&self.disk), snap_dir: self.snap_dir.clone(), due }
+        SnapshotJob {
+            disk: Arc::clone(&self.disk),
+            snap_dir: self.snap_dir.clone(),
+            metrics: Arc::clone(&self.metrics),
+            due,
+        }
     }
 
     /// Records a snapshot whose file is written in the log. Returns a job that deletes the files
@@ -234,7 +242,7 @@ impl Snapshots {
         snapshot: &raftpb::Snapshot,
         wal: &mut Wal,
     ) -> Result<(), Fatal> {
-        write_file(&*self.disk, &self.snap_dir, snapshot)?;
+        write_file(&*self.disk, &self.snap_dir, snapshot, &self.metrics)?;
         Ok(wal.save_snapshot(&to_record(snapshot))?)
     }
 
@@ -301,12 +309,17 @@ fn to_record(snapshot: &raftpb::Snapshot) -> walpb::Snapshot {
     walpb::Snapshot { index, term, conf_state }
 }
 
-fn write_file(disk: &dyn Disk, snap_dir: &Path, snapshot: &raftpb::Snapshot) -> Result<(), Fatal> {
-    let total = metrics::SNAP_SAVE.start_timer();
-    let timer = metrics::SNAP_MARSHAL.start_timer();
+fn write_file(
+    disk: &dyn Disk,
+    snap_dir: &Path,
+    snapshot: &raftpb::Snapshot,
+    metrics: &Metrics,
+) -> Result<(), Fatal> {
+    let total = metrics.snap_save.start_timer();
+    let timer = metrics.snap_marshal.start_timer();
     let bytes = wal::snap::encode(snapshot);
     timer.observe_duration();
-    let timer = metrics::SNAP_FSYNC.start_timer();
+    let timer = metrics.snap_fsync.start_timer();
     wal::snap::save_encoded(disk, snap_dir, snapshot, &bytes)?;
     timer.observe_duration();
     total.observe_duration();

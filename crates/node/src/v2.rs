@@ -4,7 +4,7 @@ use proto::etcdserverpb::{InternalRaftRequest, Request};
 use state::Reply;
 use v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};
 
-use crate::{Environment, Error, Node, v2_metrics};
+use crate::{Environment, Error, Node};
 
 impl Environment {
     /// Returns the time from which TTLs of the v2 API are counted.
@@ -34,7 +34,7 @@ impl Node {
 
     /// Begins a watch of the key tree of this member.
     pub fn watch_v2(&self, request: WatchRequest<'_>) -> Result<Watcher, v2store::Error> {
-        v2_metrics::WATCH_REQUESTS.inc();
+        self.context.metrics.v2().watch_requests.inc();
         self.shared.v2_tree.watch(request)
     }
 

@@ -48,18 +48,29 @@ impl Workers {
         vacuum: Vacuum,
         cpu_holder: CpuHolder,
     ) -> (Self, WorkerStates) {
+        let metrics = &context.metrics;
         let (clock, context) = (Arc::clone(&context.environment.clock), Arc::clone(context));
         let committed = move |result: Result<(), bolt::Error>| match result {
             Ok(()) => context.wake(),
             Err(failure) => context.fail(Fatal::Storage(failure.into())),
         };
         let store = raft_loop.state().views().reader.clone();
-        let (committer, db) =
-            Committer::new(store.backend().clone(), Arc::clone(&clock), vacuum, committed);
+        let (committer, db) = Committer::new(
+            store.backend().clone(),
+            Arc::clone(&clock),
+            Arc::clone(metrics),
+            vacuum,
+            committed,
+        );
         let pace =
             CompactionPace { batch: options.compaction_batch, pause: options.compaction_pause };
-        let (compactions, compaction) =
-            CompactionThread::new(pace, clock, store, raft_loop.take_resumed_compaction());
+        let (compactions, compaction) = CompactionThread::new(
+            pace,
+            clock,
+            Arc::clone(metrics),
+            store,
+            raft_loop.take_resumed_compaction(),
+        );
         let (segments, segment_jobs) = mpsc::channel();
         let (syncs, sync_jobs) = mpsc::channel();
         let (snapshots, snapshot_jobs) = mpsc::channel();

@@ -25,7 +25,6 @@ use crate::cluster_info::{ASK_FOR_V2, MemberJson};
 use crate::codec::StreamType;
 use crate::headers::{self, CLUSTER_ID};
 use crate::lease_renewals::{BATCH_CONTENT_TYPE, BATCH_PATH, decode_numbers, encode_numbers};
-use crate::metrics;
 use crate::rejection::Rejection;
 use crate::snapshot_receiver;
 use crate::stream_writer::AttachedStream;
@@ -225,7 +224,7 @@ async fn receive_message(
         return error_response(StatusCode::BAD_REQUEST, "error unmarshalling raft message");
     };
     let from = format!("{:x}", message.from());
-    metrics::RECEIVED_BYTES.with_label_values(&[from.as_str()]).inc_by(len as u64);
+    shared.metrics.received_bytes.with_label_values(&[from.as_str()]).inc_by(len as u64);
     let sender = headers::get_id(&parts.headers, &headers::SERVER_FROM);
     if let Err(response) = check_message(shared, node, sender, &message) {
         return *response;

@@ -70,7 +70,7 @@ async fn post_message(
     let append_counter = peer.append_counter.as_ref().filter(|_| is_append(message));
     match result.unwrap_or(Err(RequestError::Timeout)) {
         Ok(_) => {
-            let sent = crate::metrics::SENT_BYTES.with_label_values(&[peer.id_text.as_str()]);
+            let sent = shared.metrics.sent_bytes.with_label_values(&[peer.id_text.as_str()]);
             sent.inc_by(bytes.len() as u64);
             if let Some(counter) = append_counter {
                 counter.sent(message, bytes.len());
@@ -81,7 +81,7 @@ async fn post_message(
             peer.warn_if_rejected(&error, shared.identity.cluster_id);
             let id = &peer.id_text;
             tracing::debug!("remote-peer-id" = id, %error, "message was not posted");
-            crate::metrics::SENT_FAILURES.with_label_values(&[peer.id_text.as_str()]).inc();
+            shared.metrics.sent_failures.with_label_values(&[peer.id_text.as_str()]).inc();
             if let Some(counter) = append_counter {
                 counter.failed();
             }

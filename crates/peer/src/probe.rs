@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use crate::cluster_info::get;
 use crate::http_client::RequestError;
-use crate::metrics;
 use crate::remote_peer::RemotePeer;
 use crate::transport::Shared;
 
@@ -57,7 +56,7 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
             }
         };
         logged_errors.clear();
-        let round_trip = metrics::ROUND_TRIP.with_label_values(&[peer.id_text.as_str()]);
+        let round_trip = shared.metrics.round_trip.with_label_values(&[peer.id_text.as_str()]);
         round_trip.observe(round_trip_time.as_secs_f64());
         let Some(node) = shared.node() else { return };
         let peer_time = parse_time(response.body());

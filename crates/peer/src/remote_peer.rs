@@ -12,7 +12,7 @@ use crate::append_counter::{AppendCounter, is_append};
 use crate::codec::StreamType;
 use crate::http_client::{ConnectionPool, Dialer, RequestError};
 use crate::lease_renewals::RenewalQueue;
-use crate::metrics;
+use crate::metrics::Metrics;
 use crate::pipeline::Pipeline;
 use crate::rejection::{Rejection, Rejections};
 use crate::stream_writer::{PushResult, StreamWriter};
@@ -39,6 +39,7 @@ pub(crate) struct RemotePeer {
     /// Requests that the other member has rejected.
     rejections: Rejections,
     tasks: Mutex<Vec<AbortHandle>>,
+    metrics: Arc<Metrics>,
 }
 
 /// The number of streams received from the member, and the time since there is at least one.
@@ -56,9 +57,10 @@ impl RemotePeer {
         pipeline: Pipeline,
         append_counter: Option<Arc<AppendCounter>>,
         dialer: &Dialer,
+        metrics: Arc<Metrics>,
     ) -> Self {
         let id_text = format!("{id:x}");
-        let sent = metrics::SENT_BYTES.with_label_values(&[id_text.as_str()]);
+        let sent = metrics.sent_bytes.with_label_values(&[id_text.as_str()]);
         let new_writer = |stream_type| {
             Arc::new(StreamWriter::new(stream_type, sent.clone(), append_counter.clone()))
         };
@@ -76,6 +78,7 @@ impl RemotePeer {
             active_streams: Mutex::default(),
             rejections: Rejections::default(),
             tasks: Mutex::default(),
+            metrics,
             id_text,
         }
     }
@@ -128,7 +131,7 @@ impl RemotePeer {
             PushResult::NoStream(message) => self.pipeline.push(*message),
         };
         if !is_queued {
-            metrics::SENT_FAILURES.with_label_values(&[self.id_text.as_str()]).inc();
+            self.metrics.sent_failures.with_label_values(&[self.id_text.as_str()]).inc();
             if let Some(counter) = self.append_counter.as_ref().filter(|_| is_append) {
                 counter.failed();
             }
@@ -174,7 +177,8 @@ impl RemotePeer {
         if active.since.is_none() {
             active.since = Some(Instant::now());
             drop(active);
-            metrics::ACTIVE_PEERS
+            self.metrics
+                .active_peers
                 .with_label_values(&[self.local_id_text.as_str(), self.id_text.as_str()])
                 .set(1);
             tracing::info!("peer-id" = self.id_text, "peer became active");
@@ -190,8 +194,8 @@ impl RemotePeer {
         }
         drop(active);
         let labels = [self.local_id_text.as_str(), self.id_text.as_str()];
-        metrics::ACTIVE_PEERS.with_label_values(&labels).set(0);
-        metrics::DISCONNECTED_PEERS.with_label_values(&labels).inc();
+        self.metrics.active_peers.with_label_values(&labels).set(0);
+        self.metrics.disconnected_peers.with_label_values(&labels).inc();
         tracing::warn!(
             "peer-id" = self.id_text,
             error = reason,
@@ -230,6 +234,6 @@ impl RemotePeer {
         self.msgapp_writer.close();
         self.message_writer.close();
         let labels = [self.local_id_text.as_str(), self.id_text.as_str()];
-        metrics::ACTIVE_PEERS.with_label_values(&labels).set(0);
+        self.metrics.active_peers.with_label_values(&labels).set(0);
     }
 }

@@ -8,6 +8,7 @@ use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use node::{IncomingSnapshot, Node};
+use prometheus::IntGauge;
 use proto::Message as _;
 use proto::raftpb::{Message, MessageType};
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use crate::handlers::{
     new_response,
 };
 use crate::headers;
-use crate::metrics;
+use crate::metrics::Metrics;
 use crate::transport::Shared;
 
 /// Upper limit of the raft message before the db file, as in etcd. It has all keys of the v2 API.
@@ -37,16 +38,16 @@ pub(crate) async fn handle_snapshot(
     let sender = headers::get_id(&parts.headers, &headers::SERVER_FROM);
     let from = format!("{:x}", sender.unwrap_or_default());
     let labels = [from.as_str()];
-    let timer = metrics::SNAPSHOT_RECEIVE_TIME.with_label_values(&labels).start_timer();
+    let timer = shared.metrics.snapshot_receive_time.with_label_values(&labels).start_timer();
     match receive_snapshot(shared, node, body, (sender, &from)).await {
         Ok(()) => {
             timer.observe_duration();
-            metrics::SNAPSHOT_RECEIVED.with_label_values(&labels).inc();
+            shared.metrics.snapshot_received.with_label_values(&labels).inc();
             new_response(StatusCode::NO_CONTENT, "", Bytes::new())
         }
         Err(response) => {
             timer.stop_and_discard();
-            metrics::SNAPSHOT_RECEIVE_FAILURES.with_label_values(&labels).inc();
+            shared.metrics.snapshot_receive_failures.with_label_values(&labels).inc();
             response
         }
     }
@@ -121,28 +122,30 @@ struct SnapshotDownload<'a> {
     from: &'a str,
     index: u64,
     bytes: u64,
-    _inflight: InflightCount<'a>,
+    metrics: &'a Metrics,
+    _inflight: InflightCount,
 }
 
 /// Counts a snapshot in the metric of snapshots being received, until it is dropped.
-struct InflightCount<'a>(&'a str);
+struct InflightCount(IntGauge);
 
-impl<'a> InflightCount<'a> {
-    fn new(from: &'a str) -> Self {
-        metrics::SNAPSHOTS_RECEIVING.with_label_values(&[from]).inc();
-        Self(from)
+impl InflightCount {
+    fn new(metrics: &Metrics, from: &str) -> Self {
+        let gauge = metrics.snapshots_receiving.with_label_values(&[from]);
+        gauge.inc();
+        Self(gauge)
     }
 }
 
-impl Drop for InflightCount<'_> {
+impl Drop for InflightCount {
     fn drop(&mut self) {
-        metrics::SNAPSHOTS_RECEIVING.with_label_values(&[self.0]).dec();
+        self.0.dec();
     }
 }
 
 impl<'a> SnapshotDownload<'a> {
     async fn begin(
-        shared: &Shared,
+        shared: &'a Shared,
         node: &Node,
         message: Message,
         from: &'a str,
@@ -159,10 +162,18 @@ impl<'a> SnapshotDownload<'a> {
             "incoming-snapshot-message-size" = node::human_bytes(size),
             "receiving database snapshot"
         );
-        metrics::RECEIVED_BYTES.with_label_values(&[from]).inc_by(size);
+        shared.metrics.received_bytes.with_label_values(&[from]).inc_by(size);
         let result = node.begin_snapshot(message).await;
         let file = result.map_err(|error| internal_error(from, index, &error))?;
-        Ok(Self { file, local_id_text, from, index, bytes: 0, _inflight: InflightCount::new(from) })
+        Ok(Self {
+            file,
+            local_id_text,
+            from,
+            index,
+            bytes: 0,
+            metrics: &shared.metrics,
+            _inflight: InflightCount::new(&shared.metrics, from),
+        })
     }
 
     async fn write(&mut self, data: Bytes) -> Result<(), HttpResponse> {
@@ -183,7 +194,7 @@ impl<'a> SnapshotDownload<'a> {
             "download-took" = ?started.elapsed(),
             "received and saved database snapshot"
         );
-        metrics::RECEIVED_BYTES.with_label_values(&[from]).inc_by(self.bytes);
+        self.metrics.received_bytes.with_label_values(&[from]).inc_by(self.bytes);
         let Self { file, _inflight, .. } = self;
         let result = file.finish().await;
         result.map_err(|error| internal_error(from, index, &error))

@@ -15,7 +15,6 @@ use proto::Message as _;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::http_client::{self, RequestError};
-use crate::metrics;
 use crate::remote_peer::RemotePeer;
 use crate::transport::Shared;
 
@@ -74,16 +73,16 @@ async fn send_and_log(
         "sending database snapshot"
     );
     let labels = [peer.id_text.as_str()];
-    metrics::SNAPSHOTS_SENDING.with_label_values(&labels).inc();
-    let timer = metrics::SNAPSHOT_SEND_TIME.with_label_values(&labels).start_timer();
+    shared.metrics.snapshots_sending.with_label_values(&labels).inc();
+    let timer = shared.metrics.snapshot_send_time.with_label_values(&labels).start_timer();
     let url = peer.url();
     let result = post_snapshot(shared, &url, message, db_snapshot).await;
-    metrics::SNAPSHOTS_SENDING.with_label_values(&labels).dec();
+    shared.metrics.snapshots_sending.with_label_values(&labels).dec();
     match result {
         Ok(()) => {
             timer.observe_duration();
-            metrics::SNAPSHOT_SENT.with_label_values(&labels).inc();
-            metrics::SENT_BYTES.with_label_values(&labels).inc_by(size);
+            shared.metrics.snapshot_sent.with_label_values(&labels).inc();
+            shared.metrics.sent_bytes.with_label_values(&labels).inc_by(size);
             tracing::info!(
                 "snapshot-index" = index,
                 "remote-peer-id" = peer.id_text,
@@ -96,8 +95,8 @@ async fn send_and_log(
         Err(error) => {
             timer.stop_and_discard();
             peer.url_failed(&url);
-            metrics::SNAPSHOT_SEND_FAILURES.with_label_values(&labels).inc();
-            metrics::SENT_FAILURES.with_label_values(&labels).inc();
+            shared.metrics.snapshot_send_failures.with_label_values(&labels).inc();
+            shared.metrics.sent_failures.with_label_values(&labels).inc();
             shared.report_unreachable(peer.id);
             shared.stop_if_removed(&error);
             tracing::warn!(

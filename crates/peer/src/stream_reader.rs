@@ -12,7 +12,6 @@ use crate::cluster_info::get;
 use crate::codec::{Decoder, StreamType};
 use crate::headers::{self, Version};
 use crate::http_client::{self, RequestError};
-use crate::metrics;
 use crate::remote_peer::RemotePeer;
 use crate::transport::Shared;
 
@@ -128,7 +127,7 @@ async fn read_messages(
     stream_type: StreamType,
     mut body: Incoming,
 ) -> String {
-    let received = metrics::RECEIVED_BYTES.with_label_values(&[peer.id_text.as_str()]);
+    let received = shared.metrics.received_bytes.with_label_values(&[peer.id_text.as_str()]);
     let mut decoder = Decoder::new(stream_type, peer.id, shared.identity.member_id);
     let mut messages = Vec::new();
     // The size of the messages that are not complete yet.
@@ -153,11 +152,11 @@ async fn read_messages(
         messages.retain(|message| message.to() == shared.identity.member_id);
         let delivered = node.deliver(messages.drain(..));
         if let Err(error) = decoded {
-            metrics::RECEIVED_FAILURES.with_label_values(&[peer.id_text.as_str()]).inc();
+            shared.metrics.received_failures.with_label_values(&[peer.id_text.as_str()]).inc();
             return error.to_string();
         }
         if let Err(error) = delivered {
-            metrics::RECEIVED_FAILURES.with_label_values(&[peer.id_text.as_str()]).inc();
+            shared.metrics.received_failures.with_label_values(&[peer.id_text.as_str()]).inc();
             return error.to_string();
         }
     }

@@ -25,6 +25,7 @@ use crate::cluster_info::{ASK_FOR_V2, MemberJson, VersionJson, get};
 use crate::codec::StreamType;
 use crate::http_client::{self, Dialer, RequestError};
 use crate::lease_renewals::RenewalQueue;
+use crate::metrics::Metrics;
 use crate::pipeline::{self, Pipeline, peer_request};
 use crate::rejection::{self, Rejections};
 use crate::remote_peer::RemotePeer;
@@ -67,6 +68,7 @@ pub struct Transport {
 pub(crate) struct Shared {
     pub(crate) identity: Identity,
     pub(crate) runtime: Handle,
+    pub(crate) metrics: Arc<Metrics>,
     /// `None` after the transport has stopped: node and transport refer to each other.
     node: RwLock<Option<Node>>,
     peers: RwLock<HashMap<u64, Arc<RemotePeer>>>,
@@ -83,12 +85,14 @@ pub(crate) struct Shared {
 impl Transport {
     /// Starts the thread. Pass the returned transport to the node and to [`Server`](crate::Server).
     pub fn start(node: Node, identity: Identity) -> io::Result<Arc<Self>> {
+        let metrics = Metrics::register(node.metrics_registry()).map_err(io::Error::other)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let stop = watch::Sender::new(false);
         let mut stopped = stop.subscribe();
         let shared = Arc::new(Shared {
             identity,
             runtime: runtime.handle().clone(),
+            metrics: Arc::new(metrics),
             append_counter: node.is_v2_enabled().then(Arc::default),
             node: RwLock::new(Some(node)),
             peers: RwLock::default(),
@@ -162,6 +166,7 @@ impl Shared {
             pipeline,
             self.append_counter.clone().map(|total| Arc::new(AppendCounter::new(total))),
             &self.identity.dialer,
+            Arc::clone(&self.metrics),
         ));
         pipeline::start(self, &peer, &messages);
         peer

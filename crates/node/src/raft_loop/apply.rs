@@ -9,9 +9,9 @@ use state::{
 };
 
 use super::{AppliedRequest, PendingRequest, RaftLoop, RequestTimings};
-use crate::request_metrics::{self, KeyOpCounts, RequestKind};
+use crate::request_metrics::{KeyOpCounts, RequestKind};
 use crate::wire::{self, Payload};
-use crate::{Error, Fatal, lifecycle_log, metrics};
+use crate::{Error, Fatal, lifecycle_log};
 
 /// Time for which a removed member continues, so that others receive its last messages.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
@@ -166,10 +166,10 @@ impl RaftLoop {
     ) {
         let took = self.context.slow_apply_log.now().saturating_sub(begun);
         let success = matches!(outcome, Ok(_) | Err(Rejected::Compacted));
-        request_metrics::observe_apply(kind, success, took);
+        self.context.metrics.observe_apply(kind, success, took);
         if let Ok(reply) = outcome {
             let txn = if let Reply::Txn(reply) = reply { Some(reply) } else { None };
-            KeyOpCounts::of(request, txn, lease_keys).count();
+            KeyOpCounts::of(request, txn, lease_keys).count(&self.context.metrics);
         }
         self.context.slow_apply_log.entry_applied(took, request, outcome);
     }
@@ -179,14 +179,14 @@ impl RaftLoop {
         match effect {
             Effect::Compaction(job) => self.follow_up.compactions.push(job),
             Effect::LeaseGranted(lease) => {
-                metrics::LEASES_GRANTED.inc();
-                metrics::LEASE_TTLS.observe(lease.ttl as f64);
+                self.context.metrics.leases_granted.inc();
+                self.context.metrics.lease_ttls.observe(lease.ttl as f64);
                 // The step may have begun before the grant was sent, or have waited for the disk.
                 let now = self.context.environment.clock.now();
                 self.context.lessor.lock().expiry.granted(now, lease);
             }
             Effect::LeaseRevoked(id) => {
-                metrics::LEASES_REVOKED.inc();
+                self.context.metrics.leases_revoked.inc();
                 self.context.lessor.lock().expiry.revoked(id);
             }
             Effect::LeasesCheckpointed(checkpoints) => {

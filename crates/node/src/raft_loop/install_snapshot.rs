@@ -7,9 +7,9 @@ use state::State;
 use tokio::sync::oneshot;
 
 use super::{RaftLoop, storage_failure};
+use crate::Fatal;
 use crate::context::Context;
 use crate::wire::{self, Payload};
-use crate::{Fatal, metrics};
 
 /// A received snapshot, whose db file is on disk under its own name, and opened.
 pub(crate) struct ReceivedSnapshot {
@@ -64,7 +64,7 @@ impl RaftLoop {
             "incoming-leader-snapshot-term" = snapshot.meta.id.term.0,
             "applying snapshot"
         );
-        metrics::SNAPSHOT_APPLYING.set(1);
+        self.context.metrics.snapshot_applying.set(1);
         // Entries that are not synced yet belong to the log that ends here.
         self.sync_now()?;
         let hard_state = self.unwritten_hard_state.take().map(wire::hard_state_to_pb);
@@ -91,7 +91,7 @@ impl RaftLoop {
         self.context.member_status.set_applied(index);
         self.leases.checkpoints_stored();
         self.update_peers();
-        metrics::SNAPSHOT_APPLYING.set(0);
+        self.context.metrics.snapshot_applying.set(0);
         tracing::info!("snapshot-index" = index, "applied snapshot");
         // The caller may have gone away.
         let _ = answer.send(());

@@ -13,7 +13,6 @@ use state::{EntryId, LeaseId};
 use super::RaftLoop;
 use super::read_index::round_context;
 use crate::leases::unrenewed_file;
-use crate::metrics;
 use crate::wire::Payload;
 
 /// Interval of checks for expired leases.
@@ -157,7 +156,7 @@ impl RaftLoop {
         let expired = self.context.lessor.lock().expiry.expired(until, LEASE_BATCH);
         let more = (expired.len() == LEASE_BATCH) | self.expire_v2_nodes();
         for id in expired {
-            metrics::LEASES_EXPIRED.inc();
+            self.context.metrics.leases_expired.inc();
             self.propose_as_leader(InternalRaftRequest {
                 lease_revoke: Some(LeaseRevokeRequest { id: id.0 }),
                 header: self.root_header(),

@@ -9,7 +9,7 @@ use wal::{EntryRef, MustSync};
 use super::{RaftLoop, storage_failure};
 use crate::snapshot::WrittenSnapshot;
 use crate::wire::{self, Payload};
-use crate::{Fatal, SERVER_VERSION, lifecycle_log, metrics};
+use crate::{Fatal, SERVER_VERSION, lifecycle_log};
 
 /// Number of syncs whose times are kept until their entries are applied.
 const MAX_DURABLE_TIMES: usize = 256;
@@ -80,7 +80,7 @@ impl RaftLoop {
             let started = self.context.slow_apply_log.now();
             self.parts.wal.sync()?;
             let took = self.context.slow_apply_log.now().saturating_sub(started);
-            metrics::WAL_FSYNC.observe(took.as_secs_f64());
+            self.context.metrics.wal_fsync.observe(took.as_secs_f64());
             self.context.member_status.record_sync(took);
         }
         // This covers all that a sync on the other thread would.
@@ -158,7 +158,7 @@ impl RaftLoop {
         must_sync: bool,
     ) -> Result<bool, Fatal> {
         let hard_state = self.unwritten_hard_state.take();
-        let timer = metrics::WAL_WRITE.start_timer();
+        let timer = self.context.metrics.wal_write.start_timer();
         let data: Vec<_> = entries.iter().map(|entry| wire::entry_data(&entry.body)).collect();
         let refs: Vec<_> = entries
             .iter()
@@ -173,7 +173,7 @@ impl RaftLoop {
         let written = self.parts.wal.append(&refs, hard_state.map(wire::hard_state_to_pb))?;
         timer.observe_duration();
         let written_bytes = self.parts.wal.written_bytes();
-        metrics::WAL_WRITE_BYTES.set(i64::try_from(written_bytes).unwrap_or(i64::MAX));
+        self.context.metrics.wal_write_bytes.set(i64::try_from(written_bytes).unwrap_or(i64::MAX));
         Ok(must_sync || written == MustSync::Yes)
     }
 

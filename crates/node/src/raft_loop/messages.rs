@@ -9,7 +9,7 @@ use super::failover::VoteMessage;
 use crate::queue::PeerEvent;
 use crate::snapshot::{SnapshotInfo, SnapshotMessage};
 use crate::wire::{self, Payload};
-use crate::{DbSnapshot, Fatal, Peer, metrics};
+use crate::{DbSnapshot, Fatal, Peer};
 
 /// Longest time for which the log is kept for a member that has received a snapshot and is still
 /// behind.
@@ -126,7 +126,7 @@ impl RaftLoop {
             "leader failed to send out heartbeat on time; took too long, leader is overloaded \
              likely from slow disk"
         );
-        metrics::HEARTBEAT_FAILURES.inc();
+        self.context.metrics.heartbeat_failures.inc();
     }
 
     /// Records what the db file will hold after the next commit, if a member needs a snapshot.
@@ -149,7 +149,10 @@ impl RaftLoop {
             let info = sealed.clone();
             let message = SnapshotMessage { from: from.get(), to: to.get(), term: term.0, info };
             self.outgoing_snapshots.in_progress.push(to);
-            transport.send_snapshot(message, DbSnapshot::of(&self.parts.state.views().backend));
+            transport.send_snapshot(
+                message,
+                DbSnapshot::of(&self.parts.state.views().backend, &self.context.metrics),
+            );
         }
     }
 

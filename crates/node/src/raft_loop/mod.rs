@@ -30,13 +30,13 @@ use raft::{
 use state::{Reply, State};
 use wal::Wal;
 
+use crate::Fatal;
 use crate::auto_compactor::AutoCompactor;
 use crate::context::Context;
 use crate::peers::Peer;
 use crate::queue::{Input, Proposal, ResponseSender};
 use crate::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::wire::{self, Payload};
-use crate::{Fatal, metrics};
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 pub(crate) use install_snapshot::ReceivedSnapshot;
@@ -355,7 +355,7 @@ impl RaftLoop {
         let before = self.context.member_status.leader.read();
         let term = self.parts.raft.status().hard_state.term.0;
         if leader != 0 && leader != before {
-            metrics::LEADER_CHANGES.inc();
+            self.context.metrics.leader_changes.inc();
             self.context.member_log().leader_elected(leader, term);
             self.fast_campaign = None;
             self.election_grace_until = self.now;
@@ -520,7 +520,7 @@ impl RaftLoop {
         }
         self.campaign_if_due();
         self.give_up_if_due();
-        self.pending_reads.tick(now);
+        self.pending_reads.tick(now, &self.context.metrics);
         self.compact_if_due();
         self.expire_if_due();
     }

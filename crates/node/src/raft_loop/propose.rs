@@ -9,7 +9,7 @@ use raft::{ConfChange, DropReason, Message, StateRole, StepError};
 use super::{PendingRequest, RaftLoop};
 use crate::queue::{Command, Proposal, ResponseSender};
 use crate::wire::Payload;
-use crate::{Error, Fatal, lifecycle_log, metrics, version_compat};
+use crate::{Error, Fatal, lifecycle_log, version_compat};
 
 /// Limit on requests that wait for a leader.
 const HELD_LIMIT: usize = 5000;
@@ -73,7 +73,7 @@ impl RaftLoop {
                 }
             }
             Err(failure) => {
-                metrics::PROPOSALS_FAILED.inc();
+                self.context.metrics.proposals_failed.inc();
                 tracing::warn!(error = %failure, "raft proposal dropped");
                 if let Some(answer) = answer {
                     // The caller may have gone away.
@@ -171,7 +171,7 @@ impl RaftLoop {
         let term = self.parts.state.applied().term;
         let lost = self.pending_requests.extract_if(|_, pending| pending.term < term);
         for (_, pending) in lost {
-            metrics::PROPOSALS_FAILED.inc();
+            self.context.metrics.proposals_failed.inc();
             let _ = pending.answer.send(Err(Error::LeaderLost));
         }
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft::StepError;
 
 use super::RaftLoop;
-use crate::metrics;
+use crate::metrics::Metrics;
 use crate::queue::Read;
 use crate::wire::Payload;
 
@@ -54,9 +54,9 @@ impl PendingReads {
         self.waiting = all;
     }
 
-    pub(super) fn tick(&mut self, now: Duration) {
+    pub(super) fn tick(&mut self, now: Duration, metrics: &Metrics) {
         if self.rounds.iter().any(|round| now >= round.requested_at + RETRY_AFTER) {
-            metrics::SLOW_READ_INDEX.inc();
+            metrics.slow_read_index.inc();
             self.retry_unconfirmed();
         }
         // Reads whose callers have gone away.

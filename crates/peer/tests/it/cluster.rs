@@ -237,8 +237,8 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     };
     let third = Member::start("m2", socket, &url, Some(bootstrap), TempDir::new("member"));
     wait_until("the snapshot", || third.has_key("key 0") && third.has_key("key 99"));
-    let counter = |name: &str, label: &str| {
-        let families = prometheus::gather();
+    let counter = |member: &Member, name: &str, label: &str| {
+        let families = member.node().metrics_registry().gather();
         let family = families.iter().filter(|it| it.name() == name);
         let mut metrics = family.flat_map(|it| it.get_metric());
         let metric = metrics.find(|it| it.get_label().iter().any(|it| it.value() == label));
@@ -246,10 +246,10 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     };
     let to = format!("{:x}", added_member.id);
     wait_until("the metric of sent snapshots", || {
-        counter("etcd_network_snapshot_send_success", &to) == 1.0
+        counter(&members[leader], "etcd_network_snapshot_send_success", &to) == 1.0
     });
     let from = format!("{:x}", members[leader].node().member_id());
-    assert_eq!(counter("etcd_network_snapshot_receive_success", &from), 1.0);
+    assert_eq!(counter(&third, "etcd_network_snapshot_receive_success", &from), 1.0);
     runtime().block_on(third.running().publish()).expect("the cluster has a leader");
     third.put("from the newcomer", "v").expect("the cluster has a leader");
     members.push(third);
