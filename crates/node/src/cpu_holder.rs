@@ -8,12 +8,14 @@
 //! neighbours, and never under a CPU quota, which it would use up.
 
 use std::cell::Cell;
-use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
+use std::thread::Thread;
 use std::time::Duration;
 
-use env::{Clock, CpuUse, nanos};
+use env::{CpuUse, nanos};
+
+use crate::context::Context;
 
 /// The time for which the CPU is held after a request. In a shorter time, the turns of neighbours
 /// would keep the next request from coming.
@@ -46,99 +48,56 @@ thread_local! {
 }
 
 /// The handle of the thread that keeps the CPU for this process.
+/// Times are in nanoseconds of the member's clock.
+#[derive(Default)]
 pub(crate) struct CpuHolder {
-    shared: Arc<Shared>,
-    /// `None` under a CPU quota.
-    thread: Option<JoinHandle<()>>,
-}
-
-/// Times in nanoseconds of the member's clock.
-struct Shared {
-    clock: Arc<dyn Clock>,
+    /// Empty if no thread runs, as under a CPU quota.
+    thread: OnceLock<Thread>,
     hold_until: AtomicU64,
     busy_until: AtomicU64,
     next_measurement: AtomicU64,
     is_parked: AtomicBool,
-    stopped: AtomicBool,
 }
 
 impl CpuHolder {
-    /// Returns a handle that never holds the CPU.
-    pub(crate) fn without_thread(clock: Arc<dyn Clock>) -> Self {
-        let shared = Arc::new(Shared {
-            clock,
-            hold_until: AtomicU64::new(0),
-            busy_until: AtomicU64::new(0),
-            next_measurement: AtomicU64::new(0),
-            is_parked: AtomicBool::new(false),
-            stopped: AtomicBool::new(false),
-        });
-        Self { shared, thread: None }
-    }
-
-    /// Starts the thread, which sleeps at first.
-    pub(crate) fn start(clock: Arc<dyn Clock>) -> std::io::Result<Self> {
-        let mut this = Self::without_thread(clock);
-        if env::has_cpu_quota() {
-            return Ok(this);
-        }
-        let (holder, name) = (Arc::clone(&this.shared), "cpu-holder".to_owned());
-        let thread = std::thread::Builder::new().name(name).spawn(move || holder.run())?;
-        this.thread = Some(thread);
-        Ok(this)
-    }
-
     /// Holds the CPU for a short time from now, if the machine is busy. To be called by the thread
     /// that handles a request.
     pub(crate) fn hold(&self, now: Duration) {
-        let (shared, now_nanos) = (&*self.shared, nanos(now));
-        let Some(thread) = &self.thread else { return };
-        if now_nanos >= shared.busy_until.load(Ordering::Relaxed) {
-            if now_nanos < shared.next_measurement.load(Ordering::Relaxed) {
+        let now_nanos = nanos(now);
+        let Some(thread) = self.thread.get() else { return };
+        if now_nanos >= self.busy_until.load(Ordering::Relaxed) {
+            if now_nanos < self.next_measurement.load(Ordering::Relaxed) {
                 return;
             }
-            shared.next_measurement.store(nanos(now + MEASURE_INTERVAL), Ordering::Relaxed);
+            self.next_measurement.store(nanos(now + MEASURE_INTERVAL), Ordering::Relaxed);
             if !has_waited_for_neighbours(now) {
                 return;
             }
-            shared.busy_until.store(nanos(now + BUSY_TIME), Ordering::Relaxed);
+            self.busy_until.store(nanos(now + BUSY_TIME), Ordering::Relaxed);
         }
-        shared.hold_until.store(nanos(now + HOLD_TIME), Ordering::SeqCst);
-        if shared.is_parked.swap(false, Ordering::SeqCst) {
-            thread.thread().unpark();
-        }
-    }
-}
-
-impl Drop for CpuHolder {
-    fn drop(&mut self) {
-        self.shared.stopped.store(true, Ordering::SeqCst);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // The loop cannot panic.
-            let _ = thread.join();
+        self.hold_until.store(nanos(now + HOLD_TIME), Ordering::SeqCst);
+        if self.is_parked.swap(false, Ordering::SeqCst) {
+            thread.unpark();
         }
     }
-}
 
-impl Shared {
-    fn run(&self) {
+    /// Runs the thread, which sleeps at first, until it is unparked after the member has stopped.
+    pub(crate) fn run(&self, context: &Context) {
+        let (clock, stopped) = (&context.environment.clock, &context.member_status.stopped);
+        let holds = || nanos(clock.now()) < self.hold_until.load(Ordering::SeqCst);
+        self.thread.get_or_init(std::thread::current);
         env::lower_priority(19);
-        while !self.stopped.load(Ordering::SeqCst) {
-            if self.holds() {
+        while !stopped.is_set() {
+            if holds() {
                 std::thread::yield_now();
                 continue;
             }
             self.is_parked.store(true, Ordering::SeqCst);
             // Whoever extends the time from here on sees the flag, and unparks this thread.
-            if !self.holds() && !self.stopped.load(Ordering::SeqCst) {
+            if !holds() && !stopped.is_set() {
                 std::thread::park();
             }
         }
-    }
-
-    fn holds(&self) -> bool {
-        nanos(self.clock.now()) < self.hold_until.load(Ordering::SeqCst)
     }
 }
 

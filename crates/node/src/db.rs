@@ -126,6 +126,8 @@ impl Committer {
     /// Ends the thread after it has committed the sealed buffer.
     pub(crate) fn stop(&self) {
         self.pending().stop = true;
+        // After a panic of the thread, nothing else wakes the callers that wait for a commit.
+        self.shared.commits.send_modify(|_| {});
         self.shared.changed.notify_one();
     }
 
@@ -160,10 +162,6 @@ impl DbWorker {
         while let Ok(pause) = self.step() {
             self.committer.wait_for_work(pause);
         }
-        let mut pending = self.committer.pending();
-        pending.closed = true;
-        // Callers that wait for a vacuum get an error.
-        pending.vacuums.clear();
     }
 
     /// Takes the new requests, commits, and shrinks the file by one step. Returns the time until
@@ -259,6 +257,15 @@ impl DbWorker {
         (self.done)(Err(error));
         self.committer.shared.commits.send_modify(|count| *count += 1);
         Ended
+    }
+}
+
+impl Drop for DbWorker {
+    fn drop(&mut self) {
+        let mut pending = self.committer.pending();
+        pending.closed = true;
+        // Callers that wait for a vacuum get an error.
+        pending.vacuums.clear();
     }
 }
 

@@ -1,3 +1,4 @@
+use std::any::Any;
 use std::path::PathBuf;
 
 use state::{Rejected, Version};
@@ -192,4 +193,16 @@ pub enum Fatal {
     /// The options do not fit the data directory or the cluster.
     #[error("{0}")]
     Bootstrap(String),
+    /// A thread of the member, or a step of its raft loop, has panicked with this message.
+    #[error("the member has panicked: {0}")]
+    Panic(String),
+}
+
+impl Fatal {
+    /// Returns the error for the payload of a caught panic.
+    pub(crate) fn from_panic(payload: &dyn Any) -> Self {
+        let formatted = payload.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::Panic(message.unwrap_or("no message").to_owned())
+    }
 }

@@ -32,7 +32,6 @@ mod error;
 mod force_new_cluster;
 mod forward;
 mod gauges;
-mod history_thread;
 mod leases;
 mod lifecycle_log;
 mod member_list;

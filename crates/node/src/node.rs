@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     /// The readable state. Replaced when the member installs a snapshot of the leader.
     views: RwLock<Arc<Views>>,
     /// The hub of the watchers, which stays the same when the state is replaced.
-    hub: Hub,
+    pub(crate) hub: Hub,
     /// The keys of the v2 API. The handle stays the same, too.
     pub(crate) v2_tree: V2Tree,
     /// Allows one snapshot to be received at a time.
@@ -82,8 +82,13 @@ impl Shared {
         *self.views.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(views);
     }
 
+    /// Locks the raft loop. If a holder of the lock has panicked, the member fails.
     pub(crate) fn raft_loop(&self) -> MutexGuard<'_, RaftLoop> {
-        self.raft_loop.lock().expect("the raft loop has not panicked")
+        self.raft_loop.lock().unwrap_or_else(|poisoned| {
+            let mut raft_loop = poisoned.into_inner();
+            self.fail_after_panic(&mut raft_loop, &"the lock of the raft loop is poisoned");
+            raft_loop
+        })
     }
 }
 

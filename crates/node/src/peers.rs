@@ -63,7 +63,7 @@ pub struct PeerVersion {
     pub v2_enabled: Option<bool>,
 }
 
-/// Sends messages and requests to the other members. No method blocks.
+/// Sends messages and requests to the other members. Only `stop` may block.
 ///
 /// Messages may be lost, duplicated and reordered, as raft allows. The transport reports losses
 /// with [`Node::report_unreachable`](crate::Node::report_unreachable).
@@ -113,6 +113,10 @@ pub trait PeerTransport: Send + Sync + 'static {
 
     /// Requests the versions of a member.
     fn version(&self, member: u64) -> PeerResponse<PeerVersion>;
+
+    /// Ends the threads of the transport and drops its [`Node`](crate::Node), as the two would keep
+    /// each other alive. Called when the member stops; the transport may have stopped before.
+    fn stop(&self) {}
 }
 
 /// The transport of this member. It is empty until [`Running::connect`](crate::Running::connect) is

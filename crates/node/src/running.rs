@@ -1,8 +1,10 @@
 //! Starts and stops the threads of a member, and runs its periodic tasks.
 
-use std::sync::mpsc;
-use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
+#[cfg(test)]
+mod tests;
+mod threads;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::TimedDisk;
@@ -11,17 +13,11 @@ use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, Environment, bootstrap};
-use crate::compaction_thread::CompactionWorker;
-use crate::context::Context;
-use crate::cpu_holder::CpuHolder;
-use crate::db::DbWorker;
-use crate::history_thread::HistoryThread;
 use crate::node::{Node, Shared};
-use crate::queue::{Command, Input};
-use crate::snapshot::FileJob;
 use crate::vacuum::{MIN_FREE_BYTES, Vacuum};
-use crate::workers::{WorkerStates, Workers};
+use crate::workers::Workers;
 use crate::{Fatal, Options, PeerTransport};
+use threads::Threads;
 
 /// Interval of checks of the cluster version.
 const VERSION_INTERVAL: Duration = Duration::from_secs(4);
@@ -29,12 +25,11 @@ const VERSION_INTERVAL: Duration = Duration::from_secs(4);
 /// Pause before a proposal is repeated because there was no leader.
 const LEADER_POLL: Duration = Duration::from_millis(5);
 
-/// A running member. Call [`Running::stop`] to stop it in order.
+/// A running member. Dropping it is the same as [`Running::stop`], without the result.
 pub struct Running {
     node: Node,
     options: Options,
-    threads: Vec<JoinHandle<()>>,
-    history_thread: HistoryThread,
+    threads: Threads,
 }
 
 impl Running {
@@ -44,29 +39,11 @@ impl Running {
         let environment = Environment { disk, ..environment };
         let Bootstrapped { context, mut raft_loop, .. } = bootstrap(&environment, &options)?;
         context.metrics.set_member_info(context.member_id, &options.features);
-        let cpu_holder = CpuHolder::start(Arc::clone(&environment.clock)).map_err(thread_error)?;
-        let (workers, WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs }) =
-            Workers::new(
-                &context,
-                &mut raft_loop,
-                &options,
-                Vacuum::new(MIN_FREE_BYTES),
-                cpu_holder,
-            );
-        let db = start_db(db).map_err(thread_error)?;
-        let compaction =
-            start_compactions(Arc::clone(&context), compaction).map_err(thread_error)?;
-        let segment = start_segments(segment_jobs).map_err(thread_error)?;
+        let (workers, states) =
+            Workers::new(&context, &mut raft_loop, &options, Vacuum::new(MIN_FREE_BYTES));
         let shared = Arc::new(Shared::new(Arc::clone(&context), raft_loop, workers));
-        let raft_loop = start_raft_loop(Arc::clone(&shared)).map_err(thread_error)?;
-        let sync = start_syncs(Arc::downgrade(&shared), sync_jobs).map_err(thread_error)?;
-        let snapshot =
-            start_snapshots(Arc::downgrade(&shared), snapshot_jobs).map_err(thread_error)?;
-        let threads = vec![raft_loop, db, compaction, snapshot, segment, sync];
-        let node = Node { context, shared };
-        let history_thread =
-            HistoryThread::start(node.watch_hub().clone()).map_err(thread_error)?;
-        Ok(Self { node, options, threads, history_thread })
+        let threads = Threads::start(Arc::clone(&shared), states)?;
+        Ok(Self { node: Node { context, shared }, options, threads })
     }
 
     /// Returns the handle for callers.
@@ -217,111 +194,9 @@ impl Running {
         }
     }
 
-    /// Stops the threads and commits everything applied to the db file.
-    pub fn stop(self) -> Result<(), Fatal> {
-        let Self { node, threads, history_thread, .. } = self;
-        drop(history_thread);
-        let Node { context, shared } = node;
-        context.member_status.stopped.set(true);
-        context.wake();
-        shared.workers.committer.stop();
-        shared.workers.compactions.stop();
-        // The thread may have ended after an error.
-        let _ = shared.workers.snapshots.send(FileJob::Stop);
-        let mut threads = threads.into_iter();
-        for thread in threads.by_ref().take(4) {
-            thread.join().map_err(|_| Fatal::Raft("a thread has panicked".to_owned()))?;
-        }
-        let failure = context.member_status.failure().borrow().clone();
-        match failure {
-            Some(failure) => Err(Fatal::Raft(failure.to_string())),
-            None => shared.raft_loop().close(),
-        }
+    /// Stops the transport, joins all threads, and commits everything applied to the db file. Files
+    /// are closed and unlocked with the last clone of the [`Node`], so drop those before.
+    pub fn stop(mut self) -> Result<(), Fatal> {
+        self.threads.stop()
     }
-}
-
-fn thread_error(source: std::io::Error) -> Fatal {
-    Fatal::Io { what: "start a thread of", path: std::path::PathBuf::new(), source }
-}
-
-fn start_raft_loop(shared: Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("raft".to_owned()).spawn(move || {
-        let context = &shared.context;
-        let set = context.raft_thread.set(std::thread::current());
-        set.expect("a member has one raft thread");
-        let mut input = Input::default();
-        while !context.member_status.stopped.is_set() {
-            let wake_at = {
-                let mut raft_loop = shared.raft_loop();
-                shared.step(&mut raft_loop, &mut input);
-                raft_loop.wake_at()
-            };
-            if shared.queue.len() == 0 {
-                std::thread::park_timeout(wake_at.saturating_sub(context.environment.clock.now()));
-            }
-        }
-        // Callers that still wait get an error when their senders are dropped.
-        shared.queue.take(&mut input);
-    })
-}
-
-/// Starts the thread that syncs the log if syncs are slow. It ends with the last sender.
-fn start_syncs(
-    shared: Weak<Shared>,
-    inbox: mpsc::Receiver<(u64, wal::SyncJob)>,
-) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("sync".to_owned()).spawn(move || {
-        for (number, job) in inbox {
-            let Some(shared) = shared.upgrade() else { return };
-            let Context { environment, member_status, .. } = &*shared.context;
-            let begun = environment.clock.now();
-            let outcome = job.run().map_err(|error| error.to_string());
-            let took = environment.clock.now().saturating_sub(begun);
-            shared.context.metrics.wal_fsync.observe(took.as_secs_f64());
-            member_status.record_sync(took);
-            shared.queue.push_command(Command::Synced { number, outcome });
-            shared.context.wake();
-        }
-    })
-}
-
-/// Starts the thread that writes snapshots, and deletes old files.
-fn start_snapshots(
-    shared: Weak<Shared>,
-    inbox: mpsc::Receiver<FileJob>,
-) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || {
-        for job in inbox {
-            if !job.run(&shared) {
-                return;
-            }
-        }
-    })
-}
-
-fn start_db(worker: DbWorker) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("db".to_owned()).spawn(move || worker.run())
-}
-
-fn start_compactions(
-    context: Arc<Context>,
-    worker: CompactionWorker,
-) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("compaction".to_owned()).spawn(move || {
-        if let Err(error) = worker.run() {
-            context.fail(Fatal::Storage(error));
-        }
-    })
-}
-
-/// Starts the thread that prepares log segments. It ends with the last sender.
-fn start_segments(inbox: mpsc::Receiver<wal::NextSegmentJob>) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("segments".to_owned()).spawn(move || {
-        for job in inbox {
-            if let Err(error) = job.run() {
-                // The log then creates the segment when it needs one, and reports its own error.
-                tracing::warn!(error = %error, "failed to prepare the next log segment");
-            }
-        }
-    })
 }

@@ -298,8 +298,6 @@ impl PurgeJob {
 pub(crate) enum FileJob {
     WriteSnapshot(Box<SnapshotJob>),
     Purge(PurgeJob),
-    /// Ends the thread.
-    Stop,
 }
 
 /// Returns the record of a snapshot in the log.

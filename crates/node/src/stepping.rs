@@ -1,15 +1,17 @@
 //! Runs the raft loop. The thread of a request runs a step itself if steps are short, which saves a
 //! switch between threads; otherwise the raft thread does.
 
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 
-use crate::Node;
 use crate::context::Context;
 use crate::node::Shared;
 use crate::queue::Input;
 use crate::raft_loop::{FollowUp, RaftLoop};
 use crate::snapshot::FileJob;
+use crate::{Fatal, Node};
 
 /// With a longer queue, the raft thread runs the step: the threads of requests have other work.
 const INLINE_LIMIT: usize = 4;
@@ -17,8 +19,25 @@ const INLINE_LIMIT: usize = 4;
 const INLINE_MICROS: u64 = 1000;
 
 impl Shared {
-    /// Runs one step with the queued input.
+    /// Runs one step with the queued input. A panic fails the member and not the calling thread,
+    /// which may be that of any request.
     pub(crate) fn step(&self, raft_loop: &mut RaftLoop, input: &mut Input) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.run_step(raft_loop, input))) {
+            self.fail_after_panic(raft_loop, &*panic);
+            input.clear();
+        }
+    }
+
+    /// Fails the member and all waiting requests. Its state may be inconsistent, so no other step
+    /// runs, and the workers end.
+    pub(crate) fn fail_after_panic(&self, raft_loop: &mut RaftLoop, payload: &dyn Any) {
+        self.context.fail(Fatal::from_panic(payload));
+        raft_loop.fail();
+        self.workers.stop();
+        self.queue.take(&mut Input::default());
+    }
+
+    fn run_step(&self, raft_loop: &mut RaftLoop, input: &mut Input) {
         let begun = self.context.environment.clock.now();
         self.queue.take(input);
         if !input.proposals.is_empty() || !input.peer_events.is_empty() {
@@ -50,18 +69,18 @@ impl Shared {
         for job in follow_up.compactions {
             self.workers.compactions.add(job);
         }
-        // The receiving threads run as long as this sender exists.
+        // The receiving threads end only when the member stops.
         if let Some(job) = follow_up.next_segment {
-            let _ = self.workers.segments.send(job);
+            let _ = self.workers.segments.send(Some(job));
         }
         if let Some(job) = follow_up.snapshot {
-            let _ = self.workers.snapshots.send(FileJob::WriteSnapshot(Box::new(job)));
+            let _ = self.workers.snapshots.send(Some(FileJob::WriteSnapshot(Box::new(job))));
         }
         if let Some(job) = follow_up.purge {
-            let _ = self.workers.snapshots.send(FileJob::Purge(job));
+            let _ = self.workers.snapshots.send(Some(FileJob::Purge(job)));
         }
         if let Some(job) = follow_up.sync {
-            let _ = self.workers.syncs.send(job);
+            let _ = self.workers.syncs.send(Some(job));
         }
     }
 

@@ -8,7 +8,7 @@ mod overlap_tests;
 #[cfg(test)]
 mod test_cluster;
 
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, mpsc};
 
 use crate::compaction_thread::{CompactionPace, CompactionThread, CompactionWorker};
 use crate::context::Context;
@@ -21,13 +21,13 @@ use crate::snapshot::FileJob;
 use crate::vacuum::Vacuum;
 use crate::{Fatal, Options};
 
-/// The threads that do work for the raft loop.
+/// The threads that do work for the raft loop. In a channel of jobs, `None` ends the thread.
 pub(crate) struct Workers {
     pub(crate) committer: Committer,
     pub(crate) compactions: CompactionThread,
-    pub(crate) segments: mpsc::Sender<wal::NextSegmentJob>,
-    pub(crate) syncs: mpsc::Sender<(u64, wal::SyncJob)>,
-    pub(crate) snapshots: mpsc::Sender<FileJob>,
+    pub(crate) segments: mpsc::Sender<Option<wal::NextSegmentJob>>,
+    pub(crate) syncs: mpsc::Sender<Option<(u64, wal::SyncJob)>>,
+    pub(crate) snapshots: mpsc::Sender<Option<FileJob>>,
     pub(crate) cpu_holder: CpuHolder,
 }
 
@@ -35,9 +35,9 @@ pub(crate) struct Workers {
 pub(crate) struct WorkerStates {
     pub(crate) db: DbWorker,
     pub(crate) compaction: CompactionWorker,
-    pub(crate) segment_jobs: mpsc::Receiver<wal::NextSegmentJob>,
-    pub(crate) sync_jobs: mpsc::Receiver<(u64, wal::SyncJob)>,
-    pub(crate) snapshot_jobs: mpsc::Receiver<FileJob>,
+    pub(crate) segment_jobs: mpsc::Receiver<Option<wal::NextSegmentJob>>,
+    pub(crate) sync_jobs: mpsc::Receiver<Option<(u64, wal::SyncJob)>>,
+    pub(crate) snapshot_jobs: mpsc::Receiver<Option<FileJob>>,
 }
 
 impl Workers {
@@ -46,7 +46,6 @@ impl Workers {
         raft_loop: &mut RaftLoop,
         options: &Options,
         vacuum: Vacuum,
-        cpu_holder: CpuHolder,
     ) -> (Self, WorkerStates) {
         let metrics = &context.metrics;
         let (clock, context) = (Arc::clone(&context.environment.clock), Arc::clone(context));
@@ -75,31 +74,42 @@ impl Workers {
         let (syncs, sync_jobs) = mpsc::channel();
         let (snapshots, snapshot_jobs) = mpsc::channel();
         (
-            Self { committer, compactions, segments, syncs, snapshots, cpu_holder },
+            Self {
+                committer,
+                compactions,
+                segments,
+                syncs,
+                snapshots,
+                cpu_holder: CpuHolder::default(),
+            },
             WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs },
         )
     }
+
+    /// Has the threads end after the jobs that they already have. Compactions are interrupted.
+    pub(crate) fn stop(&self) {
+        self.committer.stop();
+        self.compactions.stop();
+        // The threads may have ended before.
+        let _ = self.segments.send(None);
+        let _ = self.syncs.send(None);
+        let _ = self.snapshots.send(None);
+    }
 }
 
-impl FileJob {
-    /// Runs the job and reports its result to the member. Returns whether the thread continues.
-    pub(crate) fn run(self, shared: &Weak<Shared>) -> bool {
-        match self {
-            Self::WriteSnapshot(job) => {
-                let written = job.run();
-                let Some(shared) = shared.upgrade() else { return false };
-                shared.queue.push_command(Command::SnapshotWritten(written));
-                shared.context.wake();
+impl Shared {
+    /// Runs a job of the thread `snapshots`, and reports its result to the member.
+    pub(crate) fn run_file_job(&self, job: FileJob) {
+        match job {
+            FileJob::WriteSnapshot(job) => {
+                self.queue.push_command(Command::SnapshotWritten(job.run()));
+                self.context.wake();
             }
-            Self::Purge(job) => {
-                if let Err(failure) = job.run()
-                    && let Some(shared) = shared.upgrade()
-                {
-                    shared.context.fail(failure);
+            FileJob::Purge(job) => {
+                if let Err(failure) = job.run() {
+                    self.context.fail(failure);
                 }
             }
-            Self::Stop => return false,
         }
-        true
     }
 }

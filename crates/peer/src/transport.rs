@@ -38,6 +38,10 @@ const MAX_REMOTES: usize = 16;
 /// committed, which its own clients may be waiting for.
 const DISCONNECT_DELAY: Duration = Duration::from_secs(1);
 
+/// Longest time for which a stop waits for blocking threads. They may have files of the member
+/// open, but may also hang in a DNS lookup.
+const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// This member's identity towards other members, and the timeouts of its connections.
 #[derive(Debug, Clone)]
 pub struct Identity {
@@ -102,13 +106,13 @@ impl Transport {
         });
         let thread = std::thread::Builder::new().name("peer".to_owned()).spawn(move || {
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
-            // Remaining tasks end with the runtime. Does not wait for DNS lookups.
-            runtime.shutdown_background();
+            // Remaining tasks end with the runtime.
+            runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
         })?;
         Ok(Arc::new(Self { shared, thread: Mutex::new(Some(thread)) }))
     }
 
-    /// Closes all connections and joins the thread.
+    /// Closes all connections and joins the thread. Further calls do nothing.
     pub fn stop(&self) {
         for (_, peer) in self.shared.peers_mut().drain() {
             peer.stop();
@@ -118,9 +122,16 @@ impl Transport {
         }
         self.shared.stop.send_replace(true);
         if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            thread.join().expect("a panicking thread has ended the process");
+            // A panic was reported when it happened.
+            let _ = thread.join();
         }
         self.shared.node.write().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
+impl Drop for Transport {
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
@@ -270,6 +281,10 @@ struct HashKvJson {
 }
 
 impl PeerTransport for Transport {
+    fn stop(&self) {
+        Transport::stop(self);
+    }
+
     fn set_peers(&self, others: Vec<Peer>) {
         let shared = &self.shared;
         let mut peers = shared.peers_mut();

@@ -12,7 +12,7 @@
 //! "Not found" needs a round that began after the request: a successor may have granted the lease.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ impl SharedLessor {
 
     /// Locks the lessor, which must be for a short time only.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Lessor> {
-        self.lessor.lock().expect("no holder of this lock panics")
+        // After a panic in a step the member has failed, and answers no renewal.
+        self.lessor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -244,15 +244,20 @@ impl RaftLoop {
     pub(crate) fn step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         let stepped = if self.failed { Err(Fatal::Failed) } else { self.try_step(now, input) };
         if stepped.is_err() {
-            self.failed = true;
+            self.fail();
             input.clear();
-            self.pending_requests.clear();
-            self.held_proposals.clear();
-            self.held_changes.clear();
-            self.held_forwarded.clear();
-            self.pending_reads.clear();
         }
         stepped
+    }
+
+    /// Refuses all further steps, and drops the waiting requests.
+    pub(crate) fn fail(&mut self) {
+        self.failed = true;
+        self.pending_requests.clear();
+        self.held_proposals.clear();
+        self.held_changes.clear();
+        self.held_forwarded.clear();
+        self.pending_reads.clear();
     }
 
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {

@@ -14,7 +14,6 @@ use raft::NodeId;
 
 use super::{WorkerStates, Workers};
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
-use crate::cpu_holder::CpuHolder;
 use crate::node::Shared;
 use crate::queue::{Command, Input, Proposal};
 use crate::receive::{ReceivedFile, snapshot_message};
@@ -99,9 +98,7 @@ impl Member {
             bootstrap_with_segments(&environment, &options, 64 << 10).unwrap();
         context.peers.set(Arc::clone(network) as _);
         let vacuum = Vacuum::new(if number == TESTED { MIN_FREE_BYTES } else { u64::MAX });
-        let cpu_holder = CpuHolder::without_thread(environment.clock);
-        let (handles, workers) =
-            Workers::new(&context, &mut raft_loop, &options, vacuum, cpu_holder);
+        let (handles, workers) = Workers::new(&context, &mut raft_loop, &options, vacuum);
         let shared = Arc::new(Shared::new(Arc::clone(&context), raft_loop, handles));
         Self { node: Node { context, shared }, workers, disk }
     }
@@ -119,11 +116,11 @@ impl Member {
 
     /// Runs the next job of the threads `segments` and `snapshots`.
     pub(super) fn step_files(&self) {
-        if let Ok(job) = self.workers.segment_jobs.try_recv() {
+        if let Ok(Some(job)) = self.workers.segment_jobs.try_recv() {
             job.run().unwrap();
         }
-        if let Ok(job) = self.workers.snapshot_jobs.try_recv() {
-            job.run(&Arc::downgrade(&self.node.shared));
+        if let Ok(Some(job)) = self.workers.snapshot_jobs.try_recv() {
+            self.node.shared.run_file_job(job);
         }
     }
 
