@@ -91,7 +91,7 @@ impl Client {
     /// Reads all keys with a prefix with a linearizable read.
     pub async fn get_prefix(&mut self, prefix: impl Into<Bytes>) -> Result<RangeResponse, Error> {
         let key = prefix.into();
-        let range_end = prefix_range_end(&key);
+        let range_end = proto::prefix_end(&key);
         let request = RangeRequest { key, range_end, ..RangeRequest::default() };
         self.unary("/etcdserverpb.KV/Range", &request).await
     }
@@ -123,7 +123,7 @@ impl Client {
     }
 
     async fn watch_once(&mut self, key: Bytes, start_revision: i64) -> Result<Watch, Error> {
-        let range_end = prefix_range_end(&key);
+        let range_end = proto::prefix_end(&key);
         let Options { keepalive_time, keepalive_timeout, request_timeout, .. } = self.options;
         let ConnectionWithToken { mut connection, token } = self.connect().await?;
         let created = async {
@@ -234,16 +234,4 @@ async fn unary<Reply: Message + Default>(
     let mut call = connection.call(path, token).await?;
     call.send(request, true)?;
     call.single_message().await
-}
-
-/// Returns the `range_end` for all keys with a prefix. A single zero byte means no upper bound.
-fn prefix_range_end(prefix: &Bytes) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end.into();
-        }
-    }
-    Bytes::from_static(&[0])
 }

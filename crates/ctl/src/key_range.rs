@@ -1,21 +1,10 @@
 //! Ranges of keys, as requests contain them.
 
 use bytes::Bytes;
+use proto::prefix_end;
 
 /// A range end without an upper bound, and the lowest key.
 pub(crate) const NO_END: Bytes = Bytes::from_static(&[0]);
-
-/// Returns the range end for all keys with a prefix.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end.into();
-        }
-    }
-    NO_END
-}
 
 /// Returns key and range end for `--prefix`. An empty prefix means all keys.
 pub(crate) fn with_prefix(key: Bytes) -> (Bytes, Bytes) {
@@ -44,13 +33,10 @@ pub(crate) fn key_after(key: &[u8]) -> Bytes {
 mod tests {
     use bytes::Bytes;
 
-    use super::{NO_END, from_key, prefix_end, with_prefix};
+    use super::{NO_END, from_key, with_prefix};
 
     #[test]
-    fn the_end_of_a_prefix_is_the_next_one() {
-        assert_eq!(prefix_end(b"ab"), "ac");
-        assert_eq!(prefix_end(b"a\xff\xff"), "b");
-        assert_eq!(prefix_end(b"\xff\xff"), NO_END);
+    fn an_empty_key_selects_all_keys() {
         assert_eq!(with_prefix(Bytes::new()), (NO_END, NO_END));
         assert_eq!(with_prefix("a".into()), ("a".into(), "b".into()));
         assert_eq!(from_key("a".into()), ("a".into(), NO_END));

@@ -12,6 +12,7 @@ use proto::etcdserverpb::{
     AuthUserDeleteResponse, AuthUserGetResponse, AuthUserGrantRoleResponse, AuthUserListResponse,
     AuthUserRevokeRoleResponse, ResponseHeader,
 };
+use proto::prefix_end;
 
 use crate::text::{field, header_fields, quote};
 use crate::{Printable, json};
@@ -289,18 +290,6 @@ fn push_range(out: &mut Vec<u8>, key: &[u8], range_end: &[u8]) {
         out.extend_from_slice(range_end);
         out.push(b')');
     }
-}
-
-/// Returns the end of the range with all keys that begin with `prefix`.
-fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end;
-        }
-    }
-    OPEN_END.to_vec()
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ mod generated_json;
 #[path = "generated/grpc.health.v1.rs"]
 pub mod health;
 pub mod json;
+mod key_range;
 #[path = "generated/leasepb.rs"]
 pub mod leasepb;
 #[path = "generated/membershippb.rs"]
@@ -62,4 +63,5 @@ pub mod v3lockpb;
 #[path = "generated/walpb.rs"]
 pub mod walpb;
 
+pub use key_range::prefix_end;
 pub use prost::{DecodeError, Message};

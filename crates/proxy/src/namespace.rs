@@ -8,6 +8,7 @@ use proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
+use proto::prefix_end;
 
 /// The `range_end` of a range without an end.
 const NO_END: &[u8] = &[0];
@@ -116,18 +117,6 @@ impl Namespace {
     }
 }
 
-/// Returns the first key after all keys with this prefix.
-fn prefix_end(prefix: &[u8]) -> Bytes {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            return end.into();
-        }
-    }
-    Bytes::from_static(NO_END)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,8 +128,6 @@ mod tests {
         assert_eq!(namespace.range_end(b""), "");
         assert_eq!(namespace.range_end(b"b"), "ns/b");
         assert_eq!(namespace.range_end(b"\0"), "ns0");
-        assert_eq!(prefix_end(b"a\xff"), "b");
-        assert_eq!(prefix_end(b"\xff\xff"), &b"\0"[..]);
         assert_eq!(namespace.strip_prefix(&Bytes::from("ns/a")), Some(Bytes::from("a")));
         assert_eq!(namespace.strip_prefix(&Bytes::from("other")), None);
     }

@@ -195,7 +195,7 @@ impl Observer {
 
     /// Waits for the first put into the queue at or after a revision.
     async fn next_put(&self, revision: i64) -> Result<(ResponseHeader, KeyValue), Status> {
-        let range_end = queued_key::prefix_end(&self.prefix);
+        let range_end = proto::prefix_end(&self.prefix);
         let mut watcher = self.client.watch(self.prefix.clone(), range_end, revision).await?;
         loop {
             let batch = watcher.next().await?;

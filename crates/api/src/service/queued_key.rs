@@ -16,6 +16,7 @@ use proto::etcdserverpb::{
     TxnRequest,
 };
 use proto::mvccpb::KeyValue;
+use proto::prefix_end;
 
 use super::local_client::LocalClient;
 use crate::status::Status;
@@ -30,15 +31,6 @@ pub(super) fn queue_key(prefix: &Bytes, lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let id = format!("{sign}{:x}", lease.unsigned_abs());
     [&prefix[..], id.as_bytes()].concat().into()
-}
-
-/// Returns the `range_end` for a prefix, which always ends with a slash here.
-pub(super) fn prefix_end(prefix: &Bytes) -> Bytes {
-    let mut end = prefix.to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-    end.into()
 }
 
 /// Returns the request for the oldest key of a queue, the one that holds the lock or leads.

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use cli::{FlagKind, flag};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeResponse, TxnRequest, TxnResponse};
+use proto::prefix_end;
 
 use super::session::{Session, key_value, operation, wait_for_change};
 use super::signals::Signals;
 use super::{CONCURRENCY, Command};
-use crate::key_range::prefix_end;
 use crate::{Context, Error};
 
 /// The time of the lease, in seconds.

@@ -22,13 +22,13 @@ use proto::etcdserverpb::{
     WatchRequest, WatchResponse,
 };
 use proto::mvccpb::KeyValue;
+use proto::prefix_end;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::lease::keep_alive;
 use super::signals::Signals;
-use crate::key_range::prefix_end;
 use crate::{Client, Context, Error};
 
 /// The delay before a broken watch starts again.

@@ -228,7 +228,7 @@ impl Target {
         keys_only: bool,
         mut visit: impl FnMut(&KeyValue),
     ) -> Result<(), Failure> {
-        let range_end = end_of_directory(&start);
+        let range_end = proto::prefix_end(&start);
         let mut key = start;
         loop {
             let range_end = range_end.clone();
@@ -250,7 +250,7 @@ impl Target {
         limit: i64,
     ) -> Result<Vec<(Bytes, Bytes)>, Failure> {
         let start = self.key("/");
-        let range_end = end_of_directory(&start);
+        let range_end = proto::prefix_end(&start);
         let key = match after {
             None => start,
             Some(path) => key_after(&[self.prefix.as_bytes(), path].concat()),
@@ -326,7 +326,7 @@ impl Target {
     /// Deletes the records of all keys, but not the position.
     pub(super) async fn delete_records(&mut self) -> Result<(), Failure> {
         let first = self.record_key("/");
-        let end = end_of_directory(&first);
+        let end = proto::prefix_end(&first);
         let mut names = Vec::new();
         self.for_each_key(first.clone(), true, |kv| names.push(kv.key.clone())).await?;
         let mut starts = vec![first];
@@ -344,12 +344,4 @@ impl Target {
 /// Returns the path after a prefix, or `None` if it is not valid UTF-8: then the key is no copy.
 fn text(key: &Bytes, prefix_len: usize) -> Option<String> {
     key.get(prefix_len..).and_then(|path| String::from_utf8(path.to_vec()).ok())
-}
-
-/// Returns the end of the range of all keys with a prefix that ends with a slash.
-fn end_of_directory(prefix: &Bytes) -> Bytes {
-    let mut end = prefix.to_vec();
-    end.pop();
-    end.push(b'/' + 1);
-    end.into()
 }

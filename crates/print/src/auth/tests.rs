@@ -173,10 +173,3 @@ fn changes() {
         assert_eq!(result.table(false), None);
     }
 }
-
-#[test]
-fn ends_of_prefixes() {
-    assert_eq!(prefix_end(b"a"), b"b");
-    assert_eq!(prefix_end(b"a\xff"), b"b");
-    assert_eq!(prefix_end(b"\xff\xff"), b"\0");
-}

@@ -8,12 +8,12 @@ use client::Error as CallError;
 use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
 };
+use proto::prefix_end;
 use tokio::time::Instant;
 
 use super::CLEANUP_TIMEOUT;
 use super::load::{Amount, Load, Report};
 use crate::commands::signals::Signals;
-use crate::key_range::prefix_end;
 use crate::{Client, Context, Error};
 
 /// The number of connections of a load. etcdctl has one for each client, but a thousand clients

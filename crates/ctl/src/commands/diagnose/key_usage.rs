@@ -32,7 +32,7 @@ pub(super) async fn examine(client: &Client) -> Option<(u64, KeyUsage)> {
         let size = first.key.len() + first.value.len();
         let limit = (SAMPLE_BYTES / size.max(1)).clamp(MIN_SAMPLE, MAX_SAMPLE);
         let prefix = Bytes::copy_from_slice(prefix_of(&first.key));
-        let end = key_range::prefix_end(&prefix);
+        let end = proto::prefix_end(&prefix);
         let Ok(sample) = read(client, prefix.clone(), end.clone(), limit).await else { break };
         usage.unseen_keys = count.saturating_sub(sample.count.unsigned_abs());
         add(&mut usage, prefix, &sample);

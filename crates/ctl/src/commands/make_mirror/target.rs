@@ -8,12 +8,13 @@ use proto::etcdserverpb::{
     PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
+use proto::prefix_end;
 
 use super::failure::Failure;
 use super::position::Position;
 use super::revisions::{GapWatch, Revisions};
 use super::session::wait_for_end;
-use crate::key_range::{NO_END, from_key, key_after, prefix_end};
+use crate::key_range::{NO_END, from_key, key_after};
 use crate::position_key::{Commit, PositionKey, has_revision};
 
 /// The start of the names of all position keys. They are not copied.
