@@ -1,7 +1,12 @@
 //! Suggests commands for an unknown name.
 
+use crate::similar::edit_distance;
+
 /// The largest distance of a suggestion.
 const MAX_DISTANCE: usize = 2;
+
+/// Two swapped characters count as two edits, as in etcdctl (the Levenshtein distance).
+const SWAP_COST: usize = 2;
 
 /// Returns the names that begin with the word, or differ from it in at most two characters. Letter
 /// case does not matter.
@@ -12,25 +17,7 @@ pub(super) fn similar_names(
     let word = word.to_lowercase();
     let is_similar = |name: &&str| {
         let name = name.to_lowercase();
-        name.starts_with(&word) || distance(&word, &name) <= MAX_DISTANCE
+        name.starts_with(&word) || edit_distance(&word, &name, SWAP_COST) <= MAX_DISTANCE
     };
     names.filter(is_similar).collect()
-}
-
-/// Returns the number of characters to add, remove or replace (the Levenshtein distance).
-fn distance(one: &str, other: &str) -> usize {
-    let other: Vec<char> = other.chars().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (above, mark) in one.chars().enumerate() {
-        let (mut diagonal, mut left) = (above, above + 1);
-        let mut next = vec![left];
-        for (above, expected) in row.iter().skip(1).zip(&other) {
-            let replaced = diagonal + usize::from(mark != *expected);
-            left = replaced.min(left + 1).min(above + 1);
-            next.push(left);
-            diagonal = *above;
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or_default()
 }
