@@ -2,10 +2,10 @@
 //! of them to [`Style::print`](crate::Style::print), without endpoints that have failed to answer
 //! `status` or `hashkv`.
 
+use cli::human_bytes;
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
 use crate::json::Object;
-use crate::size::human_bytes;
 use crate::text::{field, header_fields, id, quote};
 use crate::{Printable, json, table};
 

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use bytes::Bytes;
+use cli::human_bytes;
 
 use crate::finding::Finding;
-use crate::human_bytes;
 use crate::text::quote;
 
 /// The number of prefixes and of keys that are kept.

@@ -30,14 +30,12 @@ pub mod lease;
 pub mod progress;
 #[cfg(test)]
 mod recorded;
-mod size;
 pub mod snapshot;
 pub mod table;
 pub mod text;
 pub mod watch;
 
 use proto::json::WriteBytes;
-pub use size::human_bytes;
 
 /// A format of `--write-out`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Results of `etcdutl snapshot status` and `etcdutl hashkv`.
 
+use cli::human_bytes;
+
 use crate::json::Object;
-use crate::size::human_bytes;
 use crate::text::field;
 use crate::{Printable, table};
 

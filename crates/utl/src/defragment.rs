@@ -9,8 +9,8 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
+use cli::human_bytes;
 use env::{Access, Clock as _, RealClock};
-use print::human_bytes;
 
 use crate::{DbOpener, Error, data_dir};
 

@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use cli::human_bytes;
 use print::finding::Finding;
-use print::human_bytes;
 
 use super::MemberDirs;
 use crate::data_dir::MEMBER;

@@ -1,7 +1,7 @@
 //! Warnings about the state that a restored cluster inherits from the snapshot.
 
+use cli::human_bytes;
 use mvcc::Backend;
-use print::human_bytes;
 use proto::etcdserverpb::{AlarmMember, AlarmType};
 use state::{MemberId, QuotaBytes};
 

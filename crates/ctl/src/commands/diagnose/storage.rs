@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use cli::human_bytes;
 use print::finding::Finding;
-use print::human_bytes;
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use super::members::rounded;

@@ -12,9 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::{GoDuration, os_error_text};
+use cli::{GoDuration, human_bytes, os_error_text};
 use env::BulkWriter;
-use print::human_bytes;
 use print::json::Object;
 use print::progress::{Progress, Unit};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
