@@ -1,6 +1,6 @@
 //! Sizes as text.
 
-/// Formats a size like etcdctl: in powers of 1000, with one decimal below ten, like `2.1 GB`.
+/// Formats a size as etcd does: in powers of 1000, with one decimal below ten, like `2.1 GB`.
 pub fn human_bytes(bytes: u64) -> String {
     const UNITS: [(u64, &str); 6] = [
         (1_000_000_000_000_000_000, "EB"),
@@ -47,6 +47,25 @@ mod tests {
             (u64::MAX, "18 EB"),
         ];
         for (bytes, text) in sizes {
+            assert_eq!(human_bytes(bytes), text);
+        }
+    }
+
+    #[test]
+    fn sizes_are_formatted_as_in_etcds_log() {
+        let cases = [
+            (0, "0 B"),
+            (9, "9 B"),
+            (10, "10 B"),
+            (999, "999 B"),
+            (1_000, "1.0 kB"),
+            (10_485_760, "10 MB"),
+            (1_572_864, "1.6 MB"),
+            (2_147_483_648, "2.1 GB"),
+            (8_589_934_592, "8.6 GB"),
+            (9_999_999_999_999_999_999, "10 EB"),
+        ];
+        for (bytes, text) in cases {
             assert_eq!(human_bytes(bytes), text);
         }
     }

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use cli::human_bytes;
 use env::Clock;
 use mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
-use crate::{human_bytes, metrics};
+use crate::metrics;
 
 /// Time between two checks whether a compaction still has to wait for readers or for a commit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use bolt::ShrinkStep;
+use cli::human_bytes;
 use mvcc::Backend;
 
 use crate::vacuum::step_pages;
-use crate::{Error, Node, human_bytes, metrics};
+use crate::{Error, Node, metrics};
 
 /// The pause after a step that a reader has blocked.
 const READER_PAUSE: Duration = Duration::from_millis(10);

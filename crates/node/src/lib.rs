@@ -83,7 +83,7 @@ pub use options::{Bootstrap, Feature, Options};
 pub use peers::{Peer, PeerError, PeerHash, PeerResponse, PeerTransport, PeerVersion};
 pub use reads::RangeRead;
 pub use receive::IncomingSnapshot;
-pub use request_text::{human_bytes, text};
+pub use request_text::text;
 pub use running::Running;
 pub use snapshot::SnapshotMessage;
 pub use state::{AuthInfo, Member, MemberId, Rejected, RequiredPermission};

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use cli::human_bytes;
 use proto::etcdserverpb::InternalRaftRequest;
 use state::{Member, MemberChange, MemberId, Rejected, Version};
 
 use crate::auto_compactor::AutoCompaction;
 use crate::cluster_version::major_minor;
-use crate::human_bytes;
 use crate::no_leader_warning::VoterConnectivity;
 
 /// Logs events with the ids of the member and its cluster.

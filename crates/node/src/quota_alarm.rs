@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use cli::human_bytes;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
-use crate::{Node, human_bytes};
+use crate::Node;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);

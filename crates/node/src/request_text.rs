@@ -20,19 +20,6 @@ pub mod text {
     pub use super::{delete_range, put, range, txn};
 }
 
-/// Formats a size as etcd's log does: in powers of 1000, with one decimal below ten, like `1.6 MB`.
-pub fn human_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let thousands = (bytes.ilog10() / 3) as usize;
-    let scaled = bytes as f64 / 1000_f64.powi(bytes.ilog10() as i32 / 3);
-    let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
-    let decimals = usize::from(rounded < 10.0);
-    format!("{rounded:.decimals$} {}", UNITS[thousands])
-}
-
 /// Builds the text of a message from its fields. Fields that are not set are omitted.
 #[derive(Default)]
 struct Fields {
@@ -286,21 +273,7 @@ fn quoted(bytes: &[u8]) -> String {
 /// Quotes text as the older protobuf library does: bytes that are not printable ASCII become octal
 /// escapes.
 fn quoted_octal(bytes: &[u8]) -> String {
-    let mut out = String::from("\"");
-    for byte in bytes {
-        match byte {
-            b'"' | b'\\' => out.extend(['\\', char::from(*byte)]),
-            b'\n' => out.push_str("\\n"),
-            b'\r' => out.push_str("\\r"),
-            b'\t' => out.push_str("\\t"),
-            b' '..=b'~' => out.push(char::from(*byte)),
-            byte => {
-                let _ = write!(out, "\\{byte:03o}");
-            }
-        }
-    }
-    out.push('"');
-    out
+    format!("\"{}\"", proto::json::escape_octal(bytes))
 }
 
 #[cfg(test)]
@@ -374,24 +347,5 @@ mod tests {
     fn bytes_that_are_not_utf_8_are_hexadecimal() {
         assert_eq!(quoted("\u{1}é\\".as_bytes()), r#""\x01é\\""#);
         assert_eq!(quoted(b"\xff"), r#""\xff""#);
-    }
-
-    #[test]
-    fn sizes_are_formatted_as_in_etcds_log() {
-        let cases = [
-            (0, "0 B"),
-            (9, "9 B"),
-            (10, "10 B"),
-            (999, "999 B"),
-            (1_000, "1.0 kB"),
-            (10_485_760, "10 MB"),
-            (1_572_864, "1.6 MB"),
-            (2_147_483_648, "2.1 GB"),
-            (8_589_934_592, "8.6 GB"),
-            (9_999_999_999_999_999_999, "10 EB"),
-        ];
-        for (bytes, text) in cases {
-            assert_eq!(human_bytes(bytes), text);
-        }
     }
 }

@@ -156,7 +156,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-message-size-bytes" = size,
-            "incoming-snapshot-message-size" = node::human_bytes(size),
+            "incoming-snapshot-message-size" = cli::human_bytes(size),
             "receiving database snapshot"
         );
         metrics::RECEIVED_BYTES.with_label_values(&[from]).inc_by(size);
@@ -179,7 +179,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-size-bytes" = self.bytes,
-            "incoming-snapshot-size" = node::human_bytes(self.bytes),
+            "incoming-snapshot-size" = cli::human_bytes(self.bytes),
             "download-took" = ?started.elapsed(),
             "received and saved database snapshot"
         );

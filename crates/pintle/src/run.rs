@@ -368,9 +368,9 @@ fn warn_of_large_request_limit(logger: &Logger, config: &Config) {
         logger
             .warn("exceeded recommended request limit")
             .value("max-request-bytes", bytes)
-            .text("max-request-size", node::human_bytes(bytes))
+            .text("max-request-size", cli::human_bytes(bytes))
             .value("recommended-request-bytes", RECOMMENDED_REQUEST_BYTES)
-            .text("recommended-request-size", node::human_bytes(RECOMMENDED_REQUEST_BYTES))
+            .text("recommended-request-size", cli::human_bytes(RECOMMENDED_REQUEST_BYTES))
             .send();
     }
 }
