@@ -224,7 +224,7 @@ fn parse_status(headers: &HeaderMap) -> Option<Result<(), Error>> {
     if code == 0 {
         return Some(Ok(()));
     }
-    let message = net::unescape_valid(text("grpc-message").unwrap_or_default());
+    let message = urltext::unescape_valid(text("grpc-message").unwrap_or_default());
     let message = String::from_utf8_lossy(&message).into_owned();
     Some(Err(Error::Status { code, message }))
 }

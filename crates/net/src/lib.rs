@@ -46,7 +46,6 @@ pub use initial_cluster::InitialCluster;
 pub use listener::{
     BindError, BoundSocket, Connection, Listener, LocalAddress, SocketOptions, set_tcp_options,
 };
-pub use percent_encoding::unescape_valid;
 pub use stream::Stream;
 pub use tls::{
     AcceptedStream, CertificateInfo, ClientTls, Endpoint, Security, SelfSignedCertificate,

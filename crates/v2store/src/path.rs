@@ -1,27 +1,5 @@
 //! Paths of nodes: absolute, with `/` between the elements and none at the end.
 
-use std::borrow::Cow;
-
-/// Returns the path without empty, `.` and `..` elements, like Go's `path.Clean`.
-pub(crate) fn clean(path: &str) -> Cow<'_, str> {
-    let is_special = |name: &str| matches!(name, "" | "." | "..");
-    if path == "/" || path.strip_prefix('/').is_some_and(|names| !names.split('/').any(is_special))
-    {
-        return Cow::Borrowed(path);
-    }
-    let mut names = Vec::new();
-    for name in path.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => {
-                names.pop();
-            }
-            _ => names.push(name),
-        }
-    }
-    Cow::Owned(format!("/{}", names.join("/")))
-}
-
 /// Returns the elements of a clean path, each with the path that ends with it.
 pub(crate) fn elements(path: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut start = 1;
@@ -53,23 +31,6 @@ pub(crate) fn limits_below(path: &str) -> (String, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn cleans_as_go_does() {
-        for (path, expected) in [
-            ("/", "/"),
-            ("", "/"),
-            ("//", "/"),
-            ("/1/foo", "/1/foo"),
-            ("/1/foo/", "/1/foo"),
-            ("1//foo", "/1/foo"),
-            ("/1/./a/../b", "/1/b"),
-            ("/../..", "/"),
-            ("/...", "/..."),
-        ] {
-            assert_eq!(clean(path), expected, "{path:?}");
-        }
-    }
 
     #[test]
     fn splits_paths() {

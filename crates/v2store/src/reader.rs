@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use urltext::clean_path;
+
 use crate::json::{self, NodeJson};
 use crate::node::{Node, find};
-use crate::path::clean;
 use crate::stats::ReadCounters;
 use crate::walk::{Scope, Visit, walk};
 use crate::{Error, KEYS_DIRECTORY, UnixTime, auth};
@@ -61,7 +62,7 @@ impl Reader {
         is_recursive: bool,
         now: UnixTime,
     ) -> Result<Found, Error> {
-        let path = clean(path);
+        let path = clean_path(path);
         match find(&self.root, &path) {
             Ok(node) => Ok(Found {
                 node: Arc::clone(node),

@@ -1,11 +1,13 @@
 use std::sync::Arc;
 
+use urltext::clean_path;
+
 use crate::event::EventNode;
 use crate::expiry::Expiry;
 use crate::history::History;
 use crate::hub::Hub;
 use crate::node::{Content, Missing, Node, directory_mut, find};
-use crate::path::{clean, split};
+use crate::path::split;
 use crate::stats::ReadCounters;
 use crate::watch::Queue;
 use crate::{
@@ -182,7 +184,7 @@ impl Store {
     /// Begins a watch. An event of the past is available at once, and is the only one, also for a
     /// stream, as in etcd.
     pub fn watch(&self, request: WatchRequest<'_>) -> Result<Watcher, Error> {
-        let path = clean(request.path);
+        let path = clean_path(request.path);
         let first_index = if request.wait_index == 0 { self.index + 1 } else { request.wait_index };
         let oldest = self.history.iter().next().map_or(self.index + 1, |event| event.index());
         if first_index < oldest {
@@ -203,7 +205,7 @@ impl Store {
 
     /// Creates a node, or replaces a file.
     pub fn set(&mut self, path: &str, new: NewNode<'_>, ttl: Ttl, now: UnixTime) -> WriteResult {
-        let result = self.try_set(&clean(path), new, ttl, now);
+        let result = self.try_set(&clean_path(path), new, ttl, now);
         self.stats.count(Action::Set, &result);
         result
     }
@@ -237,7 +239,7 @@ impl Store {
         expiration: Option<UnixTime>,
         now: UnixTime,
     ) -> WriteResult {
-        let result = self.try_create(&clean(path), new, expiration, now);
+        let result = self.try_create(&clean_path(path), new, expiration, now);
         self.stats.count(Action::Create, &result);
         result
     }
@@ -280,7 +282,7 @@ impl Store {
 
     /// Changes the value and TTL of a file, or the TTL of a directory.
     pub fn update(&mut self, path: &str, value: &str, ttl: Ttl, now: UnixTime) -> WriteResult {
-        let path = clean(path);
+        let path = clean_path(path);
         let check = |store: &Self, node: &EventNode| {
             let is_valid = !node.is_directory || value.is_empty();
             if is_valid { Ok(()) } else { Err(store.error(ErrorCode::NotAFile, &path)) }
@@ -299,7 +301,7 @@ impl Store {
         ttl: Ttl,
         now: UnixTime,
     ) -> WriteResult {
-        let path = clean(path);
+        let path = clean_path(path);
         let check = |store: &Self, node: &EventNode| store.check_condition(node, condition);
         let result = self.rewrite(Action::CompareAndSwap, &path, value, ttl, now, check);
         self.stats.count(Action::CompareAndSwap, &result);
@@ -344,7 +346,7 @@ impl Store {
 
     /// Removes a node.
     pub fn delete(&mut self, path: &str, scope: DeleteScope, now: UnixTime) -> WriteResult {
-        let result = self.try_delete(&clean(path), scope, now);
+        let result = self.try_delete(&clean_path(path), scope, now);
         self.stats.count(Action::Delete, &result);
         result
     }
@@ -370,7 +372,7 @@ impl Store {
         condition: Condition<'_>,
         now: UnixTime,
     ) -> WriteResult {
-        let key = Arc::from(&*clean(path));
+        let key = Arc::from(&*clean_path(path));
         let result = self
             .describe(&key, now)
             .and_then(|node| self.check_condition(&node, condition))

@@ -1,11 +1,9 @@
 //! Percent-encoding and canonical paths of URLs, by the rules of Go's `net/url` and `net/http`.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use proto::json::quote;
-
-use crate::path::clean;
+use urltext::{DecodedByte, canonical_path, percent_decode, percent_encode};
 
 /// The part of a URL, which determines the meaning of `+`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,56 +19,27 @@ pub(crate) fn unescape(text: &[u8], part: UrlPart) -> Result<Cow<'_, [u8]>, Stri
         return Ok(Cow::Borrowed(text));
     }
     let mut out = Vec::with_capacity(text.len());
-    let mut rest = text;
-    loop {
-        rest = match rest {
-            [] => return Ok(Cow::Owned(out)),
-            [b'%', after @ ..] => {
-                let Some((byte, after)) = split_hex_byte(after) else {
-                    let escape = rest.get(..3).unwrap_or(rest);
-                    return Err(format!("invalid URL escape {}", quote(escape)));
-                };
-                out.push(byte);
-                after
+    for decoded in percent_decode(text) {
+        out.push(match decoded {
+            DecodedByte::Plain(b'+') if part == UrlPart::Query => b' ',
+            DecodedByte::Plain(byte) | DecodedByte::Escaped(byte, _) => byte,
+            DecodedByte::Invalid(escape) => {
+                return Err(format!("invalid URL escape {}", quote(escape)));
             }
-            [b'+', after @ ..] if part == UrlPart::Query => {
-                out.push(b' ');
-                after
-            }
-            [byte, after @ ..] => {
-                out.push(*byte);
-                after
-            }
-        }
+        });
     }
-}
-
-/// Reads two hexadecimal digits. Also returns the bytes after them.
-fn split_hex_byte(text: &[u8]) -> Option<(u8, &[u8])> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let [high, low, rest @ ..] = text else { return None };
-    Some((u8::try_from(digit(*high)? * 16 + digit(*low)?).ok()?, rest))
+    Ok(Cow::Owned(out))
 }
 
 /// Returns where a path without empty, `.` and `..` elements must be redirected to: the canonical
 /// path, percent-encoded, with the query. Returns `None` if the decoded path is canonical.
 pub(crate) fn redirect_location(path: &str, query: &str) -> Option<String> {
-    let mut canonical = clean(path);
-    if path.ends_with('/') && canonical != "/" {
-        canonical.to_mut().push('/');
-    }
+    let canonical = canonical_path(path);
     if canonical == path {
         return None;
     }
-    let mut location = String::with_capacity(canonical.len() + query.len());
-    for byte in canonical.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&byte) {
-            location.push(char::from(byte));
-        } else {
-            // Writing to a String cannot fail.
-            let _ = write!(location, "%{byte:02X}");
-        }
-    }
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&byte);
+    let mut location = percent_encode(&canonical, is_plain);
     if !query.is_empty() {
         location.push('?');
         location.push_str(query);

@@ -16,7 +16,7 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 25] = [
+const CRATES: [Crate; 26] = [
     row(7, "bench", &[]),
     row(7, "e2e", &[]),
     row(7, "oracle", &[]),
@@ -46,6 +46,7 @@ const CRATES: [Crate; 25] = [
     row(0, "cli", &[]),
     row(0, "env", &[]),
     row(0, "proto", &[]),
+    row(0, "urltext", &[]),
     row(0, TEST_SUPPORT, &[]),
 ];
 

@@ -63,7 +63,7 @@ pub(super) type Route = &'static Method;
 /// Returns the RPC of a path.
 pub(super) fn route(path: &str) -> Option<Route> {
     let rest = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"))?;
-    let rest = net::unescape_valid(rest);
+    let rest = urltext::unescape_valid(rest);
     let (_, rpc) = ROUTES.iter().find(|(name, _)| name.as_bytes() == rest)?;
     method(rpc)
 }

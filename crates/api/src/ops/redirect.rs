@@ -17,9 +17,9 @@ pub(super) fn location(
         return None;
     }
     let path = uri.path();
-    let mut clean = clean(path);
+    let mut clean = urltext::canonical_path(path);
     if lacks_slash(&clean) {
-        clean.push('/');
+        clean.to_mut().push('/');
     }
     if clean == path {
         return None;
@@ -48,25 +48,6 @@ pub(super) fn response(method: &Method, location: &str) -> Response<Bytes> {
         response.headers_mut().insert(LOCATION, location);
     }
     response
-}
-
-/// Returns the path without empty parts, `.` and `..`. It keeps a slash at its end.
-fn clean(path: &str) -> String {
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    let mut clean = format!("/{}", parts.join("/"));
-    if path.ends_with('/') && !clean.ends_with('/') {
-        clean.push('/');
-    }
-    clean
 }
 
 #[cfg(test)]

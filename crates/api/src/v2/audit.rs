@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Response;
-use net::unescape_valid;
 use serde_json::Value;
+use urltext::unescape_valid;
 
 use super::is_below;
 use crate::audit::V2_KEYS;

@@ -36,7 +36,7 @@ pub(super) async fn answer(
     if method != Method::GET && !client.is_root() {
         return json_error(StatusCode::UNAUTHORIZED, "Insufficient credentials");
     }
-    let path = net::unescape_valid(request.parts.uri.path());
+    let path = urltext::unescape_valid(request.parts.uri.path());
     let path = String::from_utf8_lossy(&path).into_owned();
     let name = path.strip_prefix("/v2/members").unwrap_or_default();
     let name = name.strip_prefix('/').unwrap_or(name);

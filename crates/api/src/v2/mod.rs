@@ -27,7 +27,7 @@ mod tests;
 use std::sync::Arc;
 
 use http::{Response, StatusCode};
-use net::unescape_valid;
+use urltext::unescape_valid;
 use v2store::auth::Reply;
 use v2store::{HttpRequest, KeysRequest, RejectedRequest};
 

@@ -22,7 +22,7 @@ pub(super) fn answer(services: &Services, request: &request::Parts) -> Response<
         return method_not_allowed("GET");
     }
     let node = &services.node;
-    let path = net::unescape_valid(request.uri.path());
+    let path = urltext::unescape_valid(request.uri.path());
     let body = if path.ends_with(b"/self") {
         member_json(&node.member_stats())
     } else if path.ends_with(b"/store") {

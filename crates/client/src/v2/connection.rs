@@ -61,7 +61,8 @@ impl Proxy {
         let endpoint = Endpoint::parse_http(&format!("http://{address}"));
         let authorization = user.map(|user| {
             let (name, password) = user.split_once(':').unwrap_or((user, ""));
-            let decode = |text| String::from_utf8_lossy(&net::unescape_valid(text)).into_owned();
+            let decode =
+                |text| String::from_utf8_lossy(&urltext::unescape_valid(text)).into_owned();
             basic(&decode(name), &decode(password))
         });
         Ok(Proxy { endpoint: endpoint.map_err(|error| invalid(error.to_string()))?, authorization })

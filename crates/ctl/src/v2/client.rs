@@ -10,6 +10,7 @@ use net::{ClientTls, TlsInfo};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
+use urltext::canonical_path;
 
 use super::member::MemberList;
 use super::{failed, refused};
@@ -196,7 +197,7 @@ impl Client {
         key: &str,
         parameters: &[(&str, &str)],
     ) -> Result<KeysReply, Error> {
-        let path = canonical_path(&format!("/v2/keys/{key}"));
+        let path = canonical_path(&format!("/v2/keys/{key}")).into_owned();
         let is_watch = parameters.contains(&("wait", "true"));
         loop {
             let reply = match self.send(context, method.clone(), &path, parameters).await? {
@@ -217,7 +218,7 @@ impl Client {
 
     /// Writes the value of a key.
     pub(super) async fn put(&self, key: &str, parameters: &[(&str, &str)]) -> Result<(), V2Error> {
-        let path = canonical_path(&format!("/v2/keys/{key}"));
+        let path = canonical_path(&format!("/v2/keys/{key}")).into_owned();
         let response = self.limit(self.api.send(Method::PUT, &path, parameters)).await?;
         response.event().map(drop)
     }
@@ -262,22 +263,6 @@ pub(super) fn explain(error: &V2Error) -> String {
             format!("client: {error}; the servers need the option --enable-v2")
         }
     }
-}
-
-/// Returns the path without empty parts, `.` and `..`. It keeps a slash at its end.
-pub(super) fn canonical_path(path: &str) -> String {
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            _ => parts.push(part),
-        }
-    }
-    let end = if path.ends_with('/') && !parts.is_empty() { "/" } else { "" };
-    format!("/{}{end}", parts.join("/"))
 }
 
 /// Returns the value of a flag or, if that is empty, of its variable.

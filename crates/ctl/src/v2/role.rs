@@ -4,7 +4,7 @@ use cli::{FlagKind, flag};
 use http::Method;
 use serde_json::json;
 
-use super::client::{Client, canonical_path};
+use super::client::Client;
 use super::member::words;
 use super::refused;
 use super::user::{list, text};
@@ -109,7 +109,7 @@ async fn change_permission(context: &mut Context, change: &str) -> Result<(), Er
     if path.is_empty() {
         return Err(refused("No path specified; please use `--path`"));
     }
-    let canonical = canonical_path(&path);
+    let canonical = urltext::canonical_path(&path).into_owned();
     if canonical != path {
         return Err(refused(format!("Not canonical path; please use `--path={canonical}`")));
     }

@@ -1,7 +1,7 @@
 //! Tests of the command line. `crates/e2e` compares all commands with those of etcdctl 3.4.
 
+use super::PROGRAM;
 use super::parse::{Usage, parse};
-use super::{PROGRAM, client::canonical_path};
 
 /// Returns the flags that were given and the arguments, or the error.
 fn parsed(line: &str) -> Result<(Vec<String>, Vec<String>), Usage> {
@@ -46,14 +46,5 @@ fn invalid_flags_have_gos_texts() {
     ] {
         let usage = parsed(line).expect_err(line);
         assert_eq!((usage.errors, usage.code), (format!("{reason}\n"), 1));
-    }
-}
-
-#[test]
-fn paths_are_cleaned_as_by_go() {
-    for (path, expected) in
-        [("", "/"), ("a", "/a"), ("//a/./b/../c/", "/a/c/"), ("/..", "/"), ("/a/*", "/a/*")]
-    {
-        assert_eq!(canonical_path(path), expected);
     }
 }

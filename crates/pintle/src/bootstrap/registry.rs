@@ -32,20 +32,7 @@ pub(super) fn member_key(token: &str, id: &str) -> String {
 }
 
 fn registry_key(token: &str, rest: &str) -> String {
-    clean_path(&format!("{REGISTRY}/{token}/{rest}"))
-}
-
-/// Resolves repeated slashes and `..`, as etcd does with keys of the registry.
-pub(super) fn clean_path(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
+    urltext::clean_path(&format!("{REGISTRY}/{token}/{rest}")).into_owned()
 }
 
 /// Parses the size of a cluster.

@@ -12,7 +12,7 @@ use net::{ClientTls, InitialCluster, TlsInfo};
 
 use super::DiscoveryFailure;
 use super::discovery::{Backoff, DiscoveryError, RegistryState};
-use super::registry::{RegisteredMembers, clean_path, parse_size};
+use super::registry::{RegisteredMembers, parse_size};
 use crate::config::V2DiscoveryConfig;
 use crate::logging::Logger;
 
@@ -60,8 +60,8 @@ impl<'a> V2DiscoveryClient<'a> {
             V2Options { tls: Tls { client: Some(tls), by_default: false }, user: None, proxy };
         let client = V2Client::new(vec![server.to_owned()], options);
         let client = client.map_err(|error| invalid(&error.to_string()))?;
-        let directory = clean_path(&path);
-        let own_key = clean_path(&format!("{directory}/{id}"));
+        let directory = urltext::clean_path(&path).into_owned();
+        let own_key = urltext::clean_path(&format!("{directory}/{id}")).into_owned();
         let server = server.to_owned();
         Ok(Self { logger, client, server, directory, own_key, backoff: Backoff::default() })
     }
@@ -138,7 +138,7 @@ impl<'a> V2DiscoveryClient<'a> {
         for V2Node { key, value, created_index, .. } in nodes {
             let id = last_element(&key);
             if id != CONFIG {
-                let key = clean_path(&format!("{}/{id}", self.directory));
+                let key = urltext::clean_path(&format!("{}/{id}", self.directory)).into_owned();
                 registered.insert(key, value.unwrap_or_default(), to_revision(created_index));
             }
         }
@@ -246,7 +246,7 @@ fn split_url(url: &str) -> Option<(&str, String)> {
     let host_len = rest.find('/').unwrap_or(rest.len());
     let (server, path) = url.split_at(url.len() - rest.len() + host_len);
     let is_valid = ["http", "https"].contains(&scheme) && host_len > 0;
-    is_valid.then(|| (server, String::from_utf8_lossy(&net::unescape_valid(path)).into_owned()))
+    is_valid.then(|| (server, String::from_utf8_lossy(&urltext::unescape_valid(path)).into_owned()))
 }
 
 /// Parses a response. A server that fails, for example because it has no leader, may recover. One

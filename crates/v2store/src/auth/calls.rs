@@ -1,11 +1,12 @@
 //! The calls of `/v2/auth`.
 
+use urltext::clean_path;
+
 use super::proposal::Writes;
 use super::records::{find_role, find_user, is_enabled, role_names, user_names};
 use super::roles::{GUEST, ROOT, Role};
 use super::users::{User, UserChange};
 use super::{AuthError, Client, Reply, Step};
-use crate::path::clean;
 use crate::{Reader, json};
 
 /// A request for `/v2/auth`.
@@ -59,7 +60,7 @@ impl Resource {
         if path == "/enable" {
             return Ok(Some(Self::Enable));
         }
-        let path = clean(path);
+        let path = clean_path(path);
         let names: Vec<_> = path.split('/').skip(1).collect();
         match *names {
             ["users"] => Ok(Some(Self::Users)),
