@@ -288,14 +288,9 @@ impl Request {
 
 /// Percent-encodes all characters that mean something in a part of a URL, except those in `kept`.
 fn encode(text: &str, kept: &[u8]) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte) {
-            true => encoded.push(char::from(byte)),
-            false => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    urltext::percent_encode(text, |byte| {
+        byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte)
+    })
 }
 
 /// Returns the header value for a name and a password.

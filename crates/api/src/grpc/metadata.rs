@@ -1,6 +1,5 @@
 //! gRPC's headers: deadline, metadata and status.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -116,16 +115,7 @@ pub(crate) fn put_status(block: &mut Vec<u8>, outcome: &Result<(), Status>) {
 
 /// Encodes a text for `grpc-message`: all bytes but printable ASCII without `%` become `%XX`.
 fn percent_encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if (0x20..0x7f).contains(&byte) && byte != b'%' {
-            out.push(char::from(byte));
-        } else {
-            // Writing to a String cannot fail.
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
-    out
+    urltext::percent_encode(text, |byte| (0x20..0x7f).contains(&byte) && byte != b'%')
 }
 
 #[cfg(test)]
