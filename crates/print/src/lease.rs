@@ -9,7 +9,7 @@ use proto::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
-use proto::json::encode_base64;
+use proto::json::write_base64;
 
 use crate::json::Object;
 use crate::text::{field, header_fields, quote};
@@ -197,9 +197,8 @@ fn encoded(header: Option<ResponseHeader>) -> Vec<u8> {
 
 /// Returns bytes as a JSON string in base64.
 fn base64(bytes: &[u8]) -> String {
-    let mut out = vec![b'"'];
-    encode_base64(bytes, &mut out);
-    out.push(b'"');
+    let mut out = Vec::new();
+    write_base64(bytes, &mut out);
     String::from_utf8(out).unwrap_or_default()
 }
 

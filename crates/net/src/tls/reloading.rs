@@ -3,11 +3,12 @@
 //! Guarantee: valid files are used from the next handshake on, and no client certificate is
 //! accepted by an outdated revocation list.
 
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
+
+use crate::listener::os_error_text;
 
 /// A file changed within this time may change again without a new time stamp.
 const RECENT_CHANGE: Duration = Duration::from_millis(100);
@@ -136,11 +137,6 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
             .map_err(|error| format!("open {}: {}", path.display(), os_error_text(&error)))
     };
     paths.iter().map(read).collect()
-}
-
-/// Returns an operating system error as Go formats it.
-fn os_error_text(error: &io::Error) -> String {
-    crate::listener::os_error_text(error)
 }
 
 #[cfg(test)]
