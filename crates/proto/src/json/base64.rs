@@ -1,4 +1,7 @@
 //! Base64 encoding and decoding, compatible with Go's decoder.
+//!
+//! The crate `base64` rejects line breaks, which Go ignores, and has other positions in its errors,
+//! which the JSON gateway sends to clients.
 
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
