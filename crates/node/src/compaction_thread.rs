@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use cli::human_bytes;
 use env::Clock;
 use mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
-use crate::human_bytes;
 use crate::metrics::Metrics;
 
 /// Time between two checks whether a compaction still has to wait for readers or for a commit.

@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use bolt::ShrinkStep;
+use cli::human_bytes;
 use mvcc::Backend;
 use prometheus::IntGauge;
 
 use crate::metrics::Metrics;
 use crate::vacuum::step_pages;
-use crate::{Error, Node, human_bytes};
+use crate::{Error, Node};
 
 /// The pause after a step that a reader has blocked.
 const READER_PAUSE: Duration = Duration::from_millis(10);

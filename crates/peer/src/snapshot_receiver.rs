@@ -159,7 +159,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-message-size-bytes" = size,
-            "incoming-snapshot-message-size" = node::human_bytes(size),
+            "incoming-snapshot-message-size" = cli::human_bytes(size),
             "receiving database snapshot"
         );
         shared.metrics.received_bytes.with_label_values(&[from]).inc_by(size);
@@ -190,7 +190,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-size-bytes" = self.bytes,
-            "incoming-snapshot-size" = node::human_bytes(self.bytes),
+            "incoming-snapshot-size" = cli::human_bytes(self.bytes),
             "download-took" = ?started.elapsed(),
             "received and saved database snapshot"
         );
