@@ -1,5 +1,7 @@
 //! Starts a member from its data directory, or creates a new one there.
 
+mod force_new_cluster;
+
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -11,23 +13,23 @@ use raft::{ConfState, EntryId, LogIndex, MemStorage, NodeId, RawNode, SnapshotMe
 use state::{Member, ReplayedState, State};
 use wal::{RecoveredLog, SnapshotId, Wal};
 
-use crate::auto_compactor::AutoCompactor;
+use crate::context::lessor::SharedLessor;
+use crate::context::member_status::MemberStatus;
+use crate::context::request_ids::RequestIds;
+use crate::context::tokens::SimpleTokens;
+use crate::context::v2_members::V2Members;
 use crate::context::{Context, Limits};
-use crate::leases::SharedLessor;
-use crate::lifecycle_log::{self, MemberLog};
-use crate::member_list::{self, node_id};
-use crate::member_stats::StartTime;
-use crate::member_status::MemberStatus;
-use crate::peers::{Peer, PeersHandle};
+use crate::observability::lifecycle_log::{self, MemberLog};
+use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
-use crate::request_ids::RequestIds;
-use crate::slow_apply_log::SlowApplyLog;
-use crate::snapshot::Snapshots;
-use crate::state_opener::StateOpener;
-use crate::tokens::SimpleTokens;
-use crate::v2_members::V2Members;
+use crate::storage::auto_compactor::AutoCompactor;
+use crate::storage::member_list::{self, node_id};
+use crate::storage::snapshot::Snapshots;
+use crate::storage::state_opener::StateOpener;
+use crate::transport::{Peer, PeersHandle};
+use crate::v2::member_stats::StartTime;
 use crate::wire::{self, Payload};
-use crate::{Bootstrap, Fatal, Options, force_new_cluster};
+use crate::{Bootstrap, Fatal, Options};
 
 /// Limit on the bytes of requests that a leader accepts before they are committed. Without it, its
 /// memory would grow while no quorum answers.

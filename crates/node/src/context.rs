@@ -1,5 +1,12 @@
 //! The state that the raft loop, the other threads and the callers of a member share.
 
+mod forward;
+pub(crate) mod lessor;
+pub(crate) mod member_status;
+pub(crate) mod request_ids;
+pub(crate) mod tokens;
+pub(crate) mod v2_members;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
@@ -7,17 +14,17 @@ use std::time::Duration;
 
 use env::RemovedFiles;
 
-use crate::leases::SharedLessor;
-use crate::lifecycle_log::MemberLog;
-use crate::member_stats::StartTime;
-use crate::member_status::MemberStatus;
-use crate::metrics::Metrics;
-use crate::peers::PeersHandle;
-use crate::request_ids::RequestIds;
-use crate::slow_apply_log::SlowApplyLog;
-use crate::state_opener::StateOpener;
-use crate::tokens::SimpleTokens;
-use crate::v2_members::V2Members;
+use crate::context::lessor::SharedLessor;
+use crate::context::member_status::MemberStatus;
+use crate::context::request_ids::RequestIds;
+use crate::context::tokens::SimpleTokens;
+use crate::context::v2_members::V2Members;
+use crate::observability::lifecycle_log::MemberLog;
+use crate::observability::metrics::Metrics;
+use crate::observability::slow_apply_log::SlowApplyLog;
+use crate::storage::state_opener::StateOpener;
+use crate::transport::PeersHandle;
+use crate::v2::member_stats::StartTime;
 use crate::{Environment, Fatal, Options};
 
 /// The identity, settings and shared state of a member.

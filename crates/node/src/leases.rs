@@ -13,13 +13,10 @@
 //! ([`state::LeaseExpiry`]).
 //!
 //! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
-//! repeated as soon as the leader changes (`crate::forward`), and a leader that was out of reach
+//! repeated as soon as the leader changes (`crate::context::forward`), and a leader that was out of reach
 //! gives the waiting renewals time to arrive (`crate::raft_loop::leases`).
 //!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
-
-mod lessor;
-pub(crate) mod unrenewed_file;
 
 use std::task::Poll;
 use std::time::Duration;
@@ -28,10 +25,9 @@ use bytes::Bytes;
 use state::LeaseId;
 
 use crate::context::Context;
-use crate::peers::PeerError;
+use crate::context::lessor::Lessor;
+use crate::transport::PeerError;
 use crate::{Error, Node};
-use lessor::Lessor;
-pub(crate) use lessor::SharedLessor;
 
 /// Remaining TTL and keys of a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,11 +11,11 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::Error;
 use crate::context::Context;
-use crate::queue::{Proposal, Queue};
+use crate::driver::workers::Workers;
+use crate::observability::request_metrics::RequestKind;
+use crate::observability::slow_request_log::SlowRequestLog;
+use crate::raft_loop::queue::{Proposal, Queue};
 use crate::raft_loop::{AppliedRequest, RaftLoop, no_space_alarm_request};
-use crate::request_metrics::RequestKind;
-use crate::slow_request_log::SlowRequestLog;
-use crate::workers::Workers;
 
 /// Limit on queued requests; more are refused.
 const QUEUE_LIMIT: usize = 5000;

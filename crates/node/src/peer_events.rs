@@ -1,9 +1,11 @@
 //! Messages of other members, and events of the connections to them, for the raft loop.
 
+pub(crate) mod incoming_snapshot;
+
 use proto::raftpb;
 use raft::NodeId;
 
-use crate::queue::PeerEvent;
+use crate::raft_loop::queue::PeerEvent;
 use crate::{Error, Node, wire};
 
 /// Largest number of messages of other members that wait for the raft loop. More are dropped; raft

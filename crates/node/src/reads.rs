@@ -7,7 +7,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use state::{RangeReply, TxnReply};
 
-use crate::request_metrics::{KeyOpCounts, RequestKind};
+use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::{Error, Node};
 
 /// Reads of more rows run on a blocking thread, because this one serves other clients too.

@@ -13,9 +13,9 @@ use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, Environment, bootstrap};
+use crate::driver::workers::Workers;
 use crate::node::{Node, Shared};
-use crate::vacuum::{MIN_FREE_BYTES, Vacuum};
-use crate::workers::Workers;
+use crate::storage::vacuum::{MIN_FREE_BYTES, Vacuum};
 use crate::{Fatal, Options, PeerTransport};
 use threads::Threads;
 

@@ -1,11 +1,14 @@
 //! The status of the member and its cluster for clients.
 
+mod gauges;
+
 use proto::etcdserverpb::{
     AlarmMember, AlarmType, DowngradeInfo, Member, ResponseHeader, StatusResponse,
 };
 use state::Views;
 
-use crate::{Node, SERVER_VERSION, version_compat};
+use crate::wire::version_compat;
+use crate::{Node, SERVER_VERSION};
 
 impl Node {
     /// Returns the header for a response.

@@ -20,10 +20,10 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::bootstrap::{Bootstrapped, Environment, bootstrap_with_segments};
 use crate::context::Context;
-use crate::queue::{Command, Input, Proposal};
+use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::raft_loop::{AppliedRequest, RaftLoop};
-use crate::vacuum::Vacuum;
-use crate::{Error, Fatal, Options, members};
+use crate::storage::vacuum::Vacuum;
+use crate::{Error, Fatal, Options, membership};
 pub use leases::PendingRenewal;
 
 /// The result of a request, with the revision of the store after it.
@@ -196,7 +196,7 @@ impl Stepped {
     /// Proposes a change of the members. [`Stepped::outcomes`] returns its result.
     pub fn change_members(&mut self, change: &MemberChange) -> u64 {
         let id = self.context.request_ids.next();
-        let change = members::conf_change(id, change);
+        let change = membership::conf_change(id, change);
         let (answer, outcome) = oneshot::channel();
         self.pending_requests.insert(id, outcome);
         self.input.commands.push(Command::Change { id, change, answer });

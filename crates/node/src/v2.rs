@@ -1,5 +1,7 @@
 //! The v2 API: writes, reads and watches of its key tree.
 
+pub(crate) mod member_stats;
+
 use proto::etcdserverpb::{InternalRaftRequest, Request};
 use state::Reply;
 use v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};

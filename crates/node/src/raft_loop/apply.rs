@@ -9,9 +9,10 @@ use state::{
 };
 
 use super::{AppliedRequest, PendingRequest, RaftLoop, RequestTimings};
-use crate::request_metrics::{KeyOpCounts, RequestKind};
+use crate::observability::lifecycle_log;
+use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::wire::{self, Payload};
-use crate::{Error, Fatal, lifecycle_log};
+use crate::{Error, Fatal};
 
 /// Time for which a removed member continues, so that others receive its last messages.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);

@@ -10,9 +10,8 @@ use proto::etcdserverpb::{
 use raft::{Entry, EntryBody};
 use state::{EntryId, LeaseId};
 
-use super::RaftLoop;
 use super::read_index::round_context;
-use crate::leases::unrenewed_file;
+use super::{RaftLoop, unrenewed_file};
 use crate::wire::Payload;
 
 /// Interval of checks for expired leases.

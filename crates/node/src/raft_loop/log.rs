@@ -7,9 +7,10 @@ use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 use wal::{EntryRef, MustSync};
 
 use super::{RaftLoop, storage_failure};
-use crate::snapshot::WrittenSnapshot;
+use crate::observability::lifecycle_log;
+use crate::storage::snapshot::WrittenSnapshot;
 use crate::wire::{self, Payload};
-use crate::{Fatal, SERVER_VERSION, lifecycle_log};
+use crate::{Fatal, SERVER_VERSION};
 
 /// Number of syncs whose times are kept until their entries are applied.
 const MAX_DURABLE_TIMES: usize = 256;

@@ -6,8 +6,8 @@ use raft::{Body, Message, NodeId, SnapshotStatus, StepError};
 
 use super::RaftLoop;
 use super::failover::VoteMessage;
-use crate::queue::PeerEvent;
-use crate::snapshot::{SnapshotInfo, SnapshotMessage};
+use crate::raft_loop::queue::PeerEvent;
+use crate::storage::snapshot::{SnapshotInfo, SnapshotMessage};
 use crate::wire::{self, Payload};
 use crate::{DbSnapshot, Fatal, Peer};
 

@@ -15,7 +15,9 @@ mod log;
 mod lost_log;
 mod messages;
 mod propose;
+pub(crate) mod queue;
 mod read_index;
+mod unrenewed_file;
 mod v2;
 
 use std::collections::HashMap;
@@ -31,11 +33,11 @@ use state::{Reply, State};
 use wal::Wal;
 
 use crate::Fatal;
-use crate::auto_compactor::AutoCompactor;
 use crate::context::Context;
-use crate::peers::Peer;
-use crate::queue::{Input, Proposal, ResponseSender};
-use crate::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
+use crate::storage::auto_compactor::AutoCompactor;
+use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::transport::Peer;
 use crate::wire::{self, Payload};
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
@@ -124,7 +126,7 @@ pub(crate) struct FollowUp {
     pub(crate) sync: Option<(u64, wal::SyncJob)>,
     /// The file of a snapshot to write. [`Command::SnapshotWritten`] reports the end.
     ///
-    /// [`Command::SnapshotWritten`]: crate::queue::Command::SnapshotWritten
+    /// [`Command::SnapshotWritten`]: crate::raft_loop::queue::Command::SnapshotWritten
     pub(crate) snapshot: Option<SnapshotJob>,
     /// Old files to delete.
     pub(crate) purge: Option<PurgeJob>,

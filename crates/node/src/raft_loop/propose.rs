@@ -7,9 +7,10 @@ use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRa
 use raft::{ConfChange, DropReason, Message, StateRole, StepError};
 
 use super::{PendingRequest, RaftLoop};
-use crate::queue::{Command, Proposal, ResponseSender};
-use crate::wire::Payload;
-use crate::{Error, Fatal, lifecycle_log, version_compat};
+use crate::observability::lifecycle_log;
+use crate::raft_loop::queue::{Command, Proposal, ResponseSender};
+use crate::wire::{Payload, version_compat};
+use crate::{Error, Fatal};
 
 /// Limit on requests that wait for a leader.
 const HELD_LIMIT: usize = 5000;

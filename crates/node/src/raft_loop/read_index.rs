@@ -10,8 +10,8 @@ use bytes::Bytes;
 use raft::StepError;
 
 use super::RaftLoop;
-use crate::metrics::Metrics;
-use crate::queue::Read;
+use crate::observability::metrics::Metrics;
+use crate::raft_loop::queue::Read;
 use crate::wire::Payload;
 
 /// Largest number of unconfirmed rounds.

@@ -8,9 +8,9 @@ use std::thread::{JoinHandle, Thread};
 
 use crate::Fatal;
 use crate::context::Context;
+use crate::driver::workers::WorkerStates;
 use crate::node::Shared;
-use crate::queue::{Command, Input};
-use crate::workers::WorkerStates;
+use crate::raft_loop::queue::{Command, Input};
 
 /// The threads of a member, which are stopped when this is dropped.
 pub(super) struct Threads {

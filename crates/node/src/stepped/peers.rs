@@ -6,8 +6,8 @@ use proto::raftpb;
 use raft::NodeId;
 
 use super::Stepped;
-use crate::queue::{Command, PeerEvent};
-use crate::receive::{ReceivedFile, snapshot_index, snapshot_message};
+use crate::peer_events::incoming_snapshot::{ReceivedFile, snapshot_index, snapshot_message};
+use crate::raft_loop::queue::{Command, PeerEvent};
 use crate::{Error, PeerTransport, wire};
 
 impl Stepped {

@@ -1,6 +1,7 @@
 //! Conversions between raft's types and the protobuf messages of the log and of other members.
 
 mod message;
+pub(crate) mod version_compat;
 
 use std::sync::Arc;
 

@@ -1,0 +1,288 @@
+//! Keeps a cluster with the v2 API usable for members of etcd 3.4 and 3.5, and protects members
+//! that cannot apply v2 requests.
+//!
+//! etcd 3.6 and newer stop when they apply a v2 request of a client. A cluster version above 3.5
+//! invites such members, and keeps etcd 3.5 out.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use state::{Member, Version};
+use tokio::time::Instant;
+
+use crate::membership::cluster_version::MAX_VERSION;
+use crate::wire::version_compat;
+use crate::{Error, Node, PeerVersion, SERVER_VERSION};
+
+/// The last version of etcd with the v2 API, and the cluster version of new clusters with it.
+const LAST_V2_VERSION: Version = Version::new(3, 5);
+/// The lowest version that a member with the v2 API reports.
+const MIN_REPORTED_VERSION: Version = Version::new(3, 4);
+
+/// Time between two checks of the other members.
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
+/// Members that do not answer within this time are ignored.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the server version that this member reports to the others.
+///
+/// With the v2 API, it is the cluster version. As the cluster version never exceeds the oldest
+/// server version, no leader raises it, and the cluster remains open to the members that it has.
+pub(crate) fn reported_version(enable_v2: bool, cluster_version: Option<Version>) -> Version {
+    if !enable_v2 {
+        return SERVER_VERSION.parse().unwrap_or(MAX_VERSION);
+    }
+    version_compat::known_cluster_version(cluster_version)
+        .map_or(LAST_V2_VERSION, |version| version.clamp(MIN_REPORTED_VERSION, MAX_VERSION))
+}
+
+/// The answer of another member to the question whether it supports v2 requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum V2Support {
+    /// It applies them, and has this value of `--enable-v2`.
+    Option(bool),
+    /// It applies them, and does not report its option: etcd 3.5 or older.
+    Supported,
+    /// It stops when it applies one.
+    Unsupported(Version),
+}
+
+/// Returns the answer in the versions of a member, or `None` if they are malformed.
+fn v2_support(versions: &PeerVersion) -> Option<V2Support> {
+    if let Some(is_enabled) = versions.v2_enabled {
+        return Some(V2Support::Option(is_enabled));
+    }
+    let server: Version = versions.server.parse().ok()?;
+    let is_supported = server.to_minor() <= LAST_V2_VERSION;
+    Some(if is_supported { V2Support::Supported } else { V2Support::Unsupported(server) })
+}
+
+/// The last answers of the other members about the v2 API.
+#[derive(Debug, Default)]
+pub(crate) struct V2Members {
+    /// `--enable-v2`.
+    pub(crate) is_enabled: bool,
+    answers: Mutex<Answers>,
+}
+
+#[derive(Debug, Default)]
+struct Answers {
+    /// The last answers of the current members.
+    last: BTreeMap<String, V2Support>,
+    /// The reason to refuse writes: a member that answers now and does not support them.
+    refusal: Option<Error>,
+}
+
+/// Members to warn about, because their answer has changed.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Warnings {
+    /// Members with another value of `--enable-v2`.
+    without_option: Vec<String>,
+    /// Members that do not support v2 requests.
+    unsupported: Vec<String>,
+}
+
+impl Answers {
+    /// Records the answers of all other members, `None` for those that did not answer. Returns the
+    /// lists of members that have changed and are not empty.
+    fn record(&mut self, answers: Vec<(String, Option<V2Support>)>) -> Warnings {
+        let before = self.members();
+        let refusal = answers.iter().find_map(|(member, answer)| match answer {
+            Some(V2Support::Unsupported(version)) => {
+                Some(Error::V2Unsupported { member: member.clone(), version: *version })
+            }
+            _ => None,
+        });
+        let last = answers.into_iter().filter_map(|(member, answer)| {
+            let answer = answer.or_else(|| self.last.get(&member).copied())?;
+            Some((member, answer))
+        });
+        *self = Self { last: last.collect(), refusal };
+        let mut now = self.members();
+        if now.without_option == before.without_option {
+            now.without_option.clear();
+        }
+        if now.unsupported == before.unsupported {
+            now.unsupported.clear();
+        }
+        now
+    }
+
+    fn members(&self) -> Warnings {
+        let mut found = Warnings::default();
+        for (member, answer) in &self.last {
+            match answer {
+                V2Support::Option(false) => found.without_option.push(member.clone()),
+                V2Support::Unsupported(_) => found.unsupported.push(member.clone()),
+                V2Support::Option(true) | V2Support::Supported => {}
+            }
+        }
+        found
+    }
+}
+
+impl V2Members {
+    pub(crate) fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, ..Self::default() }
+    }
+
+    fn answers(&self) -> MutexGuard<'_, Answers> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns an error if a v2 request would stop another member.
+    pub(crate) fn check_write(&self) -> Result<(), Error> {
+        self.answers().refusal.clone().map_or(Ok(()), Err)
+    }
+}
+
+/// Returns a member's name and id for messages; a member that was never started has no name.
+fn member_text(member: &Member) -> String {
+    if member.name.is_empty() {
+        member.id.to_string()
+    } else {
+        format!("{} ({})", member.name, member.id)
+    }
+}
+
+impl Node {
+    /// Returns the versions that this member reports to the others. Clients see
+    /// [`Node::server_version`].
+    pub fn reported_versions(&self) -> PeerVersion {
+        let v2_enabled = self.context.v2_members.is_enabled;
+        let server = reported_version(v2_enabled, self.shared.views().members.cluster_version());
+        let cluster = self.cluster_version();
+        let cluster = if cluster.is_empty() { "not_decided".to_owned() } else { cluster };
+        PeerVersion { server: server.to_string(), cluster, v2_enabled: Some(v2_enabled) }
+    }
+
+    /// Returns whether this member may propose v2 requests: it serves the v2 API, or has keys that
+    /// may expire.
+    pub(crate) fn uses_v2(&self) -> bool {
+        self.context.v2_members.is_enabled || self.v2_reader().has_client_nodes()
+    }
+
+    /// Repeats [`Node::check_v2_support`] regularly, if it matters.
+    pub(crate) async fn watch_v2_support(&self) {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if self.uses_v2() {
+                self.check_v2_support().await;
+            }
+        }
+    }
+
+    /// Asks the other members whether they support v2 requests, and warns of those that do not.
+    pub(crate) async fn check_v2_support(&self) {
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let mut answers = Vec::new();
+        for (member, request) in self.request_versions() {
+            let answer = match request {
+                Some(request) => tokio::time::timeout_at(deadline, request).await.ok(),
+                None => None,
+            };
+            let versions = answer.and_then(Result::ok);
+            answers.push((member_text(&member), versions.as_ref().and_then(v2_support)));
+        }
+        let Warnings { without_option, unsupported } =
+            self.context.v2_members.answers().record(answers);
+        if self.context.v2_members.is_enabled && !without_option.is_empty() {
+            tracing::warn!(
+                members = ?without_option,
+                "only some members serve the v2 API; set --enable-v2 on all of them"
+            );
+        }
+        if !unsupported.is_empty() {
+            tracing::warn!(
+                members = ?unsupported,
+                "refusing writes of the v2 API, which would stop some members; \
+                 replace these by pintle or etcd 3.5"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(minor: u64) -> Version {
+        Version::new(3, minor)
+    }
+
+    #[test]
+    fn a_member_with_the_v2_api_reports_the_cluster_version() {
+        for (cluster_version, reported) in [
+            (None, at(5)),
+            (Some(at(0)), at(5)),
+            (Some(at(3)), at(4)),
+            (Some(at(4)), at(4)),
+            (Some(at(5)), at(5)),
+            (Some(at(6)), at(6)),
+            (Some(at(7)), at(7)),
+            (Some(at(8)), at(7)),
+        ] {
+            assert_eq!(reported_version(true, cluster_version), reported, "{cluster_version:?}");
+            assert_eq!(reported_version(false, cluster_version).to_string(), SERVER_VERSION);
+        }
+    }
+
+    #[test]
+    fn etcd_3_6_and_newer_do_not_support_v2_requests() {
+        let support = |server: &str, v2_enabled| {
+            let (server, cluster) = (server.to_owned(), "3.5.0".to_owned());
+            v2_support(&PeerVersion { server, cluster, v2_enabled })
+        };
+        assert_eq!(support("3.4.23", None), Some(V2Support::Supported));
+        assert_eq!(support("3.5.33", None), Some(V2Support::Supported));
+        assert_eq!(support("3.6.0", None), Some(V2Support::Unsupported(at(6))));
+        assert_eq!(support("3.7.1", Some(false)), Some(V2Support::Option(false)));
+        assert_eq!(support("3.5.0", Some(true)), Some(V2Support::Option(true)));
+        assert_eq!(support("", None), None);
+    }
+
+    fn answer(member: &str, answer: Option<V2Support>) -> (String, Option<V2Support>) {
+        (member.to_owned(), answer)
+    }
+
+    #[test]
+    fn each_change_of_the_other_members_is_warned_about_once() {
+        let mut answers = Answers::default();
+        let enabled = Some(V2Support::Option(true));
+        let disabled = Some(V2Support::Option(false));
+        let warning = |members: &[&str]| Warnings {
+            without_option: members.iter().map(|&member| member.to_owned()).collect(),
+            unsupported: Vec::new(),
+        };
+        let mut record = |a, b| answers.record(vec![answer("a", a), answer("b", b)]);
+        assert_eq!(record(enabled, Some(V2Support::Supported)), warning(&[]));
+        assert_eq!(record(disabled, enabled), warning(&["a"]));
+        assert_eq!(record(disabled, enabled), warning(&[]));
+        assert_eq!(record(None, enabled), warning(&[]), "its last answer counts");
+        assert_eq!(record(disabled, enabled), warning(&[]));
+        assert_eq!(record(disabled, disabled), warning(&["a", "b"]));
+        assert_eq!(record(enabled, enabled), warning(&[]));
+        assert_eq!(record(disabled, enabled), warning(&["a"]));
+    }
+
+    #[test]
+    fn writes_are_refused_while_a_member_answers_that_would_stop() {
+        let members = V2Members::new(true);
+        let record = |b| {
+            let answers = vec![answer("a", Some(V2Support::Supported)), answer("b (2)", b)];
+            members.answers().record(answers)
+        };
+        assert_eq!(members.check_write(), Ok(()));
+        let unsupported = Some(V2Support::Unsupported(at(7)));
+        assert_eq!(record(unsupported).unsupported, ["b (2)"]);
+        let refusal = members.check_write().expect_err("the member would stop").to_string();
+        assert!(refusal.contains("b (2)") && refusal.contains("3.7.0"), "{refusal}");
+        record(None);
+        assert_eq!(members.check_write(), Ok(()), "members that do not answer block nothing");
+        assert_eq!(record(unsupported), Warnings::default());
+        assert!(members.check_write().is_err());
+        record(Some(V2Support::Option(false)));
+        assert_eq!(members.check_write(), Ok(()));
+    }
+}

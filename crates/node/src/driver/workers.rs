@@ -1,0 +1,110 @@
+//! The background work of a member, apart from the threads that run it.
+//!
+//! In whatever order the steps of two jobs run, both end with the right result, and the member goes
+//! on committing to its db file. `driver/tests.rs` checks that for every pair of jobs.
+
+use std::sync::{Arc, mpsc};
+
+use crate::context::Context;
+use crate::driver::cpu_holder::CpuHolder;
+use crate::node::Shared;
+use crate::raft_loop::RaftLoop;
+use crate::raft_loop::queue::Command;
+use crate::storage::compaction_thread::{CompactionPace, CompactionThread, CompactionWorker};
+use crate::storage::db::{Committer, DbWorker};
+use crate::storage::snapshot::FileJob;
+use crate::storage::vacuum::Vacuum;
+use crate::{Fatal, Options};
+
+/// The threads that do work for the raft loop. In a channel of jobs, `None` ends the thread.
+pub(crate) struct Workers {
+    pub(crate) committer: Committer,
+    pub(crate) compactions: CompactionThread,
+    pub(crate) segments: mpsc::Sender<Option<wal::NextSegmentJob>>,
+    pub(crate) syncs: mpsc::Sender<Option<(u64, wal::SyncJob)>>,
+    pub(crate) snapshots: mpsc::Sender<Option<FileJob>>,
+    pub(crate) cpu_holder: CpuHolder,
+}
+
+/// The other ends of [`Workers`], one for each thread.
+pub(crate) struct WorkerStates {
+    pub(crate) db: DbWorker,
+    pub(crate) compaction: CompactionWorker,
+    pub(crate) segment_jobs: mpsc::Receiver<Option<wal::NextSegmentJob>>,
+    pub(crate) sync_jobs: mpsc::Receiver<Option<(u64, wal::SyncJob)>>,
+    pub(crate) snapshot_jobs: mpsc::Receiver<Option<FileJob>>,
+}
+
+impl Workers {
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        raft_loop: &mut RaftLoop,
+        options: &Options,
+        vacuum: Vacuum,
+    ) -> (Self, WorkerStates) {
+        let metrics = &context.metrics;
+        let (clock, context) = (Arc::clone(&context.environment.clock), Arc::clone(context));
+        let committed = move |result: Result<(), bolt::Error>| match result {
+            Ok(()) => context.wake(),
+            Err(failure) => context.fail(Fatal::Storage(failure.into())),
+        };
+        let store = raft_loop.state().views().reader.clone();
+        let (committer, db) = Committer::new(
+            store.backend().clone(),
+            Arc::clone(&clock),
+            Arc::clone(metrics),
+            vacuum,
+            committed,
+        );
+        let pace =
+            CompactionPace { batch: options.compaction_batch, pause: options.compaction_pause };
+        let (compactions, compaction) = CompactionThread::new(
+            pace,
+            clock,
+            Arc::clone(metrics),
+            store,
+            raft_loop.take_resumed_compaction(),
+        );
+        let (segments, segment_jobs) = mpsc::channel();
+        let (syncs, sync_jobs) = mpsc::channel();
+        let (snapshots, snapshot_jobs) = mpsc::channel();
+        (
+            Self {
+                committer,
+                compactions,
+                segments,
+                syncs,
+                snapshots,
+                cpu_holder: CpuHolder::default(),
+            },
+            WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs },
+        )
+    }
+
+    /// Has the threads end after the jobs that they already have. Compactions are interrupted.
+    pub(crate) fn stop(&self) {
+        self.committer.stop();
+        self.compactions.stop();
+        // The threads may have ended before.
+        let _ = self.segments.send(None);
+        let _ = self.syncs.send(None);
+        let _ = self.snapshots.send(None);
+    }
+}
+
+impl Shared {
+    /// Runs a job of the thread `snapshots`, and reports its result to the member.
+    pub(crate) fn run_file_job(&self, job: FileJob) {
+        match job {
+            FileJob::WriteSnapshot(job) => {
+                self.queue.push_command(Command::SnapshotWritten(job.run()));
+                self.context.wake();
+            }
+            FileJob::Purge(job) => {
+                if let Err(failure) = job.run() {
+                    self.context.fail(failure);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Warnings about slow requests, with the time that each phase took.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::observability::request_metrics::RequestKind;
+use crate::raft_loop::RequestTimings;
+
+/// Logs requests that take longer than a threshold. Nothing is logged until that is set.
+#[derive(Debug, Default)]
+pub(crate) struct SlowRequestLog {
+    threshold_micros: AtomicU64,
+}
+
+/// Name and duration of a phase of a request.
+type Phase = (&'static str, Duration);
+
+impl SlowRequestLog {
+    pub(crate) fn set_threshold(&self, threshold: Duration) {
+        let micros = u64::try_from(threshold.as_micros()).unwrap_or(u64::MAX);
+        self.threshold_micros.store(micros, Ordering::Relaxed);
+    }
+
+    pub(crate) fn threshold(&self) -> Option<Duration> {
+        let micros = self.threshold_micros.load(Ordering::Relaxed);
+        (micros > 0).then(|| Duration::from_micros(micros))
+    }
+
+    fn is_slow(&self, took: Duration) -> bool {
+        self.threshold().is_some_and(|limit| took > limit)
+    }
+
+    /// Logs a slow request that went through the log.
+    pub(crate) fn proposal_done(
+        &self,
+        kind: RequestKind,
+        started: Duration,
+        took: Duration,
+        timings: &RequestTimings,
+    ) {
+        if self.is_slow(took) {
+            warn(kind, took, &phases(started, took, timings));
+        }
+    }
+
+    /// Logs a slow read. `confirmed` is the time that the read index took, or zero for serializable
+    /// reads.
+    pub(crate) fn read_done(&self, kind: RequestKind, took: Duration, confirmed: Duration) {
+        if self.is_slow(took) {
+            let read = took.saturating_sub(confirmed);
+            warn(kind, took, &[("confirming the leader", confirmed), ("reading", read)]);
+        }
+    }
+}
+
+fn phases(started: Duration, took: Duration, timings: &RequestTimings) -> [Phase; 5] {
+    let until = Duration::saturating_sub;
+    let committed = timings.committed.max(timings.proposed);
+    // An entry may be committed by the other members before it is durable here. Then all of the
+    // time is replication.
+    let durable = timings.durable.unwrap_or(timings.proposed).clamp(timings.proposed, committed);
+    [
+        ("waiting in the queue", until(timings.proposed, started)),
+        ("syncing the log (fsync)", until(durable, timings.proposed)),
+        ("replication to the other members and their answers", until(committed, durable)),
+        ("applying", until(timings.applied, committed)),
+        ("handing the answer over", until(started + took, timings.applied)),
+    ]
+}
+
+/// Logs all phases, and the longest one.
+fn warn(kind: RequestKind, took: Duration, phases: &[Phase]) {
+    let longest = phases.iter().max_by_key(|(_, took)| *took).map_or("", |(what, _)| what);
+    let all: Vec<_> = phases.iter().map(|(what, took)| format!("{what}: {took:?}")).collect();
+    tracing::warn!(
+        kind = ?kind,
+        took = ?took,
+        mostly = longest,
+        "where-the-time-went" = all.join(", "),
+        "a request took long"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    #[test]
+    fn the_phases_add_up_to_the_whole_time() {
+        let timings = RequestTimings {
+            proposed: ms(12),
+            durable: Some(ms(50)),
+            committed: ms(70),
+            applied: ms(71),
+        };
+        let times = phases(ms(10), ms(64), &timings).map(|(_, took)| took);
+        assert_eq!(times, [ms(2), ms(38), ms(20), ms(1), ms(3)]);
+        // An entry that the others had committed before it was durable here.
+        let late = RequestTimings { durable: None, ..timings };
+        let times = phases(ms(10), ms(64), &late).map(|(_, took)| took);
+        assert_eq!(times, [ms(2), ms(0), ms(58), ms(1), ms(3)]);
+    }
+
+    #[test]
+    fn no_request_is_slow_until_a_threshold_is_set() {
+        let log = SlowRequestLog::default();
+        assert!(!log.is_slow(ms(10_000)));
+        log.set_threshold(ms(5));
+        assert!(log.is_slow(ms(6)) && !log.is_slow(ms(5)));
+    }
+}

@@ -1,0 +1,187 @@
+//! Snapshots from a leader: received into a file, opened, then installed by the raft loop.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::{Access, BulkWriter};
+use prometheus::HistogramTimer;
+use proto::raftpb;
+use raft::{Body, Message};
+use state::State;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use crate::context::Context;
+use crate::node::blocking;
+use crate::raft_loop::ReceivedSnapshot;
+use crate::raft_loop::queue::Command;
+use crate::storage::member_list;
+use crate::wire::{self, Payload};
+use crate::{Error, Fatal, Node};
+
+/// A snapshot whose db file is being received. Dropping it removes the file.
+pub struct IncomingSnapshot {
+    node: Node,
+    message: Message<Payload>,
+    file: ReceivedFile,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// The db file of a snapshot that is being received.
+pub(crate) struct ReceivedFile {
+    context: Arc<Context>,
+    index: u64,
+    /// The temporary path. The next start removes files whose name begins with "tmp".
+    path: PathBuf,
+    /// `None` after a failure.
+    writer: Option<BulkWriter>,
+    is_complete: bool,
+    /// Measures the whole transfer; discarded if it fails.
+    timer: Option<HistogramTimer>,
+}
+
+impl Node {
+    /// Starts to receive the db file of a `MsgSnap`. Fails while another one is being received.
+    pub async fn begin_snapshot(
+        &self,
+        message: raftpb::Message,
+    ) -> Result<IncomingSnapshot, Error> {
+        let permit = Arc::clone(&self.shared.snapshot_permit).try_acquire_owned();
+        let permit = permit.map_err(|_| Error::TooManyRequests)?;
+        let message = snapshot_message(message)?;
+        let index = snapshot_index(&message);
+        let context = Arc::clone(&self.context);
+        let file = blocking(move || ReceivedFile::create(context, index)).await?;
+        Ok(IncomingSnapshot { node: self.clone(), message, file, _permit: permit })
+    }
+}
+
+impl IncomingSnapshot {
+    /// Appends bytes to the db file.
+    pub async fn write(&mut self, bytes: Bytes) -> Result<(), Error> {
+        let writer = self.file.writer.take();
+        self.file.writer = blocking(move || write(writer, &bytes).map(Some)).await?;
+        Ok(())
+    }
+
+    /// Checks the complete db file and installs it if it is newer than the current state. Returns
+    /// when that is done.
+    pub async fn finish(self) -> Result<(), Error> {
+        let Self { node, message, file, _permit } = self;
+        let cluster_id = node.context.cluster_id;
+        let prepared = blocking(move || file.prepare(message, cluster_id)).await;
+        let (prepared, done) = prepared?;
+        node.shared.queue.push_command(Command::Install(Box::new(prepared)));
+        node.context.wake();
+        done.await.map_err(|_| Error::Stopped)
+    }
+}
+
+/// Decodes a `MsgSnap`.
+pub(crate) fn snapshot_message(message: raftpb::Message) -> Result<Message<Payload>, Error> {
+    let malformed = |reason: &str| Error::Malformed(reason.to_owned());
+    let message = wire::message_from_pb(message).map_err(Error::Malformed)?;
+    let message = message.ok_or_else(|| malformed("no snapshot"))?;
+    match &message.body {
+        Body::Snapshot { snapshot } if snapshot.meta.id.index.0 > 0 => Ok(message),
+        _ => Err(malformed("no snapshot")),
+    }
+}
+
+pub(crate) fn snapshot_index(message: &Message<Payload>) -> u64 {
+    match &message.body {
+        Body::Snapshot { snapshot } => snapshot.meta.id.index.0,
+        _ => 0,
+    }
+}
+
+impl ReceivedFile {
+    pub(crate) fn create(context: Arc<Context>, index: u64) -> Result<Self, Error> {
+        let path = context.snap_dir().join(format!("tmp-{index:016x}.snap.db"));
+        let disk = &*context.environment.disk;
+        // An interrupted transfer may have left a file.
+        let _ = env::remove_file(disk, &path);
+        let file = disk.open(&path, Access::Create);
+        let file = file.map_err(|error| storage_error("create", &error))?;
+        let timer = Some(context.metrics.snap_db_save.start_timer());
+        let writer = Some(BulkWriter::new(file));
+        Ok(Self { context, index, path, writer, is_complete: false, timer })
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.writer = Some(write(self.writer.take(), bytes)?);
+        Ok(())
+    }
+
+    /// Syncs the file, opens it and gives it its final name.
+    pub(crate) fn prepare(
+        mut self,
+        mut message: Message<Payload>,
+        cluster_id: u64,
+    ) -> Result<(ReceivedSnapshot, oneshot::Receiver<()>), Error> {
+        let timer = self.context.metrics.snap_db_fsync.start_timer();
+        let writer = self.writer.take().ok_or(Error::Stopped)?;
+        writer.finish().map_err(|error| storage_error("sync", &error))?;
+        timer.observe_duration();
+        let state = self.open_state(&mut message, cluster_id).map_err(|error| {
+            Error::Storage(format!("the db file of the snapshot cannot be used: {error}"))
+        })?;
+        let name = wal::snap::db_file_name(self.index);
+        let path = self.path.with_file_name(name);
+        let disk = &self.context.environment.disk;
+        disk.rename(&self.path, &path).map_err(|error| storage_error("rename", &error))?;
+        let dir = path.parent().expect("the file is in the snap directory");
+        disk.sync_dir(dir).map_err(|error| storage_error("sync the directory of", &error))?;
+        self.is_complete = true;
+        if let Some(timer) = self.timer.take() {
+            timer.observe_duration();
+        }
+        let (answer, done) = oneshot::channel();
+        Ok((ReceivedSnapshot { message, index: self.index, state, path, answer }, done))
+    }
+
+    /// Opens the db file, and completes the state with what the message has. The member list may be
+    /// wrong if the leader is etcd 3.5, so the message gets raft's configuration of the corrected
+    /// members.
+    fn open_state(&self, message: &mut Message<Payload>, cluster_id: u64) -> Result<State, Fatal> {
+        let mut state = self.context.state_opener.open(&self.path)?;
+        if state.applied().index != self.index {
+            return Err(Fatal::Bootstrap(format!(
+                "it holds the state at index {}, not at {}",
+                state.applied().index,
+                self.index
+            )));
+        }
+        let Body::Snapshot { snapshot } = &mut message.body else { return Ok(state) };
+        state.set_missing_applied_term(snapshot.meta.id.term.0);
+        let history_len = self.context.state_opener.v2_history_len();
+        let replayed = member_list::received(snapshot, &state, cluster_id, history_len);
+        member_list::complete(&mut state, replayed);
+        snapshot.meta.conf_state = member_list::configure(&mut state)?;
+        Ok(state)
+    }
+}
+
+impl Drop for ReceivedFile {
+    fn drop(&mut self) {
+        if let Some(timer) = self.timer.take() {
+            timer.stop_and_discard();
+        }
+        if !self.is_complete {
+            // A leftover file only uses space.
+            let Context { environment, removed_files, .. } = &*self.context;
+            let _ = removed_files.remove(&*environment.disk, &self.path);
+        }
+    }
+}
+
+/// Appends bytes to a file. The writer is lost if this fails.
+fn write(writer: Option<BulkWriter>, bytes: &[u8]) -> Result<BulkWriter, Error> {
+    let mut writer = writer.ok_or(Error::Stopped)?;
+    writer.write_all(bytes).map_err(|error| storage_error("write", &error))?;
+    Ok(writer)
+}
+
+fn storage_error(what: &str, error: &std::io::Error) -> Error {
+    Error::Storage(format!("{what} a received snapshot: {error}"))
+}

@@ -1,0 +1,65 @@
+//! The gauges that are updated when the metrics are read.
+
+use proto::etcdserverpb::AlarmType;
+use state::MemberId;
+
+use crate::Node;
+use crate::status::{quota_bytes, signed};
+
+impl Node {
+    /// Updates the gauges that are not updated on each change.
+    pub fn refresh_metrics(&self) {
+        let metrics = &self.context.metrics;
+        let member_status = &self.context.member_status;
+        let views = self.shared.views();
+        metrics.has_leader.set(i64::from(self.has_leader()));
+        metrics.is_leader.set(i64::from(self.is_leader()));
+        metrics.is_learner.set(i64::from(self.is_learner()));
+        metrics.log_lost.set(i64::from(self.has_lost_log()));
+        let sync_age_ms =
+            self.context.environment.disk.pending_sync_age().as_micros().div_ceil(1000);
+        metrics.pending_sync.set(i64::try_from(sync_age_ms).unwrap_or(i64::MAX));
+        metrics.proposals_committed.set(signed(member_status.committed.read()));
+        metrics.proposals_applied.set(signed(member_status.applied.read()));
+        metrics.quota_bytes.set(quota_bytes(&views));
+        metrics.db_size.set(signed(views.backend.db().size()));
+        metrics.db_size_in_use.set(signed(views.backend.db().size_in_use()));
+        metrics.open_reads.set(signed(views.backend.db().open_read_transactions() as u64));
+        metrics.auth_revision.set(signed(views.auth.revision()));
+        self.refresh_labelled();
+        metrics.keys.set(signed(views.reader.live_keys() as u64));
+        metrics.current_revision.set(views.reader.current_revision());
+        metrics.compact_revision.set(views.reader.compact_revision());
+        let watch = views.hub.stats();
+        metrics.watch_streams.set(signed(watch.streams));
+        metrics.watchers.set(signed(watch.watchers));
+        metrics.slow_watchers.set(signed(watch.slow_watchers));
+        metrics.pending_events.set(signed(watch.pending_events));
+        if self.context.v2_members.is_enabled {
+            metrics.v2().refresh(&self.v2_stats());
+        }
+    }
+
+    /// Updates the gauges whose labels change, and removes the previous ones.
+    fn refresh_labelled(&self) {
+        let metrics = &self.context.metrics;
+        let (member_id, views) = (&self.context.member_id, self.shared.views());
+        let me = MemberId(*member_id).to_string();
+        metrics.cluster_version.reset();
+        if let Some(version) = views.members.cluster_version() {
+            let version = crate::membership::cluster_version::major_minor(version);
+            metrics.cluster_version.with_label_values(&[version.as_str()]).set(1);
+        }
+        metrics.known_peers.reset();
+        for member in views.members.list() {
+            let remote = member.id.to_string();
+            metrics.known_peers.with_label_values(&[me.as_str(), remote.as_str()]).set(1);
+        }
+        metrics.alarms.reset();
+        for alarm in self.alarms() {
+            let kind = AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |it| it.as_str_name());
+            let id = MemberId(alarm.member_id).to_string();
+            metrics.alarms.with_label_values(&[id.as_str(), kind]).set(1);
+        }
+    }
+}
