@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use env::{Clock, Disk, Random, RemovedFiles};
+use env::{Random, RemovedFiles};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
 use raft::{ConfState, EntryId, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
@@ -18,7 +18,7 @@ use crate::context::member_status::MemberStatus;
 use crate::context::request_ids::RequestIds;
 use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
-use crate::context::{Context, Limits};
+use crate::context::{Context, Limits, StartTime};
 use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
@@ -27,22 +27,12 @@ use crate::storage::member_list::{self, node_id};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
 use crate::transport::{Peer, PeersHandle};
-use crate::v2::member_stats::StartTime;
 use crate::wire::{self, Payload};
-use crate::{Bootstrap, Fatal, Options};
+use crate::{Bootstrap, Environment, Fatal, Options};
 
 /// Limit on the bytes of requests that a leader accepts before they are committed. Without it, its
 /// memory would grow while no quorum answers.
 const MAX_UNCOMMITTED_BYTES: Option<NonZeroU64> = NonZeroU64::new(256 << 20);
-
-/// The disk and the clock of a member.
-#[derive(Debug, Clone)]
-pub struct Environment {
-    /// The disk with the files of the member.
-    pub disk: Arc<dyn Disk>,
-    /// The monotonic and the wall clock.
-    pub clock: Arc<dyn Clock>,
-}
 
 /// A member whose raft loop is ready to run.
 pub(crate) struct Bootstrapped {

@@ -24,7 +24,6 @@ use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::storage::state_opener::StateOpener;
 use crate::transport::PeersHandle;
-use crate::v2::member_stats::StartTime;
 use crate::{Environment, Fatal, Options};
 
 /// The identity, settings and shared state of a member.
@@ -93,5 +92,33 @@ impl Context {
         if let Some(thread) = self.raft_thread.get() {
             thread.unpark();
         }
+    }
+}
+
+/// The start of the member by both clocks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StartTime {
+    pub(crate) monotonic: Duration,
+    pub(crate) unix: Duration,
+}
+
+impl StartTime {
+    /// Converts a later time of the monotonic clock to time since 1970. The result does not depend
+    /// on later adjustments of the system's clock.
+    pub(crate) fn unix_at(self, monotonic: Duration) -> Duration {
+        self.unix + monotonic.saturating_sub(self.monotonic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_converted_by_the_clocks_at_the_start() {
+        let at = Duration::from_secs;
+        let start = StartTime { monotonic: at(5), unix: at(1000) };
+        assert_eq!(start.unix_at(at(7)), at(1002));
+        assert_eq!(start.unix_at(at(1)), at(1000));
     }
 }

@@ -21,24 +21,12 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use state::LeaseId;
 
 use crate::context::Context;
 use crate::context::lessor::Lessor;
 use crate::transport::PeerError;
-use crate::{Error, Node};
-
-/// Remaining TTL and keys of a lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaseTimeToLive {
-    /// Remaining TTL in whole seconds.
-    pub remaining_seconds: i64,
-    /// Granted TTL in seconds.
-    pub granted_seconds: i64,
-    /// The keys attached to it in byte order, if they were requested.
-    pub keys: Vec<Bytes>,
-}
+use crate::{Error, LeaseTimeToLive, Node};
 
 impl Node {
     /// Returns an id for a lease whose client did not choose one.

@@ -18,6 +18,7 @@
 //! Files in reading order: `options`, `bootstrap`, `context`, `raft_loop`, `queue`, `node`,
 //! `stepping`, `running`, then the modules that these use. `stepped` is the entry for simulations.
 
+mod auth;
 mod bootstrap;
 mod context;
 mod driver;
@@ -39,23 +40,23 @@ mod transport;
 mod v2;
 mod wire;
 
-pub use bootstrap::Environment;
 pub use error::{Error, Fatal};
-pub use leases::LeaseTimeToLive;
 pub use mvcc::HashKv;
 pub use node::Node;
 pub use observability::request_text::text;
-pub use options::{Bootstrap, Feature, Options};
+pub use options::{AutoCompaction, Bootstrap, Environment, Feature, Options};
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
 pub use reads::RangeRead;
 pub use running::Running;
 pub use state::{AuthInfo, Member, MemberId, Rejected, RequiredPermission};
 pub use stepped::{PendingRenewal, Stepped};
-pub use storage::auto_compactor::AutoCompaction;
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
-pub use transport::{Peer, PeerError, PeerHash, PeerResponse, PeerTransport, PeerVersion};
-pub use v2::member_stats::{AppendRate, AppendStats, FollowerStats, Latency, MemberStats};
+pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
+pub use transport::{
+    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerResponse, PeerTransport, PeerVersion,
+};
+pub use v2::member_stats::MemberStats;
 
 /// The version of etcd that this member implements.
 pub const SERVER_VERSION: &str = "3.7.1";

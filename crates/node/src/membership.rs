@@ -1,76 +1,53 @@
-//! Membership changes: their checks, and their proposals. Also transfers of leadership.
+//! Membership changes: their checks, and their proposals.
 
 pub(crate) mod cluster_version;
-pub(crate) mod no_leader_warning;
+mod leadership;
+mod no_leader_warning;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use proto::etcdserverpb::Member as MemberPb;
-use raft::{ConfChange, ConfChangeKind, ConfChangeSingle, NodeId};
-use state::{ConfChangeContext, Member, MemberChange, MemberId};
+use raft::ConfChange;
+use state::{Member, MemberId};
 use tokio::sync::oneshot;
 
 use crate::raft_loop::queue::Command;
 use crate::transport::PeerError;
-use crate::wire::{Payload, version_compat};
+use crate::wire::{Payload, member_change, version_compat};
 use crate::{Error, Node};
 
 /// Time for which members must have been connected before the membership may change.
 const MIN_CONNECTED_TIME: Duration = Duration::from_secs(5);
 /// Share of the leader's log that a learner must have before it is promoted.
 const LEARNER_READY_RATIO: f64 = 0.9;
-/// Time that the removal of a leader waits for the transfer of its leadership.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Returns the raft conf change that adds a member.
-pub(crate) fn add(id: u64, member: &Member) -> ConfChange<Payload> {
-    let kind = match member.is_learner {
-        true => ConfChangeKind::AddLearnerNode,
-        false => ConfChangeKind::AddNode,
-    };
-    let context = ConfChangeContext { member: member.clone(), is_promote: false };
-    change(id, kind, member.id, Some(context.to_json()))
-}
-
-pub(crate) fn promote(id: u64, member: MemberId) -> ConfChange<Payload> {
-    let member = Member { id: member, ..Member::default() };
-    let context = ConfChangeContext { member, is_promote: true };
-    change(id, ConfChangeKind::AddNode, context.member.id, Some(context.to_json()))
-}
-
-pub(crate) fn remove(id: u64, member: MemberId) -> ConfChange<Payload> {
-    change(id, ConfChangeKind::RemoveNode, member, None)
-}
-
-pub(crate) fn update(id: u64, member: &Member) -> ConfChange<Payload> {
-    change(id, ConfChangeKind::UpdateNode, member.id, Some(member.to_json()))
-}
-
-/// Returns the raft conf change for a membership change.
-pub(crate) fn conf_change(id: u64, change: &MemberChange) -> ConfChange<Payload> {
-    match change {
-        MemberChange::Add(member) => add(id, member),
-        MemberChange::Promote(member) => promote(id, *member),
-        MemberChange::Remove(member) => remove(id, *member),
-        MemberChange::Update(member, urls) => {
-            update(id, &Member { id: *member, peer_urls: urls.clone(), ..Member::default() })
-        }
-    }
-}
-
-fn change(
-    id: u64,
-    kind: ConfChangeKind,
-    member: MemberId,
-    context: Option<Vec<u8>>,
-) -> ConfChange<Payload> {
-    let change = ConfChangeSingle::new(kind, NodeId::new(member.0));
-    let context = context.map(|context| Payload::from(Bytes::from(context)));
-    ConfChange::V1 { id, change, context }
-}
 
 impl Node {
+    /// Returns the members in the order of their ids.
+    pub fn members(&self) -> Vec<MemberPb> {
+        let members = self.shared.views().members.list().into_iter();
+        members
+            .map(|member| MemberPb {
+                id: member.id.0,
+                name: member.name,
+                peer_urls: member.peer_urls,
+                client_urls: member.client_urls,
+                is_learner: member.is_learner,
+            })
+            .collect()
+    }
+
+    /// Returns whether a member with this id belongs to the cluster.
+    pub fn is_member(&self, id: u64) -> bool {
+        self.shared.views().members.member(MemberId(id)).is_some()
+    }
+
+    /// Returns whether a member with this id was removed from the cluster. Removed ids are never
+    /// used again.
+    pub fn is_removed(&self, id: u64) -> bool {
+        self.shared.views().members.is_removed(MemberId(id))
+    }
+
     /// Adds a member with these peer URLs. Returns it, and all members.
     pub async fn add_member(
         &self,
@@ -86,7 +63,7 @@ impl Node {
             version_compat::check_learner(self.shared.views().members.cluster_version())?;
         }
         self.check_add(&member)?;
-        let members = self.propose_conf_change(|id| add(id, &member)).await?;
+        let members = self.propose_conf_change(|id| member_change::add(id, &member)).await?;
         Ok((MemberPb::from(&member), members))
     }
 
@@ -94,7 +71,7 @@ impl Node {
     pub async fn remove_member(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
         self.check_remove(MemberId(id))?;
         self.transfer_leadership_from(id).await;
-        self.propose_conf_change(|change| remove(change, MemberId(id))).await
+        self.propose_conf_change(|change| member_change::remove(change, MemberId(id))).await
     }
 
     /// Changes the peer URLs of a member.
@@ -105,7 +82,7 @@ impl Node {
     ) -> Result<Vec<MemberPb>, Error> {
         let peer_urls = peer_urls.to_vec();
         let member = Member { id: MemberId(id), peer_urls, ..Member::default() };
-        self.propose_conf_change(|change| update(change, &member)).await
+        self.propose_conf_change(|change| member_change::update(change, &member)).await
     }
 
     /// Promotes a learner to a voter. Only the leader knows whether the learner is ready, so other
@@ -144,107 +121,13 @@ impl Node {
     /// lead.
     pub async fn promote_member_here(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
         self.check_promote(MemberId(id))?;
-        self.propose_conf_change(|change| promote(change, MemberId(id))).await
+        self.propose_conf_change(|change| member_change::promote(change, MemberId(id))).await
     }
 
     /// Returns all members, by a linearizable read.
     pub async fn members_linearizable(&self) -> Result<Vec<MemberPb>, Error> {
         self.read_barrier().await?;
         Ok(self.members())
-    }
-
-    /// Transfers leadership to a voter. Returns when it leads.
-    pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
-        if !self.is_leader() {
-            return Err(Error::NotLeader);
-        }
-        let voter = self.shared.views().members.member(MemberId(to));
-        let voter = voter.filter(|member| !member.is_learner);
-        let (Some(_), Some(id)) = (voter, NodeId::new(to)) else {
-            return Err(Error::BadTransferee);
-        };
-        let (local_id, started) = (MemberId(self.context.member_id).to_string(), self.now());
-        let transferee = MemberId(to).to_string();
-        tracing::info!(
-            "local-member-id" = local_id,
-            "current-leader-member-id" = local_id,
-            "transferee-member-id" = transferee,
-            "leadership transfer starting"
-        );
-        let mut leaders = self.context.member_status.leaders();
-        self.shared.queue.push_command(Command::Transfer(id));
-        self.context.wake();
-        let moved = leaders.wait_for(|leader| *leader == to);
-        match tokio::time::timeout(self.context.limits.request_timeout, moved).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => return Err(Error::Stopped),
-            Err(_) => return Err(Error::TransferTimeout),
-        }
-        tracing::info!(
-            "local-member-id" = local_id,
-            "old-leader-member-id" = local_id,
-            "new-leader-member-id" = transferee,
-            took = ?self.now().saturating_sub(started),
-            "leadership transfer finished"
-        );
-        Ok(())
-    }
-
-    /// Transfers leadership away from a member that is about to be removed, if that is possible
-    /// within [`TRANSFER_TIMEOUT`].
-    ///
-    /// Without it, the other members would wait for an election timeout. The last of two voters
-    /// would wait forever if the removed leader stopped before it had sent the commit index.
-    async fn transfer_leadership_from(&self, id: u64) {
-        let mut leaders = self.context.member_status.leaders();
-        if *leaders.borrow() != id {
-            return;
-        }
-        let (local_id, is_learner) = (self.context.member_id, self.is_learner());
-        let transferee = if id == local_id || is_learner {
-            self.longest_connected_voter()
-        } else {
-            Some(local_id)
-        };
-        let Some(transferee) =
-            transferee.filter(|transferee| *transferee != id).and_then(NodeId::new)
-        else {
-            return;
-        };
-        self.shared.queue.push_command(Command::Transfer(transferee));
-        self.context.wake();
-        let moved = leaders.wait_for(|leader| *leader != id && *leader != 0);
-        // The removal is correct without a transfer, too.
-        let _ = tokio::time::timeout(TRANSFER_TIMEOUT, moved).await;
-    }
-
-    /// Returns the other voter that has been connected the longest.
-    pub(crate) fn longest_connected_voter(&self) -> Option<u64> {
-        let transport = self.context.peers.get()?;
-        let voters = self.shared.views().members.list();
-        let voters = voters.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
-        let connected = voters.filter_map(|it| Some((transport.active_for(it.id.0)?, it.id.0)));
-        connected.max().map(|(_, id)| id)
-    }
-
-    /// Waits for a leader, and returns its id.
-    pub(crate) async fn wait_leader(&self) -> Result<u64, Error> {
-        let mut leaders = self.context.member_status.leaders();
-        let leader = leaders.wait_for(|leader| *leader != 0).await;
-        leader.map(|leader| *leader).map_err(|_| Error::Stopped)
-    }
-
-    /// Runs work within the time limit of a request.
-    pub async fn within_request_timeout<T>(
-        &self,
-        work: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        tokio::time::timeout(self.context.limits.request_timeout, work).await.unwrap_or_else(|_| {
-            match self.has_leader() {
-                true => Err(Error::Timeout),
-                false => Err(Error::NoLeader),
-            }
-        })
     }
 
     /// Proposes a conf change. Returns all members when it is applied. As in etcd, the only time

@@ -1,9 +1,10 @@
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use env::{Clock, Disk};
 use state::Member;
-
-use crate::AutoCompaction;
+use v2store::UnixTime;
 
 /// The settings of a member.
 #[derive(Debug, Clone)]
@@ -195,5 +196,33 @@ impl Options {
     /// timeouts.
     pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + self.tick * self.election_ticks * 2
+    }
+}
+
+/// Mode and retention, from `--auto-compaction-mode` and `--auto-compaction-retention`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AutoCompaction {
+    /// No automatic compaction.
+    Off,
+    /// Keep the revisions of this period.
+    Periodic(Duration),
+    /// Keep this many revisions.
+    Revision(i64),
+}
+
+/// The disk and the clock of a member.
+#[derive(Debug, Clone)]
+pub struct Environment {
+    /// The disk with the files of the member.
+    pub disk: Arc<dyn Disk>,
+    /// The monotonic and the wall clock.
+    pub clock: Arc<dyn Clock>,
+}
+
+impl Environment {
+    /// Returns the time from which TTLs of the v2 API are counted.
+    pub(crate) fn v2_time(&self) -> UnixTime {
+        let nanos = self.clock.unix().as_nanos();
+        UnixTime(i64::try_from(nanos).unwrap_or(i64::MAX))
     }
 }

@@ -13,27 +13,6 @@ use crate::{Error, Node, wire};
 const MAX_WAITING_MESSAGES: usize = 16 * 1024;
 
 impl Node {
-    /// The id of this member.
-    pub fn member_id(&self) -> u64 {
-        self.context.member_id
-    }
-
-    /// The id of the cluster.
-    pub fn cluster_id(&self) -> u64 {
-        self.context.cluster_id
-    }
-
-    /// Returns whether a member with this id belongs to the cluster.
-    pub fn is_member(&self, id: u64) -> bool {
-        self.shared.views().members.member(state::MemberId(id)).is_some()
-    }
-
-    /// Returns whether a member with this id was removed from the cluster. Removed ids are never
-    /// used again.
-    pub fn is_removed(&self, id: u64) -> bool {
-        self.shared.views().members.is_removed(state::MemberId(id))
-    }
-
     /// Queues messages of other members, in order, and handles them. Messages beyond the limit of
     /// the queue are dropped. Returns an error at the first malformed message; the messages before
     /// it are handled, the others are not.

@@ -1,7 +1,5 @@
 //! Ranges and read-only transactions, with their metrics and logs.
 
-use std::sync::Arc;
-
 use mvcc::{KeyRange, Range, Reader, RemainingRows};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, TxnRequest};
@@ -54,7 +52,8 @@ impl Node {
             );
         }
         self.context.metrics.observe_request(RequestKind::Range, outcome.is_ok(), took);
-        slow_apply_log.range_read(took, request, outcome.as_ref());
+        let rows = outcome.as_ref().map(|read| (&read.reply, read.remaining.as_deref()));
+        slow_apply_log.range_read(took, request, rows);
         outcome
     }
 
@@ -62,21 +61,6 @@ impl Node {
     pub async fn probe_read(&self, serializable: bool) -> Result<(), Error> {
         let probe = RangeRequest { limit: 1, keys_only: true, serializable, ..Default::default() };
         self.read_range(&probe, std::future::ready(Ok(()))).await.map(drop)
-    }
-
-    /// Runs long work on a blocking thread, after waiting for a permit.
-    pub async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let permit = Arc::clone(&self.shared.blocking_permits).acquire_owned().await;
-        let permit = permit.map_err(|_| Error::Stopped)?;
-        let work = move || {
-            // The permit is held until the work is done, even if the caller has gone away.
-            let _permit = permit;
-            work()
-        };
-        tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)
     }
 
     /// Answers a range request from the current state, with all rows.

@@ -12,11 +12,12 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
 
-use crate::bootstrap::{Bootstrapped, Environment, bootstrap};
+use crate::bootstrap::{Bootstrapped, bootstrap};
+use crate::driver::Shared;
 use crate::driver::workers::Workers;
-use crate::node::{Node, Shared};
+use crate::node::Node;
 use crate::storage::vacuum::{MIN_FREE_BYTES, Vacuum};
-use crate::{Fatal, Options, PeerTransport};
+use crate::{Environment, Fatal, Options, PeerTransport};
 use threads::Threads;
 
 /// Interval of checks of the cluster version.

@@ -2,42 +2,15 @@
 
 mod gauges;
 
-use proto::etcdserverpb::{
-    AlarmMember, AlarmType, DowngradeInfo, Member, ResponseHeader, StatusResponse,
-};
+use proto::etcdserverpb::{AlarmMember, AlarmType, DowngradeInfo, StatusResponse};
 use state::Views;
 
-use crate::wire::version_compat;
 use crate::{Node, SERVER_VERSION};
 
 impl Node {
-    /// Returns the header for a response.
-    pub fn header(&self) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: self.context.cluster_id,
-            member_id: self.context.member_id,
-            revision: self.shared.views().reader.current_revision(),
-            raft_term: self.context.member_status.term.read(),
-        }
-    }
-
     /// Returns the active alarms.
     pub fn alarms(&self) -> Vec<AlarmMember> {
         self.shared.views().alarms.get(AlarmType::None)
-    }
-
-    /// Returns the members in the order of their ids.
-    pub fn members(&self) -> Vec<Member> {
-        let members = self.shared.views().members.list().into_iter();
-        members
-            .map(|member| Member {
-                id: member.id.0,
-                name: member.name,
-                peer_urls: member.peer_urls,
-                client_urls: member.client_urls,
-                is_learner: member.is_learner,
-            })
-            .collect()
     }
 
     /// Returns the response to a `Status` request.
@@ -113,21 +86,6 @@ impl Node {
     /// Returns whether this member is a learner.
     pub fn is_learner(&self) -> bool {
         self.context.member_status.learner.is_set()
-    }
-
-    /// Returns the version of etcd that this member implements.
-    pub fn server_version(&self) -> String {
-        SERVER_VERSION.to_owned()
-    }
-
-    /// Returns the cluster version, such as `3.7.0`; empty if it is not decided.
-    pub fn cluster_version(&self) -> String {
-        self.shared.views().members.cluster_version().map_or_else(String::new, |it| it.to_string())
-    }
-
-    /// Returns whether log entries must contain passwords, because older members hash them.
-    pub fn logs_plain_passwords(&self) -> bool {
-        version_compat::logs_plain_passwords(self.shared.views().members.cluster_version())
     }
 
     /// Returns the schema version of the db file; empty if the file is too old to have one.

@@ -18,12 +18,13 @@ use raft::NodeId;
 use state::{MemberChange, Reply};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::bootstrap::{Bootstrapped, Environment, bootstrap_with_segments};
+use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
 use crate::context::Context;
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::raft_loop::{AppliedRequest, RaftLoop};
 use crate::storage::vacuum::Vacuum;
-use crate::{Error, Fatal, Options, membership};
+use crate::wire::member_change;
+use crate::{Environment, Error, Fatal, Options};
 pub use leases::PendingRenewal;
 
 /// The result of a request, with the revision of the store after it.
@@ -196,7 +197,7 @@ impl Stepped {
     /// Proposes a change of the members. [`Stepped::outcomes`] returns its result.
     pub fn change_members(&mut self, change: &MemberChange) -> u64 {
         let id = self.context.request_ids.next();
-        let change = membership::conf_change(id, change);
+        let change = member_change::conf_change(id, change);
         let (answer, outcome) = oneshot::channel();
         self.pending_requests.insert(id, outcome);
         self.input.commands.push(Command::Change { id, change, answer });

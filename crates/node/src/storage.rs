@@ -13,3 +13,12 @@ pub(crate) mod member_list;
 pub(crate) mod snapshot;
 pub(crate) mod state_opener;
 pub(crate) mod vacuum;
+
+use crate::Error;
+
+/// Runs blocking work, such as long reads from disk, on a thread for that.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)?
+}

@@ -2,6 +2,8 @@
 //!
 //! Crate `peer` implements it with etcd's protocol; the simulation has its own.
 
+pub(crate) mod append_stats;
+
 use std::collections::HashSet;
 use std::future::Future;
 use std::pin::Pin;
@@ -12,7 +14,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::Member;
 use proto::raftpb;
 
-use crate::{AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, SnapshotMessage};
+use crate::{AppendStats, DbSnapshot, HashKv, SnapshotMessage};
 
 /// A pending response of another member. It may be dropped at any time.
 pub type PeerResponse<T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send>>;
@@ -144,4 +146,15 @@ impl PeersHandle {
     pub(crate) fn set(&self, peers: Arc<dyn PeerTransport>) {
         let _ = self.peers.set(peers);
     }
+}
+
+/// Remaining TTL and keys of a lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaseTimeToLive {
+    /// Remaining TTL in whole seconds.
+    pub remaining_seconds: i64,
+    /// Granted TTL in seconds.
+    pub granted_seconds: i64,
+    /// The keys attached to it in byte order, if they were requested.
+    pub keys: Vec<Bytes>,
 }

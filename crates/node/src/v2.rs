@@ -1,22 +1,20 @@
 //! The v2 API: writes, reads and watches of its key tree.
 
 pub(crate) mod member_stats;
+mod support_check;
 
 use proto::etcdserverpb::{InternalRaftRequest, Request};
 use state::Reply;
 use v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};
 
-use crate::{Environment, Error, Node};
-
-impl Environment {
-    /// Returns the time from which TTLs of the v2 API are counted.
-    pub(crate) fn v2_time(&self) -> UnixTime {
-        let nanos = self.clock.unix().as_nanos();
-        UnixTime(i64::try_from(nanos).unwrap_or(i64::MAX))
-    }
-}
+use crate::{Error, Node};
 
 impl Node {
+    /// Returns whether this member serves the v2 API.
+    pub fn is_v2_enabled(&self) -> bool {
+        self.context.v2_members.is_enabled
+    }
+
     /// Replicates a write of the v2 API, and returns its result once it is applied. Refuses it if
     /// it would stop another member.
     pub async fn propose_v2(&self, request: Request) -> Result<WriteResult, Error> {

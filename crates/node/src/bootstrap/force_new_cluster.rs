@@ -15,7 +15,8 @@ use state::{EntryRequest, Member, MemberChange, MemberId, Membership, State};
 use wal::{EntryRef, RecoveredLog, Wal};
 
 use crate::observability::lifecycle_log::MemberLog;
-use crate::{Fatal, membership, wire};
+use crate::wire::member_change;
+use crate::{Fatal, wire};
 
 /// Peer URL of a member that is not in its own log, as in etcd.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
@@ -45,7 +46,7 @@ pub(crate) fn make_sole_member(
     let mut last_index = log.entries.last().map_or(state.applied().index, raftpb::Entry::index);
     for change in changes_to_sole_voter(&membership, local_id) {
         last_index += 1;
-        let change = wire::conf_change_to_pb(&membership::conf_change(0, &change));
+        let change = wire::conf_change_to_pb(&member_change::conf_change(0, &change));
         log.entries.push(raftpb::Entry {
             r#type: Some(EntryType::EntryConfChange.into()),
             term: Some(term),

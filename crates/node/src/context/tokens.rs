@@ -7,16 +7,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use env::nanos;
-use state::AuthInfo;
-
-use crate::Node;
 
 /// Largest number of tokens. Beyond it, the sixteenth of them that expires first is removed.
 const MAX_TOKENS: usize = 1 << 20;
-/// Time between two searches for expired tokens.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two checks whether the entry that issued a token is applied.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The tokens of one member.
 #[derive(Debug)]
@@ -77,7 +70,7 @@ impl SimpleTokens {
         self.retain(|_| false);
     }
 
-    fn remove_expired(&self, now: Duration) {
+    pub(crate) fn remove_expired(&self, now: Duration) {
         let now = nanos(now);
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let any = entries.values().any(|entry| entry.expires_at.load(Ordering::Relaxed) < now);
@@ -90,45 +83,6 @@ impl SimpleTokens {
     fn retain(&self, keep: impl Fn(&TokenEntry) -> bool) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|_, entry| keep(entry));
-    }
-}
-
-impl Node {
-    /// Returns the user of a simple token, or `None` if it is invalid or expired. Waits until this
-    /// member has applied the entry that issued it.
-    pub async fn user_of_token(&self, token: &str) -> Option<AuthInfo> {
-        let tokens = &self.context.tokens;
-        let found = match tokens.renew(self.now(), token) {
-            Some(found) => found,
-            None => {
-                self.wait_for_token(token).await?;
-                tokens.renew(self.now(), token)?
-            }
-        };
-        Some(AuthInfo { username: found, revision: self.shared.views().auth.revision() })
-    }
-
-    /// Waits for the entry that issued a token. Returns `None` after the request timeout, or if
-    /// this is not a simple token.
-    async fn wait_for_token(&self, token: &str) -> Option<()> {
-        // The token ends with the index before that of its entry.
-        let (letters, index) = token.split_once('.')?;
-        let index = index.parse::<u64>().ok().filter(|_| !letters.is_empty())?;
-        let member_status = &self.context.member_status;
-        let applied = async {
-            while member_status.applied.read() <= index && !member_status.stopped.is_set() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        tokio::time::timeout(self.context.limits.request_timeout, applied).await.ok()
-    }
-
-    /// Removes expired tokens periodically. Never returns.
-    pub(crate) async fn expire_tokens(&self) {
-        loop {
-            tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.context.tokens.remove_expired(self.now());
-        }
     }
 }
 

@@ -1,45 +1,19 @@
-//! Keeps a cluster with the v2 API usable for members of etcd 3.4 and 3.5, and protects members
-//! that cannot apply v2 requests.
-//!
-//! etcd 3.6 and newer stop when they apply a v2 request of a client. A cluster version above 3.5
-//! invites such members, and keeps etcd 3.5 out.
+//! The answers of the other members about the v2 API. etcd 3.6 and newer stop when they apply a v2
+//! request of a client, so writes are refused while there is such a member.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use state::{Member, Version};
-use tokio::time::Instant;
+use state::Version;
 
-use crate::membership::cluster_version::MAX_VERSION;
-use crate::wire::version_compat;
-use crate::{Error, Node, PeerVersion, SERVER_VERSION};
+use crate::{Error, PeerVersion};
 
 /// The last version of etcd with the v2 API, and the cluster version of new clusters with it.
-const LAST_V2_VERSION: Version = Version::new(3, 5);
-/// The lowest version that a member with the v2 API reports.
-const MIN_REPORTED_VERSION: Version = Version::new(3, 4);
-
-/// Time between two checks of the other members.
-const CHECK_INTERVAL: Duration = Duration::from_secs(4);
-/// Members that do not answer within this time are ignored.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Returns the server version that this member reports to the others.
-///
-/// With the v2 API, it is the cluster version. As the cluster version never exceeds the oldest
-/// server version, no leader raises it, and the cluster remains open to the members that it has.
-pub(crate) fn reported_version(enable_v2: bool, cluster_version: Option<Version>) -> Version {
-    if !enable_v2 {
-        return SERVER_VERSION.parse().unwrap_or(MAX_VERSION);
-    }
-    version_compat::known_cluster_version(cluster_version)
-        .map_or(LAST_V2_VERSION, |version| version.clamp(MIN_REPORTED_VERSION, MAX_VERSION))
-}
+pub(crate) const LAST_V2_VERSION: Version = Version::new(3, 5);
 
 /// The answer of another member to the question whether it supports v2 requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum V2Support {
+pub(crate) enum V2Support {
     /// It applies them, and has this value of `--enable-v2`.
     Option(bool),
     /// It applies them, and does not report its option: etcd 3.5 or older.
@@ -49,7 +23,7 @@ enum V2Support {
 }
 
 /// Returns the answer in the versions of a member, or `None` if they are malformed.
-fn v2_support(versions: &PeerVersion) -> Option<V2Support> {
+pub(crate) fn v2_support(versions: &PeerVersion) -> Option<V2Support> {
     if let Some(is_enabled) = versions.v2_enabled {
         return Some(V2Support::Option(is_enabled));
     }
@@ -67,7 +41,7 @@ pub(crate) struct V2Members {
 }
 
 #[derive(Debug, Default)]
-struct Answers {
+pub(crate) struct Answers {
     /// The last answers of the current members.
     last: BTreeMap<String, V2Support>,
     /// The reason to refuse writes: a member that answers now and does not support them.
@@ -76,17 +50,17 @@ struct Answers {
 
 /// Members to warn about, because their answer has changed.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Warnings {
+pub(crate) struct Warnings {
     /// Members with another value of `--enable-v2`.
-    without_option: Vec<String>,
+    pub(crate) without_option: Vec<String>,
     /// Members that do not support v2 requests.
-    unsupported: Vec<String>,
+    pub(crate) unsupported: Vec<String>,
 }
 
 impl Answers {
     /// Records the answers of all other members, `None` for those that did not answer. Returns the
     /// lists of members that have changed and are not empty.
-    fn record(&mut self, answers: Vec<(String, Option<V2Support>)>) -> Warnings {
+    pub(crate) fn record(&mut self, answers: Vec<(String, Option<V2Support>)>) -> Warnings {
         let before = self.members();
         let refusal = answers.iter().find_map(|(member, answer)| match answer {
             Some(V2Support::Unsupported(version)) => {
@@ -127,7 +101,7 @@ impl V2Members {
         Self { is_enabled, ..Self::default() }
     }
 
-    fn answers(&self) -> MutexGuard<'_, Answers> {
+    pub(crate) fn answers(&self) -> MutexGuard<'_, Answers> {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -137,95 +111,12 @@ impl V2Members {
     }
 }
 
-/// Returns a member's name and id for messages; a member that was never started has no name.
-fn member_text(member: &Member) -> String {
-    if member.name.is_empty() {
-        member.id.to_string()
-    } else {
-        format!("{} ({})", member.name, member.id)
-    }
-}
-
-impl Node {
-    /// Returns the versions that this member reports to the others. Clients see
-    /// [`Node::server_version`].
-    pub fn reported_versions(&self) -> PeerVersion {
-        let v2_enabled = self.context.v2_members.is_enabled;
-        let server = reported_version(v2_enabled, self.shared.views().members.cluster_version());
-        let cluster = self.cluster_version();
-        let cluster = if cluster.is_empty() { "not_decided".to_owned() } else { cluster };
-        PeerVersion { server: server.to_string(), cluster, v2_enabled: Some(v2_enabled) }
-    }
-
-    /// Returns whether this member may propose v2 requests: it serves the v2 API, or has keys that
-    /// may expire.
-    pub(crate) fn uses_v2(&self) -> bool {
-        self.context.v2_members.is_enabled || self.v2_reader().has_client_nodes()
-    }
-
-    /// Repeats [`Node::check_v2_support`] regularly, if it matters.
-    pub(crate) async fn watch_v2_support(&self) {
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.uses_v2() {
-                self.check_v2_support().await;
-            }
-        }
-    }
-
-    /// Asks the other members whether they support v2 requests, and warns of those that do not.
-    pub(crate) async fn check_v2_support(&self) {
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let mut answers = Vec::new();
-        for (member, request) in self.request_versions() {
-            let answer = match request {
-                Some(request) => tokio::time::timeout_at(deadline, request).await.ok(),
-                None => None,
-            };
-            let versions = answer.and_then(Result::ok);
-            answers.push((member_text(&member), versions.as_ref().and_then(v2_support)));
-        }
-        let Warnings { without_option, unsupported } =
-            self.context.v2_members.answers().record(answers);
-        if self.context.v2_members.is_enabled && !without_option.is_empty() {
-            tracing::warn!(
-                members = ?without_option,
-                "only some members serve the v2 API; set --enable-v2 on all of them"
-            );
-        }
-        if !unsupported.is_empty() {
-            tracing::warn!(
-                members = ?unsupported,
-                "refusing writes of the v2 API, which would stop some members; \
-                 replace these by pintle or etcd 3.5"
-            );
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const fn at(minor: u64) -> Version {
         Version::new(3, minor)
-    }
-
-    #[test]
-    fn a_member_with_the_v2_api_reports_the_cluster_version() {
-        for (cluster_version, reported) in [
-            (None, at(5)),
-            (Some(at(0)), at(5)),
-            (Some(at(3)), at(4)),
-            (Some(at(4)), at(4)),
-            (Some(at(5)), at(5)),
-            (Some(at(6)), at(6)),
-            (Some(at(7)), at(7)),
-            (Some(at(8)), at(7)),
-        ] {
-            assert_eq!(reported_version(true, cluster_version), reported, "{cluster_version:?}");
-            assert_eq!(reported_version(false, cluster_version).to_string(), SERVER_VERSION);
-        }
     }
 
     #[test]

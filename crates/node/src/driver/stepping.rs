@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use crate::context::Context;
-use crate::node::Shared;
+use crate::driver::Shared;
 use crate::raft_loop::queue::Input;
 use crate::raft_loop::{FollowUp, RaftLoop};
 use crate::storage::snapshot::FileJob;

@@ -6,8 +6,8 @@
 use std::sync::{Arc, mpsc};
 
 use crate::context::Context;
+use crate::driver::Shared;
 use crate::driver::cpu_holder::CpuHolder;
-use crate::node::Shared;
 use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Command;
 use crate::storage::compaction_thread::{CompactionPace, CompactionThread, CompactionWorker};

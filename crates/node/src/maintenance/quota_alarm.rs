@@ -1,5 +1,5 @@
-//! Warnings before the space quota is used up, and automatic disarming of this member's NOSPACE
-//! alarm.
+//! The space quota: the check of requests, warnings before it is used up, and automatic disarming
+//! of this member's NOSPACE alarm.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use cli::human_bytes;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
-use crate::Node;
+use crate::raft_loop::no_space_alarm_request;
+use crate::{Error, Node};
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -60,6 +61,24 @@ impl QuotaUsageLevel {
 }
 
 impl Node {
+    /// Checks that a request of this cost fits into the quota. If not, raises the NOSPACE alarm
+    /// before it returns the error.
+    pub async fn check_quota(&self, cost: u64) -> Result<(), Error> {
+        let views = self.shared.views();
+        let Err(no_space) = views.check_quota(cost) else {
+            let must_wait = cost > 0 && views.is_write_buffer_full();
+            return if must_wait { Err(Error::TooManyRequests) } else { Ok(()) };
+        };
+        if !views.alarms.is_active(AlarmType::Nospace) {
+            let alarm = Some(no_space_alarm_request(self.context.member_id));
+            let raise = InternalRaftRequest { alarm, ..Default::default() };
+            if let Err(error) = self.propose(raise).await {
+                tracing::warn!(%error, "failed to raise the alarm that space is used up");
+            }
+        }
+        Err(no_space.into())
+    }
+
     /// Checks the used space periodically, and disarms this member's alarm if `disarm` is set.
     /// Never returns.
     pub(crate) async fn monitor_quota(&self, disarm: bool) {

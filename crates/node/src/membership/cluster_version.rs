@@ -8,9 +8,10 @@ use proto::etcdserverpb::{DowngradeRequest, InternalRaftRequest};
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use state::{Downgrade, Member, Version};
 
-use crate::context::v2_members::reported_version;
+use crate::context::v2_members::LAST_V2_VERSION;
 use crate::wire::version_compat;
-use crate::{Error, Node, PeerResponse, PeerVersion};
+use crate::wire::version_compat::major_minor;
+use crate::{Error, Node, PeerResponse, PeerVersion, SERVER_VERSION};
 
 /// Highest cluster version that this member supports.
 pub(crate) const MAX_VERSION: Version = Version::new(3, 7);
@@ -20,6 +21,22 @@ const MIN_VERSION: Version = Version::new(3, 0);
 
 /// Time between two requests for the versions of the other members.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The lowest version that a member with the v2 API reports.
+const MIN_REPORTED_VERSION: Version = Version::new(3, 4);
+
+/// Returns the server version that this member reports to the others.
+///
+/// With the v2 API, it is the cluster version. As the cluster version never exceeds the oldest
+/// server version, no leader raises it, and the cluster remains open to the members that it has.
+/// A version above 3.5 would keep etcd 3.5 out, and invite members that stop at v2 requests.
+fn reported_version(enable_v2: bool, cluster_version: Option<Version>) -> Version {
+    if !enable_v2 {
+        return SERVER_VERSION.parse().unwrap_or(MAX_VERSION);
+    }
+    version_compat::known_cluster_version(cluster_version)
+        .map_or(LAST_V2_VERSION, |version| version.clamp(MIN_REPORTED_VERSION, MAX_VERSION))
+}
 
 /// The oldest server version among the members that could be asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,12 +104,32 @@ fn parse_target(text: &str) -> Result<Version, Error> {
     version.map(Version::to_minor).map_err(|_| Error::DowngradeVersion)
 }
 
-/// Formats a cluster version as logs and responses show it, like `3.7`.
-pub(crate) fn major_minor(version: Version) -> String {
-    format!("{}.{}", version.major, version.minor)
-}
-
 impl Node {
+    /// Returns the version of etcd that this member implements.
+    pub fn server_version(&self) -> String {
+        SERVER_VERSION.to_owned()
+    }
+
+    /// Returns the cluster version, such as `3.7.0`; empty if it is not decided.
+    pub fn cluster_version(&self) -> String {
+        self.shared.views().members.cluster_version().map_or_else(String::new, |it| it.to_string())
+    }
+
+    /// Returns whether log entries must contain passwords, because older members hash them.
+    pub fn logs_plain_passwords(&self) -> bool {
+        version_compat::logs_plain_passwords(self.shared.views().members.cluster_version())
+    }
+
+    /// Returns the versions that this member reports to the others. Clients see
+    /// [`Node::server_version`].
+    pub fn reported_versions(&self) -> PeerVersion {
+        let v2_enabled = self.context.v2_members.is_enabled;
+        let server = reported_version(v2_enabled, self.shared.views().members.cluster_version());
+        let cluster = self.cluster_version();
+        let cluster = if cluster.is_empty() { "not_decided".to_owned() } else { cluster };
+        PeerVersion { server: server.to_string(), cluster, v2_enabled: Some(v2_enabled) }
+    }
+
     /// Validates, enables or cancels a downgrade. Returns the current cluster version.
     pub async fn downgrade(&self, request: &DowngradeRequest) -> Result<String, Error> {
         match DowngradeAction::try_from(request.action) {
@@ -334,6 +371,23 @@ mod tests {
         assert_eq!(parse_target("3.6.9"), Ok(Version::new(3, 6)));
         for text in ["", "3", "x", "3.6.0.0"] {
             assert_eq!(parse_target(text), Err(Error::DowngradeVersion), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_member_with_the_v2_api_reports_the_cluster_version() {
+        for (cluster_version, reported) in [
+            (None, at(5)),
+            (Some(at(0)), at(5)),
+            (Some(at(3)), at(4)),
+            (Some(at(4)), at(4)),
+            (Some(at(5)), at(5)),
+            (Some(at(6)), at(6)),
+            (Some(at(7)), at(7)),
+            (Some(at(8)), at(7)),
+        ] {
+            assert_eq!(reported_version(true, cluster_version), reported, "{cluster_version:?}");
+            assert_eq!(reported_version(false, cluster_version).to_string(), SERVER_VERSION);
         }
     }
 }

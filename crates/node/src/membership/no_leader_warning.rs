@@ -6,14 +6,15 @@ use state::Member;
 
 use crate::Node;
 use crate::membership::quorum;
+use crate::observability::lifecycle_log::MemberLog;
 
 /// Connected and unreachable voters, as seen by this member.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct VoterConnectivity {
+struct VoterConnectivity {
     /// Number of connected voters, including this member if it is one.
-    pub(crate) connected: usize,
+    connected: usize,
     /// The other voters, as `m1 (8f832bb9513485d0) at http://10.0.0.1:2380`.
-    pub(crate) unreachable: Vec<String>,
+    unreachable: Vec<String>,
 }
 
 impl VoterConnectivity {
@@ -38,17 +39,17 @@ impl VoterConnectivity {
     }
 
     /// The number of voters.
-    pub(crate) fn count(&self) -> usize {
+    fn count(&self) -> usize {
         self.connected + self.unreachable.len()
     }
 
     /// The number of voters that must be connected to elect a leader.
-    pub(crate) fn quorum(&self) -> usize {
+    fn quorum(&self) -> usize {
         quorum(self.count())
     }
 
     /// Returns advice for the operator.
-    pub(crate) fn remedy(&self) -> String {
+    fn remedy(&self) -> String {
         let missing = self.quorum().saturating_sub(self.connected);
         if missing == 0 {
             return "enough members are connected to elect a leader, but none is elected: look for \
@@ -77,12 +78,27 @@ impl Node {
                 id == self.context.member_id
                     || transport.is_some_and(|transport| transport.active_for(id).is_some())
             });
-            self.context.member_log().no_leader(&voters);
+            warn(self.context.member_log(), &voters);
             if self.wait_leader().await.is_err() {
                 std::future::pending::<()>().await;
             }
         }
     }
+}
+
+/// Warns that there was no leader for some time.
+fn warn(log: MemberLog, voters: &VoterConnectivity) {
+    tracing::warn!(
+        "local-member-id" = log.member(),
+        "cluster-id" = log.cluster(),
+        "voting-members" = voters.count(),
+        "connected-members" = voters.connected,
+        quorum = voters.quorum(),
+        "unreachable-members" = ?voters.unreachable,
+        error = "etcdserver: no leader",
+        remedy = voters.remedy(),
+        "the cluster has no leader"
+    );
 }
 
 #[cfg(test)]

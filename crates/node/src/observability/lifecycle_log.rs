@@ -7,9 +7,8 @@ use cli::human_bytes;
 use proto::etcdserverpb::InternalRaftRequest;
 use state::{Member, MemberChange, MemberId, Rejected, Version};
 
-use crate::membership::cluster_version::major_minor;
-use crate::membership::no_leader_warning::VoterConnectivity;
-use crate::storage::auto_compactor::AutoCompaction;
+use crate::AutoCompaction;
+use crate::wire::version_compat::major_minor;
 
 /// Logs events with the ids of the member and its cluster.
 #[derive(Debug, Clone, Copy)]
@@ -19,11 +18,11 @@ pub(crate) struct MemberLog {
 }
 
 impl MemberLog {
-    fn member(self) -> String {
+    pub(crate) fn member(self) -> String {
         MemberId(self.member_id).to_string()
     }
 
-    fn cluster(self) -> String {
+    pub(crate) fn cluster(self) -> String {
         format!("{:x}", self.cluster_id)
     }
 
@@ -81,21 +80,6 @@ impl MemberLog {
     pub(crate) fn leader_lost(self, leader: u64, term: u64) {
         let (local_id, leader) = (self.member(), MemberId(leader));
         tracing::info!(target: "raft", "raft.node: {local_id} lost leader {leader} at term {term}");
-    }
-
-    /// Warns that there was no leader for some time.
-    pub(crate) fn no_leader(self, voters: &VoterConnectivity) {
-        tracing::warn!(
-            "local-member-id" = self.member(),
-            "cluster-id" = self.cluster(),
-            "voting-members" = voters.count(),
-            "connected-members" = voters.connected,
-            quorum = voters.quorum(),
-            "unreachable-members" = ?voters.unreachable,
-            error = "etcdserver: no leader",
-            remedy = voters.remedy(),
-            "the cluster has no leader"
-        );
     }
 
     /// Logs a membership change.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Clock;
+use mvcc::RemainingRows;
 use proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
-use state::{OpReply, Outcome, Rejected, TxnReply};
+use state::{OpReply, Outcome, RangeReply, Rejected, TxnReply};
 
 use crate::observability::metrics::Metrics;
 use crate::observability::{reply_size, request_text};
-use crate::reads::RangeRead;
 
 /// Logs requests whose execution takes longer than a threshold.
 #[derive(Debug, Clone)]
@@ -63,13 +63,13 @@ impl SlowApplyLog {
         &self,
         took: Duration,
         request: &RangeRequest,
-        outcome: Result<&RangeRead, &crate::Error>,
+        outcome: Result<(&RangeReply, Option<&RemainingRows>), &crate::Error>,
     ) {
         if took <= self.threshold {
             return;
         }
-        let response = outcome.map_or(String::new(), |RangeRead { reply, remaining }| {
-            let remaining = remaining.as_ref().map_or((0, 0), |rows| (rows.count(), rows.bytes()));
+        let response = outcome.map_or(String::new(), |(reply, remaining)| {
+            let remaining = remaining.map_or((0, 0), |rows| (rows.count(), rows.bytes()));
             let count = reply.kvs.len() + remaining.0;
             let size = reply_size::range(reply) + remaining.1;
             format!("range_response_count:{count} size:{size}")

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::observability::request_metrics::RequestKind;
-use crate::raft_loop::RequestTimings;
 
 /// Logs requests that take longer than a threshold. Nothing is logged until that is set.
 #[derive(Debug, Default)]
@@ -79,6 +78,19 @@ fn warn(kind: RequestKind, took: Duration, phases: &[Phase]) {
         "where-the-time-went" = all.join(", "),
         "a request took long"
     );
+}
+
+/// The times of the phases of a request, on the clock of this member.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RequestTimings {
+    /// The request was proposed to raft.
+    pub(crate) proposed: Duration,
+    /// The entry was synced in the log of this member; `None` if it was applied before that.
+    pub(crate) durable: Option<Duration>,
+    /// The entry was committed, and applying it began.
+    pub(crate) committed: Duration,
+    /// The entry was applied.
+    pub(crate) applied: Duration,
 }
 
 #[cfg(test)]

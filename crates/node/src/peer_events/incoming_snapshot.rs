@@ -12,10 +12,9 @@ use state::State;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::context::Context;
-use crate::node::blocking;
 use crate::raft_loop::ReceivedSnapshot;
 use crate::raft_loop::queue::Command;
-use crate::storage::member_list;
+use crate::storage::{blocking, member_list};
 use crate::wire::{self, Payload};
 use crate::{Error, Fatal, Node};
 

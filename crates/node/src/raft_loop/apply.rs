@@ -8,9 +8,10 @@ use state::{
     ConfChangeResult, Effect, EntryId, EntryRequest, MemberChange, Outcome, Rejected, Reply,
 };
 
-use super::{AppliedRequest, PendingRequest, RaftLoop, RequestTimings};
+use super::{AppliedRequest, PendingRequest, RaftLoop};
 use crate::observability::lifecycle_log;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
+use crate::observability::slow_request_log::RequestTimings;
 use crate::wire::{self, Payload};
 use crate::{Error, Fatal};
 

@@ -34,6 +34,7 @@ use wal::Wal;
 
 use crate::Fatal;
 use crate::context::Context;
+use crate::observability::slow_request_log::RequestTimings;
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
@@ -87,19 +88,6 @@ pub(crate) struct AppliedRequest {
     /// The revision of the store after the request.
     pub(crate) revision: i64,
     pub(crate) timings: RequestTimings,
-}
-
-/// The times of the phases of a request, on the clock of this member.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RequestTimings {
-    /// The request was proposed to raft.
-    pub(crate) proposed: Duration,
-    /// The entry was synced in the log of this member; `None` if it was applied before that.
-    pub(crate) durable: Option<Duration>,
-    /// The entry was committed, and applying it began.
-    pub(crate) committed: Duration,
-    /// The entry was applied.
-    pub(crate) applied: Duration,
 }
 
 /// The progress of [`RaftLoop::flush`].

@@ -3,7 +3,8 @@
 use proto::etcdserverpb::{InternalRaftRequest, Request};
 use state::{EntryId, Reply};
 
-use super::{AppliedRequest, RaftLoop, RequestTimings};
+use super::{AppliedRequest, RaftLoop};
+use crate::observability::slow_request_log::RequestTimings;
 
 /// About how many expired nodes of the v2 API are removed by one log entry.
 const EXPIRY_BATCH: usize = 1000;

@@ -8,8 +8,8 @@ use std::thread::{JoinHandle, Thread};
 
 use crate::Fatal;
 use crate::context::Context;
+use crate::driver::Shared;
 use crate::driver::workers::WorkerStates;
-use crate::node::Shared;
 use crate::raft_loop::queue::{Command, Input};
 
 /// The threads of a member, which are stopped when this is dropped.

@@ -5,6 +5,7 @@ use state::MemberId;
 
 use crate::Node;
 use crate::status::{quota_bytes, signed};
+use crate::wire::version_compat::major_minor;
 
 impl Node {
     /// Updates the gauges that are not updated on each change.
@@ -47,7 +48,7 @@ impl Node {
         let me = MemberId(*member_id).to_string();
         metrics.cluster_version.reset();
         if let Some(version) = views.members.cluster_version() {
-            let version = crate::membership::cluster_version::major_minor(version);
+            let version = major_minor(version);
             metrics.cluster_version.with_label_values(&[version.as_str()]).set(1);
         }
         metrics.known_peers.reset();

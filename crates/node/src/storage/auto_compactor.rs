@@ -4,20 +4,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::AutoCompaction;
+
 const HOUR: Duration = Duration::from_secs(3600);
 /// Time between two checks in revision mode.
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
-
-/// Mode and retention, from `--auto-compaction-mode` and `--auto-compaction-retention`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AutoCompaction {
-    /// No automatic compaction.
-    Off,
-    /// Keep the revisions of this period.
-    Periodic(Duration),
-    /// Keep this many revisions.
-    Revision(i64),
-}
 
 /// Decides when to compact. Every member has one, but only the leader compacts.
 ///

@@ -1,14 +1,13 @@
-//! Snapshots and hashes of the db file that include everything applied.
+//! Snapshots of the db file, for backups and for members that are too far behind.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::HashKv;
 use prometheus::HistogramTimer;
 
-use crate::node::blocking;
+use crate::Error;
 use crate::observability::metrics::Metrics;
-use crate::{Error, Node};
+use crate::storage::blocking;
 
 /// A consistent snapshot of the db file.
 #[derive(Debug)]
@@ -56,75 +55,5 @@ impl DbSnapshot {
             Ok(Bytes::from(buf))
         })
         .await
-    }
-}
-
-impl Node {
-    /// Returns when the compactions up to `revision` are finished and committed to the db file.
-    pub async fn wait_compacted(&self, revision: i64) -> Result<(), Error> {
-        let mut changes = self.shared.workers.compactions.changes();
-        loop {
-            let store = self.shared.views().reader.clone();
-            if store.is_compacting_to(revision)? {
-                changes.changed().await.map_err(|_| Error::Stopped)?;
-                continue;
-            }
-            self.flush().await?;
-            // A snapshot may have brought a db file in which the compaction is not finished.
-            if store.backend().is_same(&self.shared.views().backend) {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Returns when everything applied by now is committed to the db file.
-    pub async fn flush(&self) -> Result<(), Error> {
-        let mut commits = self.shared.workers.committer.commits();
-        let mut begun = None;
-        loop {
-            if self.context.member_status.stopped.is_set() {
-                return Err(Error::Stopped);
-            }
-            let flush = self.shared.raft_loop().flush(begun).map_err(|_| Error::Stopped)?;
-            // Threads that found the raft loop locked have left their input to this one.
-            self.shared.wake_if_queued();
-            if flush.sealed {
-                self.shared.workers.committer.commit_sealed();
-            }
-            // The next notification may be for an earlier commit, so the number decides.
-            if flush.backend.commits() >= flush.commits {
-                return Ok(());
-            }
-            if self.context.member_status.stopped.is_set() {
-                return Err(Error::Stopped);
-            }
-            begun = Some(flush);
-            commits.changed().await.map_err(|_| Error::Stopped)?;
-        }
-    }
-
-    /// Takes a snapshot of the db file with everything applied by now.
-    pub async fn db_snapshot(&self) -> Result<DbSnapshot, Error> {
-        self.flush().await?;
-        Ok(DbSnapshot::of(&self.shared.views().backend, &self.context.metrics))
-    }
-
-    /// Returns the hash of the whole db file.
-    pub async fn hash(&self) -> Result<u32, Error> {
-        self.flush().await?;
-        let reader = self.shared.views().reader.clone();
-        let timer = self.context.metrics.hash.start_timer();
-        let hash = blocking(move || Ok(reader.hash()?)).await;
-        timer.observe_duration();
-        hash
-    }
-
-    /// Returns the hash of the key history up to a revision.
-    pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
-        let reader = self.shared.views().reader.clone();
-        let timer = self.context.metrics.hash_rev.start_timer();
-        let hash = blocking(move || Ok(reader.hash_kv(revision)?)).await;
-        timer.observe_duration();
-        hash
     }
 }

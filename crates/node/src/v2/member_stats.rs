@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::Node;
+use crate::{AppendStats, Node};
 
 /// The state of a member and its communication since its start.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,71 +25,7 @@ pub struct MemberStats {
     pub appends: AppendStats,
 }
 
-/// Appends (`MsgApp`) that a member has exchanged with others.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct AppendStats {
-    /// Appends to all other members.
-    pub sent: AppendRate,
-    /// Appends of the leaders.
-    pub received: AppendRate,
-    /// Appends to each other member, by its id.
-    pub followers: Vec<(u64, FollowerStats)>,
-}
-
-/// Number and current rate of appends. The rates are zero if there was none for a second.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct AppendRate {
-    /// Number of appends since the start.
-    pub count: u64,
-    /// Appends per second.
-    pub per_second: f64,
-    /// Bytes per second.
-    pub bytes_per_second: f64,
-}
-
-/// Appends to one member.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct FollowerStats {
-    /// Appends that were sent.
-    pub successes: u64,
-    /// Appends that could not be sent.
-    pub failures: u64,
-    /// The time until the member acknowledges an append; `None` before the first one.
-    pub latency: Option<Latency>,
-}
-
-/// Durations in milliseconds.
-#[derive(Debug, Clone, Copy, PartialEq)]
-#[expect(missing_docs, reason = "the names are clear")]
-pub struct Latency {
-    pub last: f64,
-    pub average: f64,
-    pub standard_deviation: f64,
-    pub minimum: f64,
-    pub maximum: f64,
-}
-
-/// The start of the member by both clocks.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct StartTime {
-    pub(crate) monotonic: Duration,
-    pub(crate) unix: Duration,
-}
-
-impl StartTime {
-    /// Converts a later time of the monotonic clock to time since 1970. The result does not depend
-    /// on later adjustments of the system's clock.
-    fn unix_at(self, monotonic: Duration) -> Duration {
-        self.unix + monotonic.saturating_sub(self.monotonic)
-    }
-}
-
 impl Node {
-    /// Returns whether this member serves the v2 API.
-    pub fn is_v2_enabled(&self) -> bool {
-        self.context.v2_members.is_enabled
-    }
-
     /// Returns the statistics of this member. Appends are only counted if it serves the v2 API.
     pub fn member_stats(&self) -> MemberStats {
         let (context, members) = (&self.context, self.members());
@@ -106,18 +42,5 @@ impl Node {
             leader_uptime: self.now().saturating_sub(elected),
             appends: context.peers.get().map(|it| it.append_stats()).unwrap_or_default(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_converted_by_the_clocks_at_the_start() {
-        let at = Duration::from_secs;
-        let start = StartTime { monotonic: at(5), unix: at(1000) };
-        assert_eq!(start.unix_at(at(7)), at(1002));
-        assert_eq!(start.unix_at(at(1)), at(1000));
     }
 }

@@ -1,5 +1,6 @@
 //! Conversions between raft's types and the protobuf messages of the log and of other members.
 
+pub(crate) mod member_change;
 mod message;
 pub(crate) mod version_compat;
 

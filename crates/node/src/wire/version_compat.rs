@@ -128,6 +128,11 @@ fn needs_nested_txns(txn: &TxnRequest) -> bool {
         || txn.success.iter().chain(&txn.failure).any(is_txn)
 }
 
+/// Formats a cluster version as logs and responses show it, like `3.7`.
+pub(crate) fn major_minor(version: Version) -> String {
+    format!("{}.{}", version.major, version.minor)
+}
+
 #[cfg(test)]
 mod tests {
     use proto::etcdserverpb::{

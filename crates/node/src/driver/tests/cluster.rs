@@ -13,8 +13,8 @@ use proto::raftpb;
 use raft::NodeId;
 
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
+use crate::driver::Shared;
 use crate::driver::workers::{WorkerStates, Workers};
-use crate::node::Shared;
 use crate::peer_events::incoming_snapshot::{ReceivedFile, snapshot_message};
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::storage::vacuum::Vacuum;

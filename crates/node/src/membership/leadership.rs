@@ -1,0 +1,95 @@
+//! Transfers of the leadership.
+
+use std::time::Duration;
+
+use raft::NodeId;
+use state::MemberId;
+
+use crate::raft_loop::queue::Command;
+use crate::{Error, Node};
+
+/// Time that the removal of a leader waits for the transfer of its leadership.
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Node {
+    /// Transfers leadership to a voter. Returns when it leads.
+    pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
+        if !self.is_leader() {
+            return Err(Error::NotLeader);
+        }
+        let voter = self.shared.views().members.member(MemberId(to));
+        let voter = voter.filter(|member| !member.is_learner);
+        let (Some(_), Some(id)) = (voter, NodeId::new(to)) else {
+            return Err(Error::BadTransferee);
+        };
+        let (local_id, started) = (MemberId(self.context.member_id).to_string(), self.now());
+        let transferee = MemberId(to).to_string();
+        tracing::info!(
+            "local-member-id" = local_id,
+            "current-leader-member-id" = local_id,
+            "transferee-member-id" = transferee,
+            "leadership transfer starting"
+        );
+        let mut leaders = self.context.member_status.leaders();
+        self.shared.queue.push_command(Command::Transfer(id));
+        self.context.wake();
+        let moved = leaders.wait_for(|leader| *leader == to);
+        match tokio::time::timeout(self.context.limits.request_timeout, moved).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(_)) => return Err(Error::Stopped),
+            Err(_) => return Err(Error::TransferTimeout),
+        }
+        tracing::info!(
+            "local-member-id" = local_id,
+            "old-leader-member-id" = local_id,
+            "new-leader-member-id" = transferee,
+            took = ?self.now().saturating_sub(started),
+            "leadership transfer finished"
+        );
+        Ok(())
+    }
+
+    /// Transfers leadership away from a member that is about to be removed, if that is possible
+    /// within [`TRANSFER_TIMEOUT`].
+    ///
+    /// Without it, the other members would wait for an election timeout. The last of two voters
+    /// would wait forever if the removed leader stopped before it had sent the commit index.
+    pub(super) async fn transfer_leadership_from(&self, id: u64) {
+        let mut leaders = self.context.member_status.leaders();
+        if *leaders.borrow() != id {
+            return;
+        }
+        let (local_id, is_learner) = (self.context.member_id, self.is_learner());
+        let transferee = if id == local_id || is_learner {
+            self.longest_connected_voter()
+        } else {
+            Some(local_id)
+        };
+        let Some(transferee) =
+            transferee.filter(|transferee| *transferee != id).and_then(NodeId::new)
+        else {
+            return;
+        };
+        self.shared.queue.push_command(Command::Transfer(transferee));
+        self.context.wake();
+        let moved = leaders.wait_for(|leader| *leader != id && *leader != 0);
+        // The removal is correct without a transfer, too.
+        let _ = tokio::time::timeout(TRANSFER_TIMEOUT, moved).await;
+    }
+
+    /// Returns the other voter that has been connected the longest.
+    pub(crate) fn longest_connected_voter(&self) -> Option<u64> {
+        let transport = self.context.peers.get()?;
+        let voters = self.shared.views().members.list();
+        let voters = voters.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
+        let connected = voters.filter_map(|it| Some((transport.active_for(it.id.0)?, it.id.0)));
+        connected.max().map(|(_, id)| id)
+    }
+
+    /// Waits for a leader, and returns its id.
+    pub(crate) async fn wait_leader(&self) -> Result<u64, Error> {
+        let mut leaders = self.context.member_status.leaders();
+        let leader = leaders.wait_for(|leader| *leader != 0).await;
+        leader.map(|leader| *leader).map_err(|_| Error::Stopped)
+    }
+}
