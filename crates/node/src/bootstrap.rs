@@ -1,46 +1,38 @@
 //! Starts a member from its data directory, or creates a new one there.
 
+mod force_new_cluster;
+
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use env::{Clock, Disk, Random, RemovedFiles};
+use env::{Random, RemovedFiles};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
 use raft::{ConfState, EntryId, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
 use state::{Member, ReplayedState, State};
 use wal::{RecoveredLog, SnapshotId, Wal};
 
-use crate::auto_compactor::AutoCompactor;
-use crate::context::{Context, Limits};
-use crate::leases::SharedLessor;
-use crate::lifecycle_log::{self, MemberLog};
-use crate::member_list::{self, node_id};
-use crate::member_stats::StartTime;
-use crate::member_status::MemberStatus;
-use crate::peers::{Peer, PeersHandle};
+use crate::context::lessor::SharedLessor;
+use crate::context::member_status::MemberStatus;
+use crate::context::request_ids::RequestIds;
+use crate::context::tokens::SimpleTokens;
+use crate::context::v2_members::V2Members;
+use crate::context::{Context, Limits, StartTime};
+use crate::observability::lifecycle_log::{self, MemberLog};
+use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
-use crate::request_ids::RequestIds;
-use crate::slow_apply_log::SlowApplyLog;
-use crate::snapshot::Snapshots;
-use crate::state_opener::StateOpener;
-use crate::tokens::SimpleTokens;
-use crate::v2_members::V2Members;
+use crate::storage::auto_compactor::AutoCompactor;
+use crate::storage::member_list::{self, node_id};
+use crate::storage::snapshot::Snapshots;
+use crate::storage::state_opener::StateOpener;
+use crate::transport::{Peer, PeersHandle};
 use crate::wire::{self, Payload};
-use crate::{Bootstrap, Fatal, Options, force_new_cluster};
+use crate::{Bootstrap, Environment, Fatal, Options};
 
 /// Limit on the bytes of requests that a leader accepts before they are committed. Without it, its
 /// memory would grow while no quorum answers.
 const MAX_UNCOMMITTED_BYTES: Option<NonZeroU64> = NonZeroU64::new(256 << 20);
-
-/// The disk and the clock of a member.
-#[derive(Debug, Clone)]
-pub struct Environment {
-    /// The disk with the files of the member.
-    pub disk: Arc<dyn Disk>,
-    /// The monotonic and the wall clock.
-    pub clock: Arc<dyn Clock>,
-}
 
 /// A member whose raft loop is ready to run.
 pub(crate) struct Bootstrapped {
@@ -496,6 +488,7 @@ impl Bootstrapper<'_> {
         } = log;
         let bootstrap_peers = self.bootstrap_peers();
         let now = self.environment.clock.now();
+        let metrics = Arc::default();
         let context = Arc::new(Context {
             environment: self.environment.clone(),
             start_time: StartTime { monotonic: now, unix: self.environment.clock.unix() },
@@ -510,15 +503,18 @@ impl Bootstrapper<'_> {
             lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
             slow_apply_log: SlowApplyLog {
+                metrics: Arc::clone(&metrics),
                 clock: Arc::clone(&self.environment.clock),
                 threshold: self.options.warning_apply_duration,
             },
+            metrics,
             peers: PeersHandle::default(),
             v2_members: V2Members::new(self.options.enable_v2),
             raft_thread: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);
         let snapshots = Snapshots {
+            metrics: Arc::clone(&context.metrics),
             disk: Arc::clone(&self.environment.disk),
             snap_dir: self.snap_dir,
             wal_dir: self.wal_dir,

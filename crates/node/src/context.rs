@@ -1,5 +1,12 @@
 //! The state that the raft loop, the other threads and the callers of a member share.
 
+mod forward;
+pub(crate) mod lessor;
+pub(crate) mod member_status;
+pub(crate) mod request_ids;
+pub(crate) mod tokens;
+pub(crate) mod v2_members;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
@@ -7,16 +14,16 @@ use std::time::Duration;
 
 use env::RemovedFiles;
 
-use crate::leases::SharedLessor;
-use crate::lifecycle_log::MemberLog;
-use crate::member_stats::StartTime;
-use crate::member_status::MemberStatus;
-use crate::peers::PeersHandle;
-use crate::request_ids::RequestIds;
-use crate::slow_apply_log::SlowApplyLog;
-use crate::state_opener::StateOpener;
-use crate::tokens::SimpleTokens;
-use crate::v2_members::V2Members;
+use crate::context::lessor::SharedLessor;
+use crate::context::member_status::MemberStatus;
+use crate::context::request_ids::RequestIds;
+use crate::context::tokens::SimpleTokens;
+use crate::context::v2_members::V2Members;
+use crate::observability::lifecycle_log::MemberLog;
+use crate::observability::metrics::Metrics;
+use crate::observability::slow_apply_log::SlowApplyLog;
+use crate::storage::state_opener::StateOpener;
+use crate::transport::PeersHandle;
 use crate::{Environment, Fatal, Options};
 
 /// The identity, settings and shared state of a member.
@@ -27,6 +34,7 @@ pub(crate) struct Context {
     pub(crate) member_id: u64,
     pub(crate) db_path: PathBuf,
     pub(crate) limits: Limits,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) state_opener: StateOpener,
     /// Files whose space the thread `snapshots` frees.
     pub(crate) removed_files: Arc<RemovedFiles>,
@@ -84,5 +92,33 @@ impl Context {
         if let Some(thread) = self.raft_thread.get() {
             thread.unpark();
         }
+    }
+}
+
+/// The start of the member by both clocks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StartTime {
+    pub(crate) monotonic: Duration,
+    pub(crate) unix: Duration,
+}
+
+impl StartTime {
+    /// Converts a later time of the monotonic clock to time since 1970. The result does not depend
+    /// on later adjustments of the system's clock.
+    pub(crate) fn unix_at(self, monotonic: Duration) -> Duration {
+        self.unix + monotonic.saturating_sub(self.monotonic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_converted_by_the_clocks_at_the_start() {
+        let at = Duration::from_secs;
+        let start = StartTime { monotonic: at(5), unix: at(1000) };
+        assert_eq!(start.unix_at(at(7)), at(1002));
+        assert_eq!(start.unix_at(at(1)), at(1000));
     }
 }

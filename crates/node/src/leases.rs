@@ -13,36 +13,20 @@
 //! ([`state::LeaseExpiry`]).
 //!
 //! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
-//! repeated as soon as the leader changes (`crate::forward`), and a leader that was out of reach
+//! repeated as soon as the leader changes (`crate::context::forward`), and a leader that was out of reach
 //! gives the waiting renewals time to arrive (`crate::raft_loop::leases`).
 //!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
 
-mod lessor;
-pub(crate) mod unrenewed_file;
-
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use state::LeaseId;
 
 use crate::context::Context;
-use crate::peers::PeerError;
-use crate::{Error, Node, metrics};
-use lessor::Lessor;
-pub(crate) use lessor::SharedLessor;
-
-/// Remaining TTL and keys of a lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaseTimeToLive {
-    /// Remaining TTL in whole seconds.
-    pub remaining_seconds: i64,
-    /// Granted TTL in seconds.
-    pub granted_seconds: i64,
-    /// The keys attached to it in byte order, if they were requested.
-    pub keys: Vec<Bytes>,
-}
+use crate::context::lessor::Lessor;
+use crate::transport::PeerError;
+use crate::{Error, LeaseTimeToLive, Node};
 
 impl Node {
     /// Returns an id for a lease whose client did not choose one.
@@ -68,7 +52,7 @@ impl Node {
         let arrived = self.now();
         let renewal = self.context.ask_lessor(|lessor, now| lessor.renew_many(now, arrived, ids));
         let ttls = self.within_request_timeout(renewal).await?;
-        metrics::LEASES_RENEWED.inc_by(ttls.iter().flatten().count() as u64);
+        self.context.metrics.leases_renewed.inc_by(ttls.iter().flatten().count() as u64);
         Ok(ttls)
     }
 
@@ -142,7 +126,7 @@ impl Context {
             self.member_status.wait_until_applied().await;
             ttl = renew().await?;
         }
-        metrics::LEASES_RENEWED.inc_by(u64::from(ttl.is_some()));
+        self.metrics.leases_renewed.inc_by(u64::from(ttl.is_some()));
         Ok(ttl)
     }
 

@@ -1,13 +1,11 @@
 //! Ranges and read-only transactions, with their metrics and logs.
 
-use std::sync::Arc;
-
 use mvcc::{KeyRange, Range, Reader, RemainingRows};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use state::{RangeReply, TxnReply};
 
-use crate::request_metrics::{self, KeyOpCounts, RequestKind};
+use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::{Error, Node};
 
 /// Reads of more rows run on a blocking thread, because this one serves other clients too.
@@ -53,8 +51,9 @@ impl Node {
                 confirmed.saturating_sub(begun),
             );
         }
-        request_metrics::observe_request(RequestKind::Range, outcome.is_ok(), took);
-        slow_apply_log.range_read(took, request, outcome.as_ref());
+        self.context.metrics.observe_request(RequestKind::Range, outcome.is_ok(), took);
+        let rows = outcome.as_ref().map(|read| (&read.reply, read.remaining.as_deref()));
+        slow_apply_log.range_read(took, request, rows);
         outcome
     }
 
@@ -62,21 +61,6 @@ impl Node {
     pub async fn probe_read(&self, serializable: bool) -> Result<(), Error> {
         let probe = RangeRequest { limit: 1, keys_only: true, serializable, ..Default::default() };
         self.read_range(&probe, std::future::ready(Ok(()))).await.map(drop)
-    }
-
-    /// Runs long work on a blocking thread, after waiting for a permit.
-    pub async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let permit = Arc::clone(&self.shared.blocking_permits).acquire_owned().await;
-        let permit = permit.map_err(|_| Error::Stopped)?;
-        let work = move || {
-            // The permit is held until the work is done, even if the caller has gone away.
-            let _permit = permit;
-            work()
-        };
-        tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)
     }
 
     /// Answers a range request from the current state, with all rows.
@@ -101,7 +85,7 @@ impl Node {
                 Err(error) => Err(error),
             }
         };
-        request_metrics::observe_range(
+        self.context.metrics.observe_range(
             outcome.is_ok(),
             self.context.slow_apply_log.now().saturating_sub(begun),
         );
@@ -133,7 +117,7 @@ impl Node {
         }
         // As in etcd, the duration of a transaction is counted from the confirmation of the leader.
         let took = ended.saturating_sub(confirmed);
-        request_metrics::observe_request(RequestKind::ReadonlyTxn, outcome.is_ok(), took);
+        self.context.metrics.observe_request(RequestKind::ReadonlyTxn, outcome.is_ok(), took);
         slow_apply_log.txn_read(took, request, outcome.as_ref());
         outcome
     }
@@ -148,7 +132,7 @@ impl Node {
             self.run_blocking(move || views.read_txn(&request)).await?
         };
         let reply = outcome.map_err(|error| Error::Storage(error.to_string()))??;
-        KeyOpCounts::of_reads(request, &reply).count();
+        KeyOpCounts::of_reads(request, &reply).count(&self.context.metrics);
         Ok(reply)
     }
 }

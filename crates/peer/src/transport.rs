@@ -25,6 +25,7 @@ use crate::cluster_info::{ASK_FOR_V2, MemberJson, VersionJson, get};
 use crate::codec::StreamType;
 use crate::http_client::{self, Dialer, RequestError};
 use crate::lease_renewals::RenewalQueue;
+use crate::metrics::Metrics;
 use crate::pipeline::{self, Pipeline, peer_request};
 use crate::rejection::{self, Rejections};
 use crate::remote_peer::RemotePeer;
@@ -36,6 +37,10 @@ const MAX_REMOTES: usize = 16;
 /// Delay before the connections to a removed member are closed: it must learn that its removal is
 /// committed, which its own clients may be waiting for.
 const DISCONNECT_DELAY: Duration = Duration::from_secs(1);
+
+/// Longest time for which a stop waits for blocking threads. They may have files of the member
+/// open, but may also hang in a DNS lookup.
+const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This member's identity towards other members, and the timeouts of its connections.
 #[derive(Debug, Clone)]
@@ -67,6 +72,7 @@ pub struct Transport {
 pub(crate) struct Shared {
     pub(crate) identity: Identity,
     pub(crate) runtime: Handle,
+    pub(crate) metrics: Arc<Metrics>,
     /// `None` after the transport has stopped: node and transport refer to each other.
     node: RwLock<Option<Node>>,
     peers: RwLock<HashMap<u64, Arc<RemotePeer>>>,
@@ -83,12 +89,14 @@ pub(crate) struct Shared {
 impl Transport {
     /// Starts the thread. Pass the returned transport to the node and to [`Server`](crate::Server).
     pub fn start(node: Node, identity: Identity) -> io::Result<Arc<Self>> {
+        let metrics = Metrics::register(node.metrics_registry()).map_err(io::Error::other)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let stop = watch::Sender::new(false);
         let mut stopped = stop.subscribe();
         let shared = Arc::new(Shared {
             identity,
             runtime: runtime.handle().clone(),
+            metrics: Arc::new(metrics),
             append_counter: node.is_v2_enabled().then(Arc::default),
             node: RwLock::new(Some(node)),
             peers: RwLock::default(),
@@ -98,13 +106,13 @@ impl Transport {
         });
         let thread = std::thread::Builder::new().name("peer".to_owned()).spawn(move || {
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
-            // Remaining tasks end with the runtime. Does not wait for DNS lookups.
-            runtime.shutdown_background();
+            // Remaining tasks end with the runtime.
+            runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
         })?;
         Ok(Arc::new(Self { shared, thread: Mutex::new(Some(thread)) }))
     }
 
-    /// Closes all connections and joins the thread.
+    /// Closes all connections and joins the thread. Further calls do nothing.
     pub fn stop(&self) {
         for (_, peer) in self.shared.peers_mut().drain() {
             peer.stop();
@@ -114,9 +122,16 @@ impl Transport {
         }
         self.shared.stop.send_replace(true);
         if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            thread.join().expect("a panicking thread has ended the process");
+            // A panic was reported when it happened.
+            let _ = thread.join();
         }
         self.shared.node.write().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
+impl Drop for Transport {
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
@@ -162,6 +177,7 @@ impl Shared {
             pipeline,
             self.append_counter.clone().map(|total| Arc::new(AppendCounter::new(total))),
             &self.identity.dialer,
+            Arc::clone(&self.metrics),
         ));
         pipeline::start(self, &peer, &messages);
         peer
@@ -265,6 +281,10 @@ struct HashKvJson {
 }
 
 impl PeerTransport for Transport {
+    fn stop(&self) {
+        Transport::stop(self);
+    }
+
     fn set_peers(&self, others: Vec<Peer>) {
         let shared = &self.shared;
         let mut peers = shared.peers_mut();

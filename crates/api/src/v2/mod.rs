@@ -27,10 +27,10 @@ mod tests;
 use std::sync::Arc;
 
 use http::{Response, StatusCode};
-use net::unescape_valid;
 use node::Node;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
+use urltext::unescape_valid;
 use v2store::auth::Reply;
 use v2store::{HttpRequest, KeysRequest, RejectedRequest};
 

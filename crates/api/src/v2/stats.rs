@@ -20,7 +20,7 @@ pub(super) fn answer(node: &Node, request: &request::Parts) -> Response<Bytes> {
     if request.method != Method::GET {
         return method_not_allowed("GET");
     }
-    let path = net::unescape_valid(request.uri.path());
+    let path = urltext::unescape_valid(request.uri.path());
     let body = if path.ends_with(b"/self") {
         member_json(&node.member_stats())
     } else if path.ends_with(b"/store") {

@@ -15,7 +15,9 @@ mod log;
 mod lost_log;
 mod messages;
 mod propose;
+pub(crate) mod queue;
 mod read_index;
+mod unrenewed_file;
 mod v2;
 
 use std::collections::HashMap;
@@ -30,13 +32,14 @@ use raft::{
 use state::{Reply, State};
 use wal::Wal;
 
-use crate::auto_compactor::AutoCompactor;
+use crate::Fatal;
 use crate::context::Context;
-use crate::peers::Peer;
-use crate::queue::{Input, Proposal, ResponseSender};
-use crate::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::observability::slow_request_log::RequestTimings;
+use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
+use crate::storage::auto_compactor::AutoCompactor;
+use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::transport::Peer;
 use crate::wire::{self, Payload};
-use crate::{Fatal, metrics};
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 pub(crate) use install_snapshot::ReceivedSnapshot;
@@ -87,19 +90,6 @@ pub(crate) struct AppliedRequest {
     pub(crate) timings: RequestTimings,
 }
 
-/// The times of the phases of a request, on the clock of this member.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RequestTimings {
-    /// The request was proposed to raft.
-    pub(crate) proposed: Duration,
-    /// The entry was synced in the log of this member; `None` if it was applied before that.
-    pub(crate) durable: Option<Duration>,
-    /// The entry was committed, and applying it began.
-    pub(crate) committed: Duration,
-    /// The entry was applied.
-    pub(crate) applied: Duration,
-}
-
 /// The progress of [`RaftLoop::flush`].
 #[derive(Clone)]
 pub(crate) struct Flush {
@@ -124,7 +114,7 @@ pub(crate) struct FollowUp {
     pub(crate) sync: Option<(u64, wal::SyncJob)>,
     /// The file of a snapshot to write. [`Command::SnapshotWritten`] reports the end.
     ///
-    /// [`Command::SnapshotWritten`]: crate::queue::Command::SnapshotWritten
+    /// [`Command::SnapshotWritten`]: crate::raft_loop::queue::Command::SnapshotWritten
     pub(crate) snapshot: Option<SnapshotJob>,
     /// Old files to delete.
     pub(crate) purge: Option<PurgeJob>,
@@ -244,15 +234,20 @@ impl RaftLoop {
     pub(crate) fn step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         let stepped = if self.failed { Err(Fatal::Failed) } else { self.try_step(now, input) };
         if stepped.is_err() {
-            self.failed = true;
+            self.fail();
             input.clear();
-            self.pending_requests.clear();
-            self.held_proposals.clear();
-            self.held_changes.clear();
-            self.held_forwarded.clear();
-            self.pending_reads.clear();
         }
         stepped
+    }
+
+    /// Refuses all further steps, and drops the waiting requests.
+    pub(crate) fn fail(&mut self) {
+        self.failed = true;
+        self.pending_requests.clear();
+        self.held_proposals.clear();
+        self.held_changes.clear();
+        self.held_forwarded.clear();
+        self.pending_reads.clear();
     }
 
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
@@ -355,7 +350,7 @@ impl RaftLoop {
         let before = self.context.member_status.leader.read();
         let term = self.parts.raft.status().hard_state.term.0;
         if leader != 0 && leader != before {
-            metrics::LEADER_CHANGES.inc();
+            self.context.metrics.leader_changes.inc();
             self.context.member_log().leader_elected(leader, term);
             self.fast_campaign = None;
             self.election_grace_until = self.now;
@@ -520,7 +515,7 @@ impl RaftLoop {
         }
         self.campaign_if_due();
         self.give_up_if_due();
-        self.pending_reads.tick(now);
+        self.pending_reads.tick(now, &self.context.metrics);
         self.compact_if_due();
         self.expire_if_due();
     }

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use raft::StepError;
 
 use super::RaftLoop;
-use crate::metrics;
-use crate::queue::Read;
+use crate::observability::metrics::Metrics;
+use crate::raft_loop::queue::Read;
 use crate::wire::Payload;
 
 /// Largest number of unconfirmed rounds.
@@ -54,9 +54,9 @@ impl PendingReads {
         self.waiting = all;
     }
 
-    pub(super) fn tick(&mut self, now: Duration) {
+    pub(super) fn tick(&mut self, now: Duration, metrics: &Metrics) {
         if self.rounds.iter().any(|round| now >= round.requested_at + RETRY_AFTER) {
-            metrics::SLOW_READ_INDEX.inc();
+            metrics.slow_read_index.inc();
             self.retry_unconfirmed();
         }
         // Reads whose callers have gone away.

@@ -1,0 +1,291 @@
+//! Membership changes: their checks, and their proposals.
+
+pub(crate) mod cluster_version;
+mod leadership;
+mod no_leader_warning;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::etcdserverpb::Member as MemberPb;
+use raft::ConfChange;
+use state::{Member, MemberId};
+use tokio::sync::oneshot;
+
+use crate::raft_loop::queue::Command;
+use crate::transport::PeerError;
+use crate::wire::{Payload, member_change, version_compat};
+use crate::{Error, Node};
+
+/// Time for which members must have been connected before the membership may change.
+const MIN_CONNECTED_TIME: Duration = Duration::from_secs(5);
+/// Share of the leader's log that a learner must have before it is promoted.
+const LEARNER_READY_RATIO: f64 = 0.9;
+
+impl Node {
+    /// Returns the members in the order of their ids.
+    pub fn members(&self) -> Vec<MemberPb> {
+        let members = self.shared.views().members.list().into_iter();
+        members
+            .map(|member| MemberPb {
+                id: member.id.0,
+                name: member.name,
+                peer_urls: member.peer_urls,
+                client_urls: member.client_urls,
+                is_learner: member.is_learner,
+            })
+            .collect()
+    }
+
+    /// Returns whether a member with this id belongs to the cluster.
+    pub fn is_member(&self, id: u64) -> bool {
+        self.shared.views().members.member(MemberId(id)).is_some()
+    }
+
+    /// Returns whether a member with this id was removed from the cluster. Removed ids are never
+    /// used again.
+    pub fn is_removed(&self, id: u64) -> bool {
+        self.shared.views().members.is_removed(MemberId(id))
+    }
+
+    /// Adds a member with these peer URLs. Returns it, and all members.
+    pub async fn add_member(
+        &self,
+        peer_urls: &[String],
+        is_learner: bool,
+    ) -> Result<(MemberPb, Vec<MemberPb>), Error> {
+        let mut urls = peer_urls.to_vec();
+        urls.sort();
+        let now = i64::try_from(self.wall_clock().as_secs()).unwrap_or(i64::MAX);
+        let id = state::member_id(&urls, "", Some(now));
+        let member = Member { id, peer_urls: urls, is_learner, ..Member::default() };
+        if is_learner {
+            version_compat::check_learner(self.shared.views().members.cluster_version())?;
+        }
+        self.check_add(&member)?;
+        let members = self.propose_conf_change(|id| member_change::add(id, &member)).await?;
+        Ok((MemberPb::from(&member), members))
+    }
+
+    /// Removes a member. Its id cannot be used again.
+    pub async fn remove_member(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
+        self.check_remove(MemberId(id))?;
+        self.transfer_leadership_from(id).await;
+        self.propose_conf_change(|change| member_change::remove(change, MemberId(id))).await
+    }
+
+    /// Changes the peer URLs of a member.
+    pub async fn update_member(
+        &self,
+        id: u64,
+        peer_urls: &[String],
+    ) -> Result<Vec<MemberPb>, Error> {
+        let peer_urls = peer_urls.to_vec();
+        let member = Member { id: MemberId(id), peer_urls, ..Member::default() };
+        self.propose_conf_change(|change| member_change::update(change, &member)).await
+    }
+
+    /// Promotes a learner to a voter. Only the leader knows whether the learner is ready, so other
+    /// members forward the request, with the token of their client.
+    pub async fn promote_member(
+        &self,
+        id: u64,
+        token: Option<Bytes>,
+    ) -> Result<Vec<MemberPb>, Error> {
+        match self.promote_member_here(id).await {
+            Ok(members) => {
+                self.context.metrics.learners_promoted.inc();
+                return Ok(members);
+            }
+            Err(Error::NotLeader) => {}
+            Err(error) => {
+                let text = error.to_string();
+                self.context.metrics.promotions_refused.with_label_values(&[text.as_str()]).inc();
+                return Err(error);
+            }
+        }
+        let forwarded = self.context.call_leader(
+            || self.promote_member_here(id),
+            |peers, leader| peers.promote(leader, id, token.clone()),
+            |response| match response {
+                Ok(members) => Some(Ok(members)),
+                Err(PeerError::NotFound) => Some(Err(state::Rejected::MemberNotFound.into())),
+                Err(PeerError::Refused(text)) => Some(Err(promotion_error(&text))),
+                Err(PeerError::Timeout | PeerError::Unreachable(_)) => None,
+            },
+        );
+        self.within_request_timeout(forwarded).await
+    }
+
+    /// As [`Node::promote_member`], but fails with [`Error::NotLeader`] if this member does not
+    /// lead.
+    pub async fn promote_member_here(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
+        self.check_promote(MemberId(id))?;
+        self.propose_conf_change(|change| member_change::promote(change, MemberId(id))).await
+    }
+
+    /// Returns all members, by a linearizable read.
+    pub async fn members_linearizable(&self) -> Result<Vec<MemberPb>, Error> {
+        self.read_barrier().await?;
+        Ok(self.members())
+    }
+
+    /// Proposes a conf change. Returns all members when it is applied. As in etcd, the only time
+    /// limit is the deadline of the caller.
+    async fn propose_conf_change(
+        &self,
+        change: impl FnOnce(u64) -> ConfChange<Payload>,
+    ) -> Result<Vec<MemberPb>, Error> {
+        if self.context.member_status.stopped.is_set() {
+            return Err(Error::Stopped);
+        }
+        let _pending = self.context.metrics.pending_proposal();
+        // A new leader silently drops conf changes until it has applied all entries of earlier
+        // terms. It confirms reads only after that, too.
+        while let Err(error) = self.read_barrier().await {
+            if error != Error::Timeout {
+                return Err(error);
+            }
+        }
+        let id = self.context.request_ids.next();
+        let (answer, outcome) = oneshot::channel();
+        self.shared.queue.push_command(Command::Change { id, change: change(id), answer });
+        self.context.wake();
+        outcome.await.unwrap_or(Err(Error::Stopped))?;
+        Ok(self.members())
+    }
+
+    fn check_add(&self, member: &Member) -> Result<(), Error> {
+        if !self.context.limits.strict_reconfig {
+            return Ok(());
+        }
+        let membership = self.shared.views().members.membership();
+        let reject = |error: Error, text: &str| {
+            let id = MemberId(self.context.member_id).to_string();
+            let (error_text, member) = (error.to_string(), format!("{member:?}"));
+            tracing::warn!(
+                "local-member-id" = id,
+                "requested-member-add" = member,
+                error = error_text,
+                "{text}"
+            );
+            Err(error)
+        };
+        if !member.is_learner && !membership.is_ready_to_add_voter() {
+            let text = "rejecting member add request; not enough healthy members";
+            return reject(Error::NotEnoughStarted, text);
+        }
+        let voters = membership.voters().count();
+        if voters > 1 && self.connected_voters() < quorum(voters + 1) {
+            return reject(
+                Error::Unhealthy,
+                "rejecting member add request; local member has not been connected to majority \
+                 peers, reconfigure breaks active quorum",
+            );
+        }
+        Ok(())
+    }
+
+    fn check_remove(&self, id: MemberId) -> Result<(), Error> {
+        let membership = self.shared.views().members.membership();
+        let is_learner = membership.member(id).is_some_and(|member| member.is_learner);
+        if !self.context.limits.strict_reconfig || is_learner {
+            return Ok(());
+        }
+        let reject = |error: Error, text: &str| {
+            let local_id = MemberId(self.context.member_id).to_string();
+            let (error_text, member) = (error.to_string(), id.to_string());
+            tracing::warn!(
+                "local-member-id" = local_id,
+                "requested-member-remove" = member,
+                error = error_text,
+                "{text}"
+            );
+            Err(error)
+        };
+        if !membership.is_ready_to_remove_voter(id) {
+            let text = "rejecting member remove request; not enough healthy members";
+            return reject(Error::NotEnoughStarted, text);
+        }
+        // A member that is down does not count in the active quorum.
+        let connected = self.context.peers.get().and_then(|transport| transport.active_for(id.0));
+        if id.0 != self.context.member_id && connected.is_none() {
+            return Ok(());
+        }
+        if self.connected_voters() < 2 + (membership.voters().count() - 1) / 2 {
+            return reject(
+                Error::Unhealthy,
+                "rejecting member remove request; local member has not been connected to all \
+                 peers, reconfigure breaks active quorum",
+            );
+        }
+        Ok(())
+    }
+
+    fn check_promote(&self, id: MemberId) -> Result<(), Error> {
+        let (learner, own) = {
+            let raft_loop = self.shared.raft_loop();
+            let status = raft_loop.status();
+            if status.soft_state.role != raft::StateRole::Leader {
+                return Err(Error::NotLeader);
+            }
+            let matched = |id: u64| {
+                let found = status.progress.iter().find(|(member, _)| member.get() == id);
+                found.map(|(_, progress)| progress.matched().0)
+            };
+            (matched(id.0), matched(self.context.member_id).unwrap_or_default())
+        };
+        let Some(learner) = learner else {
+            return Err(Error::Rejected(state::Rejected::MemberNotFound));
+        };
+        let percent = learner as f64 / own.max(1) as f64;
+        if percent < LEARNER_READY_RATIO {
+            tracing::error!(
+                "learner-ready-percent" = percent,
+                "ready-percent-threshold" = LEARNER_READY_RATIO,
+                "rejecting promote learner: learner is not ready"
+            );
+            return Err(Error::LearnerNotReady);
+        }
+        let membership = self.shared.views().members.membership();
+        if self.context.limits.strict_reconfig && !membership.is_ready_to_promote_learner() {
+            return Err(Error::NotEnoughStarted);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of voters that have been connected for [`MIN_CONNECTED_TIME`], including
+    /// this member.
+    fn connected_voters(&self) -> usize {
+        let connected = |id: u64| {
+            let transport = self.context.peers.get();
+            transport
+                .and_then(|transport| transport.active_for(id))
+                .is_some_and(|time| time >= MIN_CONNECTED_TIME)
+        };
+        let members = self.shared.views().members.list();
+        let voters = members.iter().filter(|member| !member.is_learner);
+        voters.filter(|it| it.id.0 == self.context.member_id || connected(it.id.0)).count()
+    }
+}
+
+/// Returns the size of a majority of this many voters.
+pub(crate) fn quorum(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+/// Returns the error for the text with which the leader has refused a promotion.
+fn promotion_error(text: &str) -> Error {
+    if text.contains("can only promote a learner member which is in sync with leader") {
+        Error::LearnerNotReady
+    } else if text.contains("can only promote a learner member") {
+        Error::Rejected(state::Rejected::MemberNotLearner)
+    } else {
+        let refused = [state::Rejected::PermissionDenied, state::Rejected::UserEmpty]
+            .map(Error::Rejected)
+            .into_iter()
+            .chain([Error::InvalidAuthToken])
+            .find(|known| text.contains(&known.to_string()));
+        refused.unwrap_or_else(|| Error::Refused(text.to_owned()))
+    }
+}

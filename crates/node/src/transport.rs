@@ -1,0 +1,160 @@
+//! The interface to the transport between members.
+//!
+//! Crate `peer` implements it with etcd's protocol; the simulation has its own.
+
+pub(crate) mod append_stats;
+
+use std::collections::HashSet;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::etcdserverpb::Member;
+use proto::raftpb;
+
+use crate::{AppendStats, DbSnapshot, HashKv, SnapshotMessage};
+
+/// A pending response of another member. It may be dropped at any time.
+pub type PeerResponse<T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send>>;
+
+/// Id and URLs of another member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Peer {
+    /// The id of the member.
+    pub id: u64,
+    /// Its peer URLs, as they were configured.
+    pub urls: Vec<String>,
+}
+
+/// An error of a request to another member.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PeerError {
+    /// The lease or member does not exist.
+    #[error("not found")]
+    NotFound,
+    /// The member has refused the request, with this text.
+    #[error("{0}")]
+    Refused(String),
+    /// The request has timed out.
+    #[error("request timed out")]
+    Timeout,
+    /// The member could not be reached, or its response was malformed.
+    #[error("{0}")]
+    Unreachable(String),
+}
+
+/// The hash of another member's keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerHash {
+    /// The hash at the requested revision.
+    pub hash: HashKv,
+    /// The newest revision of the member.
+    pub current_revision: i64,
+}
+
+/// The versions that another member reports.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerVersion {
+    /// The version of the server, as `3.7.1`. Members with the v2 API report a lower one.
+    pub server: String,
+    /// The cluster version, as `3.7.0`, or `not_decided`.
+    pub cluster: String,
+    /// Whether the member serves the v2 API; `None` for members of etcd, which do not report it.
+    pub v2_enabled: Option<bool>,
+}
+
+/// Sends messages and requests to the other members. Only `stop` may block.
+///
+/// Messages may be lost, duplicated and reordered, as raft allows. The transport reports losses
+/// with [`Node::report_unreachable`](crate::Node::report_unreachable).
+pub trait PeerTransport: Send + Sync + 'static {
+    /// Replaces the list of other members: connects to new ones, and disconnects from those that
+    /// are missing.
+    fn set_peers(&self, peers: Vec<Peer>);
+
+    /// Sends messages, in order for each member, and leaves the list empty. Messages to unknown
+    /// members are dropped.
+    fn send(&self, messages: &mut Vec<raftpb::Message>);
+
+    /// Sends a `MsgSnap`, followed by its db file. It must not be encoded on the calling thread.
+    /// The transport reports the outcome with
+    /// [`Node::report_snapshot`](crate::Node::report_snapshot), exactly once.
+    fn send_snapshot(&self, message: SnapshotMessage, db: DbSnapshot);
+
+    /// Returns for how long a member has been connected without interruption, or `None` if it is
+    /// not connected.
+    fn active_for(&self, id: u64) -> Option<Duration>;
+
+    /// Requests a member to renew a lease. Returns the renewed TTL in seconds.
+    fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64>;
+
+    /// Requests the remaining TTL of a lease, and its keys if `keys` is set, from a member.
+    fn lease_time_to_live(
+        &self,
+        member: u64,
+        lease: i64,
+        keys: bool,
+    ) -> PeerResponse<LeaseTimeToLive>;
+
+    /// Requests a member to promote a learner, with the permissions of the user whose token it is.
+    /// Returns all members after the promotion.
+    fn promote(&self, member: u64, learner: u64, token: Option<Bytes>)
+    -> PeerResponse<Vec<Member>>;
+
+    /// Requests the hash of a member's keys at a revision; 0 means its newest. Compacted and future
+    /// revisions fail with [`PeerError::Refused`] and etcd's text.
+    fn hash_kv(&self, member: u64, revision: i64) -> PeerResponse<PeerHash>;
+
+    /// Returns the number of appends that were exchanged with other members. Nothing is counted by
+    /// default.
+    fn append_stats(&self) -> AppendStats {
+        AppendStats::default()
+    }
+
+    /// Requests the versions of a member.
+    fn version(&self, member: u64) -> PeerResponse<PeerVersion>;
+
+    /// Ends the threads of the transport and drops its [`Node`](crate::Node), as the two would keep
+    /// each other alive. Called when the member stops; the transport may have stopped before.
+    fn stop(&self) {}
+}
+
+/// The transport of this member. It is empty until [`Running::connect`](crate::Running::connect) is
+/// called; a single member works without it.
+#[derive(Default)]
+pub(crate) struct PeersHandle {
+    peers: OnceLock<Arc<dyn PeerTransport>>,
+    /// Members whose version could not be fetched the last time.
+    without_version: Mutex<HashSet<u64>>,
+}
+
+impl PeersHandle {
+    pub(crate) fn get(&self) -> Option<&Arc<dyn PeerTransport>> {
+        self.peers.get()
+    }
+
+    /// Records whether the version of a member could be fetched. Returns whether that has changed,
+    /// so that a member that is down is logged once.
+    pub(crate) fn record_version_result(&self, member: u64, is_known: bool) -> bool {
+        let mut without = self.without_version.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_known { without.remove(&member) } else { without.insert(member) }
+    }
+
+    /// Sets the transport. Later calls have no effect.
+    pub(crate) fn set(&self, peers: Arc<dyn PeerTransport>) {
+        let _ = self.peers.set(peers);
+    }
+}
+
+/// Remaining TTL and keys of a lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaseTimeToLive {
+    /// Remaining TTL in whole seconds.
+    pub remaining_seconds: i64,
+    /// Granted TTL in seconds.
+    pub granted_seconds: i64,
+    /// The keys attached to it in byte order, if they were requested.
+    pub keys: Vec<Bytes>,
+}
