@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::{Audit, AuditFilter, AuditLine, Services};
+use config::MemberConfig;
 use env::RealClock;
-
-use crate::config::Config;
-use crate::logging::RotatingFile;
+use logging::RotatingFile;
 
 /// Longest time until the thread notices that it has to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,7 +39,7 @@ impl Drop for AuditLogWriter {
 
 /// Opens the audit log if `--experimental-audit-log` is set. Fails if the file cannot be written.
 pub(crate) fn start(
-    config: &Config,
+    config: &MemberConfig,
     services: &Services,
 ) -> anyhow::Result<Option<AuditLogWriter>> {
     let Some(log_config) = &config.extensions.audit_log else { return Ok(None) };

@@ -1,10 +1,9 @@
 //! TLS settings of the member's listeners, with certificates generated for `--auto-tls` and
 //! `--peer-auto-tls`, and the log lines about them.
 
+use config::MemberConfig;
+use logging::{Level, Logger};
 use net::{SelfSignedCertificate, TlsInfo, Url};
-
-use crate::config::Config;
-use crate::logging::{Level, Logger};
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +24,7 @@ impl TlsSide {
 /// Returns the TLS settings of the listeners for one side. Generates a certificate if auto TLS is
 /// on and none is configured.
 pub(crate) fn listener_tls_info(
-    config: &Config,
+    config: &MemberConfig,
     logger: &Logger,
     side: TlsSide,
 ) -> Result<TlsInfo, anyhow::Error> {
@@ -64,7 +63,7 @@ fn hostname(url: &Url) -> String {
 /// Generates a certificate, or loads the one generated earlier. As in etcd, only cipher suites and
 /// TLS versions of the configured settings apply to it.
 fn generate(
-    config: &Config,
+    config: &MemberConfig,
     logger: &Logger,
     side: TlsSide,
     hosts: &[String],

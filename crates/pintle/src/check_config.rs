@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::config::check::check;
-use crate::config::{self, Config};
+use config::MemberConfig;
+use config::check::check;
+use config::log_options;
+use config::options::command_line::{Parsed, parse, unexpected_argument};
+use config::options::environment::Notice;
+use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, ValueKind};
+use config::sources::{QUOTED_VALUE, Sources};
+
 use crate::listeners;
-use crate::logging::LogConfig;
-use crate::option_sources::{QUOTED_VALUE, Sources};
-use crate::options::command_line::{Parsed, parse, unexpected_argument};
-use crate::options::environment::Notice;
-use crate::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, ValueKind};
 use crate::run::print;
 
 /// Prints all options with their values, ignored settings and warnings; errors go to stderr.
@@ -111,7 +112,7 @@ fn problems(sources: &Sources, arguments: &[OsString]) -> Vec<Finding> {
         let advice = format!("unset {variable}, or leave out the flag");
         Finding::new(format!("{variable} and its flag are both given")).with_advice(Some(advice))
     }));
-    problems.extend(LogConfig::read(settings).err());
+    problems.extend(log_options::read(settings).err());
     problems.extend(startup_problems(settings));
     problems
 }
@@ -122,7 +123,7 @@ pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
         // Options with an invalid value have their default here, so the errors would be misleading.
         return Vec::new();
     }
-    let config = match Config::new(settings, None) {
+    let config = match MemberConfig::new(settings, None) {
         Ok(config) => config,
         Err(error) => return vec![Finding::new(error)],
     };
@@ -153,7 +154,7 @@ fn ignored_settings(sources: &Sources) -> Vec<String> {
 
 /// Returns the value that the member would use, including values derived from other options.
 fn effective_value(settings: &Settings, name: &str) -> String {
-    let config = || Config::new(settings, None).ok();
+    let config = || MemberConfig::new(settings, None).ok();
     let computed = match name {
         "data-dir" => Some(config::data_dir(settings).display().to_string()),
         "initial-cluster" => config().map(|config| config.bootstrap.initial_cluster),

@@ -5,8 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use cli::{os_error_text, quoted};
-
-use crate::logging::{Level, Logger};
+use logging::{Level, Logger};
 
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

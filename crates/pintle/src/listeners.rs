@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use api::{ListenerKind, Server};
+use config::{Listen, MemberConfig};
+use logging::{Level, Logger};
 use net::{
     BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, TlsInfo, Url,
     descriptor_limit,
 };
 
 use crate::certificates::{self, TlsSide};
-use crate::config::{Config, Listen};
-use crate::logging::{Level, Logger};
 
 /// Bound sockets. Connections wait in the backlog until they are served.
 #[derive(Debug)]
@@ -33,7 +33,10 @@ struct ClientListener {
 impl MemberListeners {
     /// Binds the addresses for members and clients. It comes first, so that a second process with
     /// the same addresses fails before it touches any data.
-    pub(crate) fn bind(config: &Config, logger: &Logger) -> Result<MemberListeners, anyhow::Error> {
+    pub(crate) fn bind(
+        config: &MemberConfig,
+        logger: &Logger,
+    ) -> Result<MemberListeners, anyhow::Error> {
         let listen = &config.listen;
         let urls = url_strings(&listen.peer);
         logger.info("configuring peer listeners").list("listen-peer-urls", urls).send();
@@ -53,7 +56,7 @@ impl MemberListeners {
     /// the peer listeners.
     pub(crate) fn serve_peers_and_metrics(
         &mut self,
-        config: &Config,
+        config: &MemberConfig,
         logger: &Logger,
         server: &Server,
         peers: &peer::Server,
@@ -162,7 +165,7 @@ fn server_tls(
 }
 
 /// Checks that the configured certificates can be loaded, as far as a listener uses them.
-pub(crate) fn check_certificates(config: &Config) -> Result<(), net::TlsError> {
+pub(crate) fn check_certificates(config: &MemberConfig) -> Result<(), net::TlsError> {
     let (listen, tls) = (&config.listen, &config.tls);
     if !tls.peer.is_empty() {
         server_tls(&listen.peer, &tls.peer, Endpoint::Peer)?;

@@ -4,8 +4,8 @@
 //! 3.7.1, logs the same lines and has the same exit codes.
 //!
 //! ```text
-//!  command line, environment, config file --options--> Settings --config--> Config
-//!  Config --bootstrap--> Bootstrap --run_member--> a running member
+//!  command line, environment, config file --options--> Settings --config--> MemberConfig
+//!  MemberConfig --bootstrap--> Bootstrap --run_member--> a running member
 //! ```
 //!
 //! Invariants: all options are in one table; an option that cannot take effect stops the start;
@@ -23,20 +23,17 @@ mod bootstrap;
 mod certificates;
 mod check_config;
 mod command;
-mod config;
 mod data_dir;
 mod gateway;
 mod grpc_proxy;
 mod listeners;
-mod logging;
 mod mlock;
-mod option_sources;
-mod options;
 mod programs;
 mod run;
 mod run_member;
 mod signals;
 mod span_exporter;
+mod startup_log;
 mod systemd;
 mod version;
 

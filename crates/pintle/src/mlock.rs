@@ -1,10 +1,9 @@
 //! `--memory-mlock`: keeps the member's memory from being swapped out.
 
+use logging::Logger;
 use rustix::io::Errno;
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::logging::Logger;
 
 /// Locks the memory of the process.
 ///

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use env::RealClock;
+use logging::{LogConfig, Logger};
 
-use crate::logging::{LogConfig, Logger};
 use crate::run::print;
 
 /// The names under which `pintle install-links` installs the program.

@@ -6,22 +6,23 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use cli::program_name;
+use config::check::{ADVERTISE_MISSING, CheckResult, check};
+use config::log_options;
+use config::options::command_line::{Parsed, parse, unexpected_argument};
+use config::options::{Finding, Settings, help};
+use config::sources::Sources;
+use config::{MemberConfig, SrvConfig};
 use env::RealClock;
+use logging::{Level, LogLine, Logger};
 use net::{ClientTls, InitialCluster, TlsInfo};
 
 use crate::bootstrap::{BootstrapError, ClusterSpec, DiscoveryFailure};
 use crate::certificates::{TlsSide, listener_tls_info};
-use crate::config::check::{ADVERTISE_MISSING, CheckResult, check};
-use crate::config::{Config, SrvConfig, startup_log};
 use crate::listeners::MemberListeners;
-use crate::logging::{Level, LogConfig, LogLine, Logger};
-use crate::option_sources::Sources;
-use crate::options::command_line::{Parsed, parse, unexpected_argument};
-use crate::options::{Finding, Settings, help};
 use crate::signals::{Termination, exit_by_signal};
 use crate::{
-    bootstrap, check_config, config, data_dir, gateway, grpc_proxy, listeners, mlock, run_member,
-    version,
+    bootstrap, check_config, data_dir, gateway, grpc_proxy, listeners, mlock, run_member,
+    startup_log, version,
 };
 
 /// The reason why a member has stopped.
@@ -139,7 +140,7 @@ fn start(
             (sources.settings, result)
         }
     };
-    let log = LogConfig::read(&settings);
+    let log = log_options::read(&settings);
     if let Err(problem) = log.and_then(|log| logger.configure(&log).map_err(Finding::new)) {
         result.warnings.clear();
         result.problems.insert(0, problem);
@@ -192,7 +193,7 @@ fn start_member(logger: &Logger, settings: &Settings) -> Result<ExitReason, Star
     let directory = config::data_dir(settings);
     let shown = directory.display().to_string();
     let host = net::default_host();
-    let config = Config::new(settings, host.as_ref().ok().copied());
+    let config = MemberConfig::new(settings, host.as_ref().ok().copied());
     match (host, &config) {
         (Ok(host), Ok(config)) if config.advertise.uses_detected_host => {
             let host = host.to_string();
@@ -226,7 +227,7 @@ fn log_start_failure(logger: &Logger, error: &anyhow::Error) -> StartFailed {
 /// Logs a failed discovery. The messages are etcd's. The last one names the most common cause.
 fn log_discovery_failure(
     logger: &Logger,
-    config: &Config,
+    config: &MemberConfig,
     failure: &DiscoveryFailure,
 ) -> StartFailed {
     let token = config.bootstrap.discovery_token().unwrap_or_default();
@@ -271,7 +272,7 @@ fn log_discovery_failure(
 }
 
 /// Binds the listeners, bootstraps the member and runs it. The caller logs all errors alike.
-fn bootstrap_and_run(logger: &Logger, config: &Config) -> anyhow::Result<ExitReason> {
+fn bootstrap_and_run(logger: &Logger, config: &MemberConfig) -> anyhow::Result<ExitReason> {
     config.listen.check(&config.tls).map_err(anyhow::Error::msg)?;
     if config.storage.memory_mlock {
         mlock::lock_memory(logger)?;
@@ -305,7 +306,8 @@ fn check_empty(
     if let Some(problem) = check(&settings).problems.first() {
         anyhow::bail!("{problem}");
     }
-    let config = Config::new(&settings, net::default_host().ok()).map_err(anyhow::Error::msg)?;
+    let config =
+        MemberConfig::new(&settings, net::default_host().ok()).map_err(anyhow::Error::msg)?;
     anyhow::ensure!(!has_wal(&config.wal_path()), "this member has data");
     let tls = listener_tls_info(&config, logger, TlsSide::Peer)?;
     let sockets = listeners::bind_peers(&config.listen, logger, &tls)?;
@@ -316,7 +318,7 @@ fn check_empty(
 
 /// Returns the settings for connections to other members.
 fn peer_dialer(
-    config: &Config,
+    config: &MemberConfig,
     cluster: Option<&ClusterSpec>,
     info: &TlsInfo,
 ) -> anyhow::Result<peer::Dialer> {
@@ -343,7 +345,7 @@ fn with_srv_server_name(
 }
 
 /// Logs the address from which other members are dialled, if the feature gate is on.
-fn log_local_address(config: &Config, logger: &Logger) {
+fn log_local_address(config: &MemberConfig, logger: &Logger) {
     if !config.feature_gates.enabled(config::SET_MEMBER_LOCAL_ADDRESS) {
         return;
     }
@@ -362,7 +364,7 @@ fn log_local_address(config: &Config, logger: &Logger) {
     }
 }
 
-fn warn_of_large_request_limit(logger: &Logger, config: &Config) {
+fn warn_of_large_request_limit(logger: &Logger, config: &MemberConfig) {
     let bytes = config.limits.max_request_bytes;
     if bytes > RECOMMENDED_REQUEST_BYTES {
         logger

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Access, Server, Services};
+use config::MemberConfig;
 use env::{RealClock, RealDisk};
+use logging::{LogLine, Logger};
 use net::{LocalAddress, Url};
 use node::{Bootstrap, Environment, Fatal, Running};
 
 use crate::audit_log;
-use crate::config::{self, Config};
 use crate::listeners::{MemberListeners, url_strings};
-use crate::logging::{LogLine, Logger};
 use crate::run::ExitReason;
 use crate::signals::Signals;
 use crate::span_exporter;
@@ -25,7 +25,7 @@ const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs a member until it stops.
 pub(crate) fn run(
-    config: &Config,
+    config: &MemberConfig,
     logger: &Logger,
     mut listeners: MemberListeners,
     dialer: peer::Dialer,
@@ -102,7 +102,7 @@ impl peer::Authorizer for AdminAuthorizer {
 }
 
 /// Returns this member's identity towards other members.
-fn peer_identity(config: &Config, running: &Running, dialer: peer::Dialer) -> peer::Identity {
+fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer) -> peer::Identity {
     let node = running.node();
     let election = Duration::from_millis(config.raft.election_timeout_ms);
     peer::Identity {
@@ -117,7 +117,7 @@ fn peer_identity(config: &Config, running: &Running, dialer: peer::Dialer) -> pe
     }
 }
 
-fn log_listen_urls(config: &Config, logger: &Logger, member_id: u64) {
+fn log_listen_urls(config: &MemberConfig, logger: &Logger, member_id: u64) {
     logger
         .info("now serving peer/client/metrics")
         .text("local-member-id", format!("{member_id:x}"))
@@ -130,7 +130,7 @@ fn log_listen_urls(config: &Config, logger: &Logger, member_id: u64) {
 }
 
 /// Adds the member's name and URLs to a log line.
-fn with_member_urls<'a>(config: &Config, line: LogLine<'a>) -> LogLine<'a> {
+fn with_member_urls<'a>(config: &MemberConfig, line: LogLine<'a>) -> LogLine<'a> {
     line.text("name", &config.name)
         .text("data-dir", config.data_dir.display().to_string())
         .list("advertise-peer-urls", url_strings(&config.advertise.peer))
@@ -177,7 +177,7 @@ async fn serve(
     }
 }
 
-fn limits(config: &Config) -> api::Limits {
+fn limits(config: &MemberConfig) -> api::Limits {
     api::Limits {
         request_bytes: to_usize(config.limits.max_request_bytes),
         txn_ops: to_usize(config.limits.max_txn_ops),
@@ -193,7 +193,7 @@ fn limits(config: &Config) -> api::Limits {
     }
 }
 
-fn access(config: &Config) -> Access {
+fn access(config: &MemberConfig) -> Access {
     Access {
         hosts: config.http.host_whitelist.clone(),
         origins: config.http.cors.clone(),
@@ -201,7 +201,7 @@ fn access(config: &Config) -> Access {
     }
 }
 
-fn node_options(config: &Config, bootstrap: Option<Bootstrap>) -> node::Options {
+fn node_options(config: &MemberConfig, bootstrap: Option<Bootstrap>) -> node::Options {
     let url_strings =
         |urls: &[Url]| -> Vec<String> { urls.iter().map(|url| url.as_str().to_owned()).collect() };
     node::Options {
@@ -250,12 +250,12 @@ fn node_options(config: &Config, bootstrap: Option<Bootstrap>) -> node::Options 
     }
 }
 
-fn features(config: &Config) -> Vec<node::Feature> {
+fn features(config: &MemberConfig) -> Vec<node::Feature> {
     let gates = config.feature_gates.all();
     gates.map(|(name, stage, enabled)| node::Feature { name, stage, enabled }).collect()
 }
 
-fn quota(config: &Config) -> i64 {
+fn quota(config: &MemberConfig) -> i64 {
     match config.storage.quota_bytes {
         // 0 is reported to clients as the default quota.
         Some(config::DEFAULT_QUOTA_BYTES) => 0,

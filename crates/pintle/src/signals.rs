@@ -6,9 +6,8 @@
 
 use std::io;
 
+use logging::Logger;
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::logging::Logger;
 
 /// The signal that stops the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,6 +12,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use api::{Services, Tracer};
 use client::Client;
+use config::{MemberConfig, TracingConfig};
+use logging::Logger;
 use proto::opentelemetry::any_value::Value;
 use proto::opentelemetry::span::SpanKind;
 use proto::opentelemetry::{
@@ -20,9 +22,6 @@ use proto::opentelemetry::{
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-
-use crate::config::{Config, TracingConfig};
-use crate::logging::Logger;
 
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 /// Largest number of spans in a batch.
@@ -59,7 +58,7 @@ impl Drop for SpanExporter {
 /// Starts the export if distributed tracing is enabled. Fails if the collector's address is
 /// invalid.
 pub(crate) fn start(
-    config: &Config,
+    config: &MemberConfig,
     logger: &Logger,
     services: &Services,
 ) -> anyhow::Result<Option<SpanExporter>> {

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use crate::logging::{Level, Logger};
+use logging::{Level, Logger};
 
 /// Environment variable with the address of systemd's notification socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";

@@ -16,7 +16,7 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 25] = [
+const CRATES: [Crate; 27] = [
     row(7, "bench", &[]),
     row(7, "e2e", &[]),
     row(7, "oracle", &[]),
@@ -26,6 +26,7 @@ const CRATES: [Crate; 25] = [
     row(6, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
+    row(6, "config", &[]),
     // These crates serve clients and members. They do not access the storage directly.
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
@@ -41,6 +42,7 @@ const CRATES: [Crate; 25] = [
     row(2, "v2store", &["raft", "wal", "bolt"]),
     row(1, "bolt", &["proto"]),
     row(1, "http2", &["proto", "env"]),
+    row(1, "logging", &[]),
     row(1, "raft", &["proto", "env"]),
     row(1, "wal", &[]),
     row(0, "cli", &[]),

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use client::{Client, Error, User};
+use logging::{Level, LogLine, Logger};
 use net::{ClientTls, InitialCluster, TlsInfo};
 use proto::etcdserverpb::RangeResponse;
 use proto::mvccpb::{Event, KeyValue, event::EventType};
@@ -11,8 +12,6 @@ use proto::mvccpb::{Event, KeyValue, event::EventType};
 use super::registry::{
     RegisteredMembers, member_key, members_prefix, parse_size, size_key, trimmed_text,
 };
-use crate::config;
-use crate::logging::{Level, LogLine, Logger};
 
 /// Number of failures after which the backoff stops doubling.
 const MAX_BACKOFF_DOUBLINGS: u32 = 8;
@@ -283,7 +282,7 @@ fn user(name: &str, password: &str) -> Option<User> {
 #[cfg(test)]
 mod tests {
     use super::{tls, user};
-    use crate::config::DiscoveryTls;
+    use config::DiscoveryTls;
 
     #[test]
     fn reads_the_password_behind_the_name_or_from_its_own_option() {

@@ -22,12 +22,11 @@ mod verify;
 
 use std::time::Duration;
 
+use config::{ClusterState, MemberConfig};
+use logging::Logger;
 use net::InitialCluster;
 use node::{Bootstrap, Member};
 use peer::Dialer;
-
-use crate::config::{self, ClusterState, Config};
-use crate::logging::Logger;
 
 use discovery::DiscoveryClient;
 pub(crate) use empty_members::check_empty_members;
@@ -85,7 +84,7 @@ impl From<String> for BootstrapError {
 
 /// Bootstraps a member that has no WAL.
 pub(crate) struct Bootstrapper<'a, L> {
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a MemberConfig,
     pub(crate) logger: &'a Logger,
     pub(crate) lookup: &'a L,
     pub(crate) dialer: &'a Dialer,
@@ -93,7 +92,7 @@ pub(crate) struct Bootstrapper<'a, L> {
 
 /// Returns the bootstrap of a member that has a WAL. The WAL takes precedence; the flags are used
 /// only if its very first write was incomplete.
-pub(crate) fn with_wal(config: &Config, logger: &Logger) -> Option<Bootstrap> {
+pub(crate) fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
     if config.bootstrap.uses_discovery_service() {
         let message = "discovery token is ignored since cluster already initialized; valid logs \
                        are found";
@@ -106,7 +105,10 @@ pub(crate) fn with_wal(config: &Config, logger: &Logger) -> Option<Bootstrap> {
 }
 
 /// Returns the initial members for a member without a WAL.
-pub(crate) fn resolve_cluster(config: &Config, logger: &Logger) -> anyhow::Result<ClusterSpec> {
+pub(crate) fn resolve_cluster(
+    config: &MemberConfig,
+    logger: &Logger,
+) -> anyhow::Result<ClusterSpec> {
     // This step connects to no member.
     let dialer = &Dialer::default();
     let bootstrapper = Bootstrapper { config, logger, lookup: &SystemDns, dialer };
@@ -117,7 +119,7 @@ pub(crate) fn resolve_cluster(config: &Config, logger: &Logger) -> anyhow::Resul
 
 /// Bootstraps a member without a WAL.
 pub(crate) fn without_wal(
-    config: &Config,
+    config: &MemberConfig,
     logger: &Logger,
     dialer: &Dialer,
     cluster: &ClusterSpec,

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use logging::Logger;
 use node::{Member, MemberId};
 use peer::cluster_info::{self, Versions};
 use peer::{Dialer, RequestError};
 use tokio::task::JoinSet;
-
-use crate::logging::Logger;
 
 /// A member's id and peer URLs.
 pub(super) type MemberUrls = (MemberId, Vec<String>);

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use config::SrvConfig;
 use net::{InitialCluster, Scheme, Url};
 
 use super::{Bootstrapper, DnsLookup};
-use crate::config::SrvConfig;
 
 /// The members of one SRV service, as `name=url`.
 type MemberPairs = Result<Vec<String>, String>;

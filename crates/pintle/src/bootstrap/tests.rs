@@ -4,15 +4,15 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use config::MemberConfig;
+use config::options::command_line::{Parsed, parse};
+use logging::Logger;
 use net::{DnsError, SrvRecord, SrvResolver};
 use node::{Bootstrap, MemberId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 use super::{Bootstrapper, DnsLookup};
-use crate::config::Config;
-use crate::logging::Logger;
-use crate::options::command_line::{Parsed, parse};
 
 mod dns;
 mod v2_discovery;
@@ -52,10 +52,10 @@ impl DnsLookup for FakeDns {
     }
 }
 
-fn config(line: &[&str]) -> Config {
+fn config(line: &[&str]) -> MemberConfig {
     let line: Vec<_> = line.iter().map(OsString::from).collect();
     let Parsed::Settings(settings, _) = parse(&line) else { panic!("{line:?} does not read") };
-    Config::new(&settings, None).expect("the options are valid")
+    MemberConfig::new(&settings, None).expect("the options are valid")
 }
 
 /// Bootstraps a member with these flags and returns the result and its log messages.

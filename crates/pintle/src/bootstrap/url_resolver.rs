@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use logging::Logger;
 use net::{DnsError, SrvRecord, SrvResolver, Url};
 use tokio::time::Instant;
 
 use super::Bootstrapper;
-use crate::logging::Logger;
 
 /// Longest time to resolve host names: a machine that has just started may not be in the DNS yet.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);

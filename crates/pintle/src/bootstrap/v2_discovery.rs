@@ -7,14 +7,14 @@
 //! ```
 
 use client::{Tls, V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
+use config::V2DiscoveryConfig;
 use http::Method;
+use logging::Logger;
 use net::{ClientTls, InitialCluster, TlsInfo};
 
 use super::DiscoveryFailure;
 use super::discovery::{Backoff, DiscoveryError, RegistryState};
 use super::registry::{RegisteredMembers, clean_path, parse_size};
-use crate::config::V2DiscoveryConfig;
-use crate::logging::Logger;
 
 /// The directory entry that has the size of the cluster.
 const CONFIG: &str = "_config";

@@ -4,13 +4,13 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use cli::{Flags, os_error_text};
+use logging::{LogLine, Logger};
 use net::SrvRecord;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{CommandError, host_port};
 use crate::bootstrap::DnsLookup;
-use crate::logging::{LogLine, Logger};
 
 /// Timeout for connecting to a member.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(30);

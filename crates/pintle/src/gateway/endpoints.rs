@@ -1,11 +1,11 @@
 //! The endpoints that the gateway forwards to: from flags or DNS.
 
 use cli::Flags;
+use logging::Logger;
 use net::SrvRecord;
 
 use crate::bootstrap::DnsLookup;
 use crate::command::{CommandError, host_port, srv_endpoints};
-use crate::logging::Logger;
 
 /// An address to forward to.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,14 +13,13 @@ use std::process::ExitCode;
 
 use cli::{Flags, os_error_text};
 use env::Random;
+use logging::Logger;
 use tokio::net::TcpListener;
 
 use crate::bootstrap::{DnsLookup, SystemDns};
 use crate::command::CommandError;
-use crate::logging::Logger;
 use crate::run::log_command_line;
 use crate::systemd;
-
 use endpoints::{Endpoint, split_address};
 pub(crate) use flags::COMMAND;
 use proxy::TcpProxy;

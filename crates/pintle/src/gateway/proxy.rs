@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cli::os_error_text;
 use env::Random;
+use logging::Logger;
 use net::{Connection, ConnectionLimit, Listener, Stream};
 use tokio::io::copy;
 use tokio::net::{TcpListener, TcpStream};
@@ -15,7 +16,6 @@ use tokio::time::{interval_at, timeout};
 
 use super::endpoints::Endpoint;
 use crate::command::DIAL_TIMEOUT;
-use crate::logging::Logger;
 
 /// Interval between probes of failed endpoints if `--retry-delay` is 0.
 const DEFAULT_RETRY: Duration = Duration::from_secs(300);

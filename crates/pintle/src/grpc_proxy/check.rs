@@ -1,8 +1,7 @@
 //! Consistency checks of the flags, in etcd's order and with etcd's error texts.
 
 use cli::Flags;
-
-use crate::config::check::{check_tls_versions, tls_version_rank};
+use config::check::{check_tls_versions, tls_version_rank};
 
 /// Returns the first error in the flags.
 pub(super) fn check(flags: &Flags) -> Result<(), String> {

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use api::{ListenerKind, Server};
 use cli::Flags;
+use config::check::cipher_suite_warning;
+use logging::{Level, Logger};
 use net::{
     BoundSocket, ConnectionLimit, Endpoint, Security, ServerTls, SocketOptions, TlsError, TlsInfo,
     Url,
@@ -12,8 +14,6 @@ use proxy::Proxy;
 
 use crate::certificates;
 use crate::command::CommandError;
-use crate::config::check::cipher_suite_warning;
-use crate::logging::{Level, Logger};
 
 /// Bound sockets. Connections wait in the backlog until the listeners are opened.
 pub(super) struct ProxyListeners {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use cli::Flags;
 use client::{ChannelOptions, Tls};
+use logging::Logger;
 use net::{ClientTls, TlsInfo};
 
 use crate::bootstrap::DnsLookup;
 use crate::command::{CommandError, srv_endpoints};
-use crate::logging::Logger;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default message size limits of etcd's clients.

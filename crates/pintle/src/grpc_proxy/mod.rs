@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use api::{Keepalive, Server};
 use cli::Flags;
+use logging::{Level, LogConfig, Logger};
 use proxy::{Options, Proxy, Registration};
 
 use crate::bootstrap::SystemDns;
 use crate::command::CommandError;
-use crate::logging::{Level, LogConfig, Logger};
 use crate::signals::{Signals, Termination, exit_by_signal};
 use crate::systemd;
 

@@ -3,11 +3,11 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
+use config::V2DiscoveryConfig;
+use logging::Logger;
 use net::InitialCluster;
 
 use crate::bootstrap::v2_discovery::V2DiscoveryClient;
-use crate::config::V2DiscoveryConfig;
-use crate::logging::Logger;
 
 const SIZE: &str = r#"200 {"action":"get","node":{"key":"/t/_config/size","value":"2"}}"#;
 const EMPTY: &str = r#"200 {"action":"get","node":{"key":"/t","dir":true}}"#;

@@ -1,0 +1,98 @@
+//! The texts of `--help`.
+
+use std::fmt::Write;
+
+use super::feature_gates::FEATURE_GATES;
+use super::{Group, OPTIONS, ValueKind};
+
+/// Returns the short usage, which goes to standard error.
+pub fn usage(program: &str) -> String {
+    format!(
+        "\
+Usage:
+
+  {program} [flags]
+    Run a member.
+
+  {program} version | --version
+    Print the version.
+
+  {program} help [command] | -h | --help
+    Print this and all flags, or the help of a command below.
+
+  {program} --config-file FILE
+    Run a member with the options of a YAML or JSON file; other flags and the environment
+    are then ignored. Durations in the file are whole nanoseconds.
+
+  {program} --check-config [flags]
+    Check the options, print their values or the errors, and exit.
+
+  {program} gateway
+    Forward TCP connections to the members; `{program} gateway start --help` has its flags.
+
+  {program} grpc-proxy
+    Serve clients by forwarding requests to members. Flags: `{program} grpc-proxy start --help`.
+
+  {program} v2-migration
+    Copy keys of the v2 API to v3 keys. Flags: `{program} v2-migration start --help`.
+
+  {program} ctl
+    Run etcdctl, the client. Commands: `{program} ctl --help`.
+
+  {program} utl
+    Run etcdutl, the tool for snapshots and stopped members. Commands: `{program} utl --help`.
+
+  {program} install-links DIR
+    Create links to this program in DIR with the names etcd, etcdctl and etcdutl.
+"
+    )
+}
+
+const HEADINGS: &[(Group, &str)] = &[
+    (Group::Member, "Member"),
+    (Group::Clustering, "Clustering"),
+    (Group::Security, "Security"),
+    (Group::Auth, "Auth"),
+    (Group::Monitoring, "Profiling and Monitoring"),
+    (Group::Logging, "Logging"),
+    (Group::Tracing, "Distributed tracing"),
+    (Group::Features, "Features"),
+    (Group::Unsafe, "Unsafe feature"),
+    (Group::Extensions, "Pintle's own"),
+];
+
+/// Returns the list of all flags, which goes to standard output.
+pub fn flag_list() -> String {
+    let mut text = String::new();
+    for (group, heading) in HEADINGS {
+        push_line(&mut text, format_args!("\n{heading}:"));
+        for row in OPTIONS.iter().filter(|row| row.group == *group) {
+            push_line(&mut text, format_args!("  --{} '{}'", row.name, row.default));
+            for help in row.help() {
+                push_line(&mut text, format_args!("    {help}"));
+            }
+            if row.kind == ValueKind::Gates {
+                push_feature_gates(&mut text);
+            }
+        }
+    }
+    push_line(
+        &mut text,
+        format_args!(
+            "\nUnsafe features can lose data or break consistency.\n\
+             etcd does not know pintle's own options, and does not start with them."
+        ),
+    );
+    text
+}
+
+fn push_feature_gates(text: &mut String) {
+    for gate in FEATURE_GATES {
+        let (name, stage, default) = (gate.name, gate.stage.as_str(), gate.default);
+        push_line(text, format_args!("    {name}=true|false ({stage} - default={default})"));
+    }
+}
+
+fn push_line(text: &mut String, text_of_line: std::fmt::Arguments<'_>) {
+    writeln!(text, "{text_of_line}").expect("writing to a String cannot fail");
+}

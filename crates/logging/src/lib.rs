@@ -1,0 +1,170 @@
+//! The log, in the format of etcd's zap logger: one JSON object per line.
+//!
+//! Programs read these lines (test harnesses wait for some, log collectors index all), so the order
+//! of keys, the format of times and durations, and the texts are the same as etcd's.
+//!
+//! ```text
+//!  tracing events --layer--.
+//!                           }--> LogLine --sampling--> render --> Output (stderr, stdout, files)
+//!  Logger::line()  --------'
+//! ```
+//!
+//! Other crates log with `tracing`. The layer formats these fields like etcd:
+//! - `error = %error` for errors, and etcd's keys: `"local-member-id" = %id`;
+//! - `took = ?duration` becomes a duration in Go's format;
+//! - `urls = ?list` becomes a JSON list of strings;
+//! - `target: "raft"` is the name of the logger.
+//!
+//! Files in reading order: `lib`, `level`, `line`, `layer`, `sampling`, `config`, `output`,
+//! `rotation`, `journal`.
+
+mod config;
+mod journal;
+mod layer;
+mod level;
+mod line;
+mod output;
+mod rotation;
+mod sampling;
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use env::Clock;
+
+pub use config::{JOURNAL, LogConfig};
+pub use level::Level;
+pub use line::{Format, LogLine};
+pub use rotation::{RotatingFile, Rotation};
+
+use line::LineHeader;
+use output::Outputs;
+use sampling::Sampler;
+
+/// Exit code of a Go program after a panic.
+const PANIC_EXIT_CODE: i32 = 2;
+
+/// Writes log lines. Clones share level, format and outputs.
+#[derive(Debug, Clone)]
+pub struct Logger {
+    clock: Arc<dyn Clock>,
+    sink: Arc<RwLock<Sink>>,
+}
+
+#[derive(Debug)]
+struct Sink {
+    level: Level,
+    format: Format,
+    zone: jiff::tz::TimeZone,
+    sampler: Sampler,
+    outputs: Outputs,
+}
+
+impl Logger {
+    /// Returns the logger used before the options are known: JSON on standard error from level
+    /// info.
+    pub fn startup(clock: Arc<dyn Clock>) -> Logger {
+        Logger::new(
+            clock,
+            Level::Info,
+            Format::Json,
+            Outputs::stderr(),
+            jiff::tz::TimeZone::system(),
+        )
+    }
+
+    fn new(
+        clock: Arc<dyn Clock>,
+        level: Level,
+        format: Format,
+        outputs: Outputs,
+        zone: jiff::tz::TimeZone,
+    ) -> Logger {
+        let sink = Sink { level, format, zone, sampler: Sampler::new(), outputs };
+        Logger { clock, sink: Arc::new(RwLock::new(sink)) }
+    }
+
+    /// Returns a logger for tests. It writes JSON of all levels into memory, at the Unix epoch.
+    pub fn memory() -> (Logger, Arc<std::sync::Mutex<Vec<u8>>>) {
+        let bytes = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let outputs = Outputs::memory(Arc::clone(&bytes));
+        let clock = Arc::new(env::ManualClock::default());
+        let logger =
+            Logger::new(clock, Level::Debug, Format::Json, outputs, jiff::tz::TimeZone::UTC);
+        (logger, bytes)
+    }
+
+    /// Makes this the process's logger: it receives all `tracing` events from now on.
+    pub fn install(&self) {
+        use tracing_subscriber::layer::SubscriberExt;
+        let subscriber = tracing_subscriber::registry().with(layer::ZapLayer::new(self.clone()));
+        // Fails only if this logger is installed already.
+        let _ = tracing::subscriber::set_global_default(subscriber);
+        let logger = self.clone();
+        std::panic::set_hook(Box::new(move |panic| logger.exit_after_panic(panic)));
+    }
+
+    /// Logs a panic and ends the process with Go's exit code. This applies to every thread: a
+    /// member must not continue without one of its threads.
+    fn exit_after_panic(&self, panic: &std::panic::PanicHookInfo<'_>) {
+        let message = panic.payload_as_str().unwrap_or("panic");
+        let caller = panic
+            .location()
+            .map_or_else(|| "undefined".to_owned(), |at| layer::caller(at.file(), at.line()));
+        LogLine::new(self, Level::Panic, message, caller).send();
+        std::process::exit(PANIC_EXIT_CODE);
+    }
+
+    /// Replaces level, format and outputs.
+    pub fn configure(&self, config: &LogConfig) -> Result<(), String> {
+        let outputs = Outputs::open(config, &self.clock)?;
+        let mut sink = self.sink.write().unwrap_or_else(PoisonError::into_inner);
+        sink.level = config.level;
+        sink.format = config.format;
+        sink.outputs = outputs;
+        drop(sink);
+        tracing::callsite::rebuild_interest_cache();
+        Ok(())
+    }
+
+    /// Returns the lowest level that is written.
+    pub fn level(&self) -> Level {
+        self.sink.read().unwrap_or_else(PoisonError::into_inner).level
+    }
+
+    /// Returns the time zone of the timestamps.
+    fn zone(&self) -> jiff::tz::TimeZone {
+        self.sink.read().unwrap_or_else(PoisonError::into_inner).zone.clone()
+    }
+
+    /// Starts a line; [`LogLine::send`] writes it.
+    #[track_caller]
+    pub fn line<'a>(&'a self, level: Level, message: &'a str) -> LogLine<'a> {
+        let place = std::panic::Location::caller();
+        LogLine::new(self, level, message, layer::caller(place.file(), place.line()))
+    }
+
+    /// Starts a line of level info.
+    #[track_caller]
+    pub fn info<'a>(&'a self, message: &'a str) -> LogLine<'a> {
+        self.line(Level::Info, message)
+    }
+
+    /// Starts a line of level warn.
+    #[track_caller]
+    pub fn warn<'a>(&'a self, message: &'a str) -> LogLine<'a> {
+        self.line(Level::Warn, message)
+    }
+
+    fn write(&self, level: Level, logger: Option<&str>, caller: &str, message: &str, fields: &str) {
+        let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
+        let unix = self.clock.unix();
+        if level < sink.level || !sink.sampler.allows(level, message, unix) {
+            return;
+        }
+        let header = LineHeader { level, unix, logger, caller, message };
+        sink.outputs.write(line::render(sink.format, &header, &sink.zone, fields).as_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests;
