@@ -41,7 +41,7 @@ pub use connection_limit::{
     raise_descriptor_limit,
 };
 pub use default_host::default_host;
-pub use dns::{DnsError, SrvRecord, SrvResolver};
+pub use dns::{DnsError, DnsLookup, SrvRecord, SrvResolver, SystemDns};
 pub use initial_cluster::InitialCluster;
 pub use listener::{
     BindError, BoundSocket, Connection, Listener, LocalAddress, SocketOptions, set_tcp_options,
@@ -52,4 +52,4 @@ pub use tls::{
     AcceptedStream, CertificateInfo, ClientTls, Endpoint, Security, SelfSignedCertificate,
     ServerTls, TlsError, TlsInfo, self_signed_certificate, unsupported_cipher_suites,
 };
-pub use url::{Scheme, Url, UrlError, parse_urls};
+pub use url::{Scheme, Url, UrlError, host_port, parse_urls};

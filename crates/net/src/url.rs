@@ -107,8 +107,7 @@ impl Url {
 
     /// Returns the URL with another host and port.
     pub fn with_host_port(&self, host: &str, port: &str) -> Result<Url, UrlError> {
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        Url::parse(&format!("{}://{host}:{port}", self.scheme))
+        Url::parse(&format!("{}://{}", self.scheme, host_port(host, port)))
     }
 
     /// Returns the scheme.
@@ -357,6 +356,11 @@ fn check_port(text: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("invalid port {text:?} after host"))
+}
+
+/// Formats an address as Go does: a host with colons is written in brackets.
+pub fn host_port(host: &str, port: impl fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The gRPC proxy (`grpc-proxy`): serves the v3 API by forwarding requests to members.
+//! The gRPC proxy (`grpc-proxy`): serves the v3 API by forwarding requests to members. The
+//! [`tcp_gateway`] forwards connections instead, and shares nothing with it.
 //!
 //! ```text
 //!   clients -> api::Server -> rpc table --kv-----> cache, namespace -----.
@@ -33,6 +34,7 @@ mod namespace;
 mod ordering;
 mod proxy;
 mod status;
+pub mod tcp_gateway;
 mod watch;
 
 pub use cluster::Registration;

@@ -4,8 +4,9 @@
 //! TCP if a response is truncated. Addresses are resolved by the system, which also reads
 //! `/etc/hosts`.
 //!
-//! Files in reading order: `mod`, `resolv_conf`, `message`.
+//! Files in reading order: `mod`, `resolv_conf`, `message`, `lookup`.
 
+mod lookup;
 mod message;
 mod resolv_conf;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
+pub use lookup::{DnsLookup, SystemDns};
 use message::{Query, Response};
 use resolv_conf::ResolvConf;
 

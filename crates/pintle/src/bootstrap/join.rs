@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use logging::Logger;
-use net::{InitialCluster, Url};
+use net::{DnsLookup, InitialCluster, Url};
 use node::{Bootstrap, Member, MemberId, SERVER_VERSION};
 use peer::cluster_info::Versions;
 
 use super::remote_cluster::{self, MemberUrls, RemoteCluster};
-use super::{Bootstrapper, DnsLookup, already_bootstrapped, names_and_urls};
+use super::{Bootstrapper, already_bootstrapped, names_and_urls};
 
 /// Timeout for reading the member list from another member.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);

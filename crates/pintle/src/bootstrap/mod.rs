@@ -24,13 +24,12 @@ use std::time::Duration;
 
 use config::{ClusterState, MemberConfig};
 use logging::Logger;
-use net::InitialCluster;
+use net::{DnsLookup, InitialCluster, SystemDns};
 use node::{Bootstrap, Member};
 use peer::Dialer;
 
 use discovery::DiscoveryClient;
 pub(crate) use empty_members::check_empty_members;
-pub(crate) use url_resolver::{DnsLookup, SystemDns};
 use v2_discovery::V2DiscoveryClient;
 
 /// Timeout for asking the other members whether this one has been bootstrapped before. It is short

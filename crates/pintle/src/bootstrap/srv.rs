@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use config::SrvConfig;
-use net::{InitialCluster, Scheme, Url};
+use net::{DnsLookup, InitialCluster, Scheme, Url};
 
-use super::{Bootstrapper, DnsLookup};
+use super::Bootstrapper;
 
 /// The members of one SRV service, as `name=url`.
 type MemberPairs = Result<Vec<String>, String>;

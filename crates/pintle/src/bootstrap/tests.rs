@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use config::MemberConfig;
 use config::options::command_line::{Parsed, parse};
 use logging::Logger;
-use net::{DnsError, SrvRecord, SrvResolver};
+use net::{DnsError, DnsLookup, SrvRecord, SrvResolver};
 use node::{Bootstrap, MemberId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::{Bootstrapper, DnsLookup};
+use super::Bootstrapper;
 
 mod dns;
 mod v2_discovery;

@@ -1,11 +1,9 @@
 //! Compares lists of URLs in which some hosts are names and others are addresses.
 
-use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use logging::Logger;
-use net::{DnsError, SrvRecord, SrvResolver, Url};
+use net::{DnsLookup, Url};
 use tokio::time::Instant;
 
 use super::Bootstrapper;
@@ -13,29 +11,6 @@ use super::Bootstrapper;
 /// Longest time to resolve host names: a machine that has just started may not be in the DNS yet.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Lookups in the DNS.
-pub(crate) trait DnsLookup {
-    /// Returns the addresses of a host, at least one.
-    async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>>;
-
-    /// Returns the SRV records of a service, at least one.
-    async fn services(&self, name: &str) -> Result<Vec<SrvRecord>, DnsError>;
-}
-
-/// The machine's resolver.
-pub(crate) struct SystemDns;
-
-impl DnsLookup for SystemDns {
-    async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        let found: Vec<_> = tokio::net::lookup_host((host, port)).await?.collect();
-        if found.is_empty() { Err(io::Error::other("no such host")) } else { Ok(found) }
-    }
-
-    async fn services(&self, name: &str) -> Result<Vec<SrvRecord>, DnsError> {
-        SrvResolver::system().lookup(name).await
-    }
-}
 
 /// Resolves the hosts of URLs until a deadline.
 pub(super) struct UrlResolver<'a, L> {

@@ -1,8 +1,8 @@
 //! Consistency checks of the options that name the initial members.
 
-use net::InitialCluster;
+use net::{DnsLookup, InitialCluster};
 
-use super::{Bootstrapper, DnsLookup};
+use super::Bootstrapper;
 
 impl<L: DnsLookup> Bootstrapper<'_, L> {
     /// Checks the members of a new cluster.

@@ -6,7 +6,7 @@ mod srv_endpoints;
 
 use std::process::ExitCode;
 
-pub(crate) use srv_endpoints::{DIAL_TIMEOUT, srv_endpoints};
+pub(crate) use srv_endpoints::srv_endpoints;
 
 use crate::run::print;
 
@@ -31,11 +31,6 @@ impl CommandError {
         }
         ExitCode::FAILURE
     }
-}
-
-/// Formats an address as Go does: a host with colons is written in brackets.
-pub(crate) fn host_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

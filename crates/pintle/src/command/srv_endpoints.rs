@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use cli::{Flags, os_error_text};
 use logging::{LogLine, Logger};
-use net::SrvRecord;
+use net::{DnsLookup, SrvRecord, host_port};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{CommandError, host_port};
-use crate::bootstrap::DnsLookup;
+use super::CommandError;
 
 /// Timeout for connecting to a member.
-pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client endpoint and its SRV record.
 #[derive(Debug, Clone)]

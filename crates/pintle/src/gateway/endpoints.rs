@@ -2,32 +2,10 @@
 
 use cli::Flags;
 use logging::Logger;
-use net::SrvRecord;
+use net::DnsLookup;
+use proxy::tcp_gateway::Endpoint;
 
-use crate::bootstrap::DnsLookup;
-use crate::command::{CommandError, host_port, srv_endpoints};
-
-/// An address to forward to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Endpoint {
-    pub(super) host: String,
-    pub(super) port: u16,
-    /// Endpoints with the lowest value are used first.
-    pub(super) priority: u16,
-    /// Share of connections among endpoints of the same priority.
-    pub(super) weight: u16,
-}
-
-impl Endpoint {
-    pub(super) fn address(&self) -> String {
-        host_port(&self.host, self.port)
-    }
-
-    fn from_srv(record: SrvRecord) -> Self {
-        let SrvRecord { priority, weight, port, target } = record;
-        Self { host: target, port, priority, weight }
-    }
-}
+use crate::command::{CommandError, srv_endpoints};
 
 /// Returns the endpoints from SRV discovery or, if there are none, those of `--endpoints`.
 pub(super) async fn resolve<L: DnsLookup>(

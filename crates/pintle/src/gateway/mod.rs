@@ -1,10 +1,9 @@
 //! `pintle gateway start`: forwards TCP connections to members without interpreting the data.
 //!
-//! Files in reading order: `mod`, `flags`, `endpoints`, `proxy`.
+//! Files in reading order: `mod`, `flags`, `endpoints`.
 
 mod endpoints;
 mod flags;
-mod proxy;
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -14,15 +13,15 @@ use std::process::ExitCode;
 use cli::{Flags, os_error_text};
 use env::Random;
 use logging::Logger;
+use net::{DnsLookup, SystemDns};
+use proxy::tcp_gateway::{Endpoint, TcpProxy};
 use tokio::net::TcpListener;
 
-use crate::bootstrap::{DnsLookup, SystemDns};
 use crate::command::CommandError;
 use crate::run::log_command_line;
 use crate::systemd;
-use endpoints::{Endpoint, split_address};
+use endpoints::split_address;
 pub(crate) use flags::COMMAND;
-use proxy::TcpProxy;
 
 /// Runs `gateway`. `arguments` are those after the command's name.
 pub(crate) fn run(logger: &Logger, command_line: &[OsString], arguments: &[OsString]) -> ExitCode {

@@ -5,9 +5,8 @@ use std::time::Duration;
 use cli::Flags;
 use client::{ChannelOptions, Tls};
 use logging::Logger;
-use net::{ClientTls, TlsInfo};
+use net::{ClientTls, DnsLookup, TlsInfo};
 
-use crate::bootstrap::DnsLookup;
 use crate::command::{CommandError, srv_endpoints};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,9 +16,9 @@ use std::time::Duration;
 use api::{Keepalive, Server};
 use cli::Flags;
 use logging::{Level, LogConfig, Logger};
+use net::SystemDns;
 use proxy::{Options, Proxy, Registration};
 
-use crate::bootstrap::SystemDns;
 use crate::command::CommandError;
 use crate::signals::{Signals, Termination, exit_by_signal};
 use crate::systemd;

@@ -1,4 +1,4 @@
-//! Accepts connections and forwards them to endpoints.
+//! The TCP gateway (`gateway`): accepts connections and forwards them to endpoints.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -9,16 +9,39 @@ use std::time::Duration;
 use cli::os_error_text;
 use env::Random;
 use logging::Logger;
-use net::{Connection, ConnectionLimit, Listener, Stream};
+use net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
 use tokio::io::copy;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{interval_at, timeout};
 
-use super::endpoints::Endpoint;
-use crate::command::DIAL_TIMEOUT;
-
+/// Longest time to connect to an endpoint.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between probes of failed endpoints if `--retry-delay` is 0.
 const DEFAULT_RETRY: Duration = Duration::from_secs(300);
+
+/// An address to forward to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    pub host: String,
+    pub port: u16,
+    /// Endpoints with the lowest value are used first.
+    pub priority: u16,
+    /// Share of connections among endpoints of the same priority.
+    pub weight: u16,
+}
+
+impl Endpoint {
+    /// Returns `host:port`.
+    pub fn address(&self) -> String {
+        host_port(&self.host, self.port)
+    }
+
+    /// Returns the endpoint that an SRV record names.
+    pub fn from_srv(record: SrvRecord) -> Self {
+        let SrvRecord { priority, weight, port, target } = record;
+        Self { host: target, port, priority, weight }
+    }
+}
 
 /// An endpoint and whether its last connection succeeded.
 struct EndpointState {
@@ -33,7 +56,7 @@ impl EndpointState {
 }
 
 /// Distributes connections over endpoints by priority and weight.
-pub(super) struct TcpProxy {
+pub struct TcpProxy {
     logger: Logger,
     endpoints: Vec<Arc<EndpointState>>,
     retry_interval: Duration,
@@ -46,7 +69,7 @@ struct RoundRobin {
 }
 
 impl TcpProxy {
-    pub(super) fn new(
+    pub fn new(
         logger: Logger,
         endpoints: Vec<Endpoint>,
         retry_interval: Duration,
@@ -62,7 +85,7 @@ impl TcpProxy {
     }
 
     /// Accepts connections and probes failed endpoints. Never returns.
-    pub(super) async fn run(self: Arc<Self>, listener: TcpListener) -> Infallible {
+    pub async fn run(self: Arc<Self>, listener: TcpListener) -> Infallible {
         let addresses = self.endpoints.iter().map(|remote| remote.endpoint.address());
         let line = self.logger.info("ready to proxy client requests");
         line.list("endpoints", addresses.collect::<Vec<_>>()).send();
