@@ -10,8 +10,8 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
 use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
+use server::listeners;
 
-use crate::listeners;
 use crate::run::print;
 
 /// Prints all options with their values, ignored settings and warnings; errors go to stderr.

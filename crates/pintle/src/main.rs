@@ -18,24 +18,15 @@
 //! `audit_log`, `span_exporter`, `systemd`, `signals`, `version`, `command/`, `gateway/`,
 //! `grpc_proxy/`, `programs`.
 
-mod audit_log;
-mod bootstrap;
-mod certificates;
 mod check_config;
 mod command;
-mod data_dir;
 mod gateway;
 mod grpc_proxy;
-mod listeners;
-mod mlock;
 mod programs;
 mod run;
 mod run_member;
 mod signals;
-mod span_exporter;
-mod startup_log;
 mod systemd;
-mod version;
 
 use std::process::ExitCode;
 

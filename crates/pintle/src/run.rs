@@ -15,15 +15,13 @@ use config::{MemberConfig, SrvConfig};
 use env::RealClock;
 use logging::{Level, LogLine, Logger};
 use net::{ClientTls, InitialCluster, TlsInfo};
+use server::bootstrap::{BootstrapError, ClusterSpec, DiscoveryFailure};
+use server::certificates::{TlsSide, listener_tls_info};
+use server::listeners::MemberListeners;
+use server::{bootstrap, data_dir, listeners, mlock, startup_log, version};
 
-use crate::bootstrap::{BootstrapError, ClusterSpec, DiscoveryFailure};
-use crate::certificates::{TlsSide, listener_tls_info};
-use crate::listeners::MemberListeners;
 use crate::signals::{Termination, exit_by_signal};
-use crate::{
-    bootstrap, check_config, data_dir, gateway, grpc_proxy, listeners, mlock, run_member,
-    startup_log, version,
-};
+use crate::{check_config, gateway, grpc_proxy, run_member};
 
 /// The reason why a member has stopped.
 #[derive(Debug)]

@@ -9,12 +9,12 @@ use env::{RealClock, RealDisk};
 use logging::{LogLine, Logger};
 use net::{LocalAddress, Url};
 use node::{Bootstrap, Environment, Fatal, Running};
+use server::audit_log;
+use server::listeners::{MemberListeners, url_strings};
+use server::span_exporter;
 
-use crate::audit_log;
-use crate::listeners::{MemberListeners, url_strings};
 use crate::run::ExitReason;
 use crate::signals::Signals;
-use crate::span_exporter;
 use crate::systemd;
 
 /// Longest time for calls in progress to finish when the member stops, in addition to two election

@@ -16,12 +16,13 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 27] = [
-    row(7, "bench", &[]),
-    row(7, "e2e", &[]),
-    row(7, "oracle", &[]),
-    row(7, "pintle", &[]),
-    row(7, "sim", &[]),
+const CRATES: [Crate; 28] = [
+    row(8, "bench", &[]),
+    row(8, "e2e", &[]),
+    row(8, "oracle", &[]),
+    row(8, "pintle", &[]),
+    row(8, "sim", &[]),
+    row(7, "server", &[]),
     // It works on files only through `utl`.
     row(6, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
     // It sends requests to members through `client`.
@@ -55,7 +56,7 @@ const CRATES: [Crate; 27] = [
 const TEST_SUPPORT: &str = "testkit";
 
 /// The layer of the binaries. Crates of lower layers must not use them, not even in tests.
-const BINARY_LAYER: u8 = 7;
+const BINARY_LAYER: u8 = 8;
 
 /// The lowest layer that may use sockets and async tasks.
 const ASYNC_LAYER: u8 = 4;

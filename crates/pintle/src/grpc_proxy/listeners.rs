@@ -11,8 +11,8 @@ use net::{
     Url,
 };
 use proxy::Proxy;
+use server::certificates;
 
-use crate::certificates;
 use crate::command::CommandError;
 
 /// Bound sockets. Connections wait in the backlog until the listeners are opened.

@@ -14,11 +14,11 @@ use crate::certificates::{self, TlsSide};
 
 /// Bound sockets. Connections wait in the backlog until they are served.
 #[derive(Debug)]
-pub(crate) struct MemberListeners {
+pub struct MemberListeners {
     peer: Vec<(BoundSocket, Security)>,
     client: Vec<ClientListener>,
     /// TLS settings of the peer listeners, also used to dial other members.
-    pub(crate) peer_tls: TlsInfo,
+    pub peer_tls: TlsInfo,
     client_tls: TlsInfo,
 }
 
@@ -33,10 +33,7 @@ struct ClientListener {
 impl MemberListeners {
     /// Binds the addresses for members and clients. It comes first, so that a second process with
     /// the same addresses fails before it touches any data.
-    pub(crate) fn bind(
-        config: &MemberConfig,
-        logger: &Logger,
-    ) -> Result<MemberListeners, anyhow::Error> {
+    pub fn bind(config: &MemberConfig, logger: &Logger) -> Result<MemberListeners, anyhow::Error> {
         let listen = &config.listen;
         let urls = url_strings(&listen.peer);
         logger.info("configuring peer listeners").list("listen-peer-urls", urls).send();
@@ -54,7 +51,7 @@ impl MemberListeners {
 
     /// Serves members and metrics, which does not require a ready member. Returns the addresses of
     /// the peer listeners.
-    pub(crate) fn serve_peers_and_metrics(
+    pub fn serve_peers_and_metrics(
         &mut self,
         config: &MemberConfig,
         logger: &Logger,
@@ -83,11 +80,7 @@ impl MemberListeners {
     }
 
     /// Serves clients. Each listener has its own connection limit, as in etcd.
-    pub(crate) fn serve_clients(
-        &mut self,
-        logger: &Logger,
-        server: &Server,
-    ) -> Result<(), anyhow::Error> {
+    pub fn serve_clients(&mut self, logger: &Logger, server: &Server) -> Result<(), anyhow::Error> {
         for ClientListener { socket, security, kind, traffic } in self.client.drain(..) {
             let (plain, secure) = match &security {
                 Security::Plain => (true, false),
@@ -111,7 +104,7 @@ impl MemberListeners {
     }
 }
 
-pub(crate) fn bind_peers(
+pub fn bind_peers(
     listen: &Listen,
     logger: &Logger,
     info: &TlsInfo,
@@ -165,7 +158,7 @@ fn server_tls(
 }
 
 /// Checks that the configured certificates can be loaded, as far as a listener uses them.
-pub(crate) fn check_certificates(config: &MemberConfig) -> Result<(), net::TlsError> {
+pub fn check_certificates(config: &MemberConfig) -> Result<(), net::TlsError> {
     let (listen, tls) = (&config.listen, &config.tls);
     if !tls.peer.is_empty() {
         server_tls(&listen.peer, &tls.peer, Endpoint::Peer)?;
@@ -193,6 +186,6 @@ fn combine_security(one: &Security, other: Security) -> Security {
     }
 }
 
-pub(crate) fn url_strings(urls: &[Url]) -> Vec<&str> {
+pub fn url_strings(urls: &[Url]) -> Vec<&str> {
     urls.iter().map(Url::as_str).collect()
 }

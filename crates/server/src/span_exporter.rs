@@ -40,7 +40,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The export thread. Dropping it sends the remaining spans within [`SHUTDOWN_TIMEOUT`] and stops
 /// it.
 #[derive(Debug)]
-pub(crate) struct SpanExporter {
+pub struct SpanExporter {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -57,7 +57,7 @@ impl Drop for SpanExporter {
 
 /// Starts the export if distributed tracing is enabled. Fails if the collector's address is
 /// invalid.
-pub(crate) fn start(
+pub fn start(
     config: &MemberConfig,
     logger: &Logger,
     services: &Services,

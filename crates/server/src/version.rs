@@ -3,20 +3,20 @@
 use std::ffi::OsString;
 
 /// The compatible etcd version. Clients and tests parse it.
-pub(crate) const ETCD: &str = "3.7.1";
+pub const ETCD: &str = "3.7.1";
 /// The version of pintle.
-pub(crate) const PINTLE: &str = env!("CARGO_PKG_VERSION");
+pub const PINTLE: &str = env!("CARGO_PKG_VERSION");
 /// The commit of the build, if the build was given one.
-pub(crate) const GIT_SHA: &str = match option_env!("PINTLE_GIT_SHA") {
+pub const GIT_SHA: &str = match option_env!("PINTLE_GIT_SHA") {
     Some(sha) => sha,
     None => "Not provided",
 };
 /// The value of "Go Version": programs that read `--version` expect that line.
-pub(crate) const TOOLCHAIN: &str = "none (pintle is written in Rust)";
+pub const TOOLCHAIN: &str = "none (pintle is written in Rust)";
 /// The operating system's name in Go.
-pub(crate) const OS: &str = std::env::consts::OS;
+pub const OS: &str = std::env::consts::OS;
 /// The processor architecture's name in Go.
-pub(crate) const ARCH: &str = go_arch(std::env::consts::ARCH);
+pub const ARCH: &str = go_arch(std::env::consts::ARCH);
 
 const fn go_arch(arch: &'static str) -> &'static str {
     match arch.as_bytes() {
@@ -29,7 +29,7 @@ const fn go_arch(arch: &'static str) -> &'static str {
 }
 
 /// Returns whether etcd supports this architecture, or the user has allowed it.
-pub(crate) fn is_supported_arch(arch: &str, variables: &[(OsString, OsString)]) -> bool {
+pub fn is_supported_arch(arch: &str, variables: &[(OsString, OsString)]) -> bool {
     let unsupported_arch =
         |(name, value): &(OsString, OsString)| name == "ETCD_UNSUPPORTED_ARCH" && value == arch;
     matches!(arch, "amd64" | "arm64" | "ppc64le" | "s390x")
@@ -37,7 +37,7 @@ pub(crate) fn is_supported_arch(arch: &str, variables: &[(OsString, OsString)]) 
 }
 
 /// Returns the output of `--version`: etcd's four lines and one with pintle's version.
-pub(crate) fn text() -> String {
+pub fn text() -> String {
     format!(
         "etcd Version: {ETCD}\nGit SHA: {GIT_SHA}\nGo Version: {TOOLCHAIN}\n\
          Go OS/Arch: {OS}/{ARCH}\npintle Version: {PINTLE}\n"

@@ -7,7 +7,7 @@ use net::{SelfSignedCertificate, TlsInfo, Url};
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TlsSide {
+pub enum TlsSide {
     Peer,
     Client,
 }
@@ -23,7 +23,7 @@ impl TlsSide {
 
 /// Returns the TLS settings of the listeners for one side. Generates a certificate if auto TLS is
 /// on and none is configured.
-pub(crate) fn listener_tls_info(
+pub fn listener_tls_info(
     config: &MemberConfig,
     logger: &Logger,
     side: TlsSide,
@@ -92,7 +92,7 @@ fn generate(
 }
 
 /// Logs a certificate that has just been generated.
-pub(crate) fn log_generated(
+pub fn log_generated(
     logger: &Logger,
     generated: &SelfSignedCertificate,
 ) -> Result<(), anyhow::Error> {
@@ -112,18 +112,13 @@ pub(crate) fn log_generated(
 }
 
 /// Logs the TLS files in one line.
-pub(crate) fn log_tls_info(logger: &Logger, message: &str, info: &TlsInfo) {
+pub fn log_tls_info(logger: &Logger, message: &str, info: &TlsInfo) {
     let line = logger.info(message).text("tls-info", info.to_string());
     line.list("cipher-suites", &info.cipher_suites).send();
 }
 
 /// Warns of a URL without TLS although certificates or client authentication are configured.
-pub(crate) fn warn_of_unused_tls_options(
-    logger: &Logger,
-    url: &Url,
-    info: &TlsInfo,
-    side: TlsSide,
-) {
+pub fn warn_of_unused_tls_options(logger: &Logger, url: &Url, info: &TlsInfo, side: TlsSide) {
     let unused = match side {
         TlsSide::Peer => url.scheme() == net::Scheme::Http,
         TlsSide::Client => !url.scheme().is_secure(),

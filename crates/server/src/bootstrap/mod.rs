@@ -29,7 +29,7 @@ use node::{Bootstrap, Member};
 use peer::Dialer;
 
 use discovery::DiscoveryClient;
-pub(crate) use empty_members::check_empty_members;
+pub use empty_members::check_empty_members;
 use v2_discovery::V2DiscoveryClient;
 
 /// Timeout for asking the other members whether this one has been bootstrapped before. It is short
@@ -38,15 +38,15 @@ const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The initial members of the cluster, read from flags, DNS or this member's own URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClusterSpec {
-    pub(crate) members: InitialCluster,
+pub struct ClusterSpec {
+    pub members: InitialCluster,
     /// Part of the hash that gives cluster and member ids.
-    pub(crate) token: String,
+    pub token: String,
 }
 
 /// The reason why a member cannot bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum BootstrapError {
+pub enum BootstrapError {
     /// The options are inconsistent, or the cluster does not accept this member.
     #[error("{0}")]
     Refused(String),
@@ -57,7 +57,7 @@ pub(crate) enum BootstrapError {
 
 /// The reason why a discovery service did not give a list of members.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DiscoveryFailure {
+pub enum DiscoveryFailure {
     /// The member is registered already, probably because it has lost its data directory.
     #[error("discovery: found duplicate id")]
     DuplicateId,
@@ -82,16 +82,16 @@ impl From<String> for BootstrapError {
 }
 
 /// Bootstraps a member that has no WAL.
-pub(crate) struct Bootstrapper<'a, L> {
-    pub(crate) config: &'a MemberConfig,
-    pub(crate) logger: &'a Logger,
-    pub(crate) lookup: &'a L,
-    pub(crate) dialer: &'a Dialer,
+pub struct Bootstrapper<'a, L> {
+    pub config: &'a MemberConfig,
+    pub logger: &'a Logger,
+    pub lookup: &'a L,
+    pub dialer: &'a Dialer,
 }
 
 /// Returns the bootstrap of a member that has a WAL. The WAL takes precedence; the flags are used
 /// only if its very first write was incomplete.
-pub(crate) fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
+pub fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
     if config.bootstrap.uses_discovery_service() {
         let message = "discovery token is ignored since cluster already initialized; valid logs \
                        are found";
@@ -104,10 +104,7 @@ pub(crate) fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstr
 }
 
 /// Returns the initial members for a member without a WAL.
-pub(crate) fn resolve_cluster(
-    config: &MemberConfig,
-    logger: &Logger,
-) -> anyhow::Result<ClusterSpec> {
+pub fn resolve_cluster(config: &MemberConfig, logger: &Logger) -> anyhow::Result<ClusterSpec> {
     // This step connects to no member.
     let dialer = &Dialer::default();
     let bootstrapper = Bootstrapper { config, logger, lookup: &SystemDns, dialer };
@@ -117,7 +114,7 @@ pub(crate) fn resolve_cluster(
 }
 
 /// Bootstraps a member without a WAL.
-pub(crate) fn without_wal(
+pub fn without_wal(
     config: &MemberConfig,
     logger: &Logger,
     dialer: &Dialer,
@@ -151,10 +148,7 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
     }
 
     /// Forms or joins the cluster of these initial members.
-    pub(crate) async fn bootstrap(
-        &self,
-        cluster: &ClusterSpec,
-    ) -> Result<Bootstrap, BootstrapError> {
+    pub async fn bootstrap(&self, cluster: &ClusterSpec) -> Result<Bootstrap, BootstrapError> {
         match self.config.bootstrap.state {
             ClusterState::New => self.new_cluster(cluster).await,
             ClusterState::Existing => Ok(self.join_cluster(&cluster.members).await?),

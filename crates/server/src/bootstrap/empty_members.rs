@@ -19,7 +19,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Asks the other initial members whether they are empty, and tells them that this one is.
-pub(crate) fn check_empty_members(
+pub fn check_empty_members(
     name: &str,
     cluster: &InitialCluster,
     sockets: Vec<(BoundSocket, Security)>,

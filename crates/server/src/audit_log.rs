@@ -21,7 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The thread that writes the audit log. Dropping it writes all queued lines and stops the thread.
 #[derive(Debug)]
-pub(crate) struct AuditLogWriter {
+pub struct AuditLogWriter {
     stopping: Arc<AtomicBool>,
     /// Disconnected when the thread has ended.
     ended: Receiver<()>,
@@ -38,10 +38,7 @@ impl Drop for AuditLogWriter {
 }
 
 /// Opens the audit log if `--experimental-audit-log` is set. Fails if the file cannot be written.
-pub(crate) fn start(
-    config: &MemberConfig,
-    services: &Services,
-) -> anyhow::Result<Option<AuditLogWriter>> {
+pub fn start(config: &MemberConfig, services: &Services) -> anyhow::Result<Option<AuditLogWriter>> {
     let Some(log_config) = &config.extensions.audit_log else { return Ok(None) };
     let clock = Arc::new(RealClock::new());
     let mut file = RotatingFile::new(&log_config.path, log_config.rotation.clone(), clock);

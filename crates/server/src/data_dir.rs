@@ -9,7 +9,7 @@ use logging::{Level, Logger};
 
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DataDirKind {
+pub enum DataDirKind {
     /// Files of a member.
     Member,
     /// No member's files, or no directory.
@@ -17,7 +17,7 @@ pub(crate) enum DataDirKind {
 }
 
 impl DataDirKind {
-    pub(crate) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             DataDirKind::Member => "member",
             DataDirKind::Empty => "empty",
@@ -27,10 +27,10 @@ impl DataDirKind {
 
 /// The data directory cannot be used; the reason has been logged.
 #[derive(Debug)]
-pub(crate) struct Unusable;
+pub struct Unusable;
 
 /// Determines what the data directory contains, and warns of unexpected files.
-pub(crate) fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Unusable> {
+pub fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Unusable> {
     let shown = directory.display().to_string();
     let names = match file_names(directory) {
         Ok(names) => names,
