@@ -131,6 +131,9 @@ pub struct BootstrapConfig {
     pub token: String,
     /// Start a new cluster with this member and its existing data; requires a WAL.
     pub force_new_cluster: bool,
+    /// The other initial members are known to have no data, and need not be asked. No option sets
+    /// this.
+    pub others_are_empty: bool,
     /// Set by `--discovery-srv`.
     pub srv: Option<SrvConfig>,
     pub discovery: DiscoveryConfig,
@@ -465,6 +468,7 @@ fn bootstrap(settings: &Settings, name: &str, urls: &[Url]) -> BootstrapConfig {
         state,
         token: settings.text("initial-cluster-token"),
         force_new_cluster: settings.flag("force-new-cluster"),
+        others_are_empty: false,
         srv: srv(settings),
         discovery: discovery(settings),
         v2_discovery: v2_discovery(settings),

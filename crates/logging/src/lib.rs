@@ -48,6 +48,8 @@ const PANIC_EXIT_CODE: i32 = 2;
 pub struct Logger {
     clock: Arc<dyn Clock>,
     sink: Arc<RwLock<Sink>>,
+    /// Lines become events of `tracing` instead of going to the sink.
+    emits_events: bool,
 }
 
 #[derive(Debug)]
@@ -72,6 +74,14 @@ impl Logger {
         )
     }
 
+    /// Returns a logger whose lines go to the `tracing` subscriber of another program. It must not
+    /// be installed.
+    pub fn to_tracing() -> Logger {
+        let (clock, zone) = (Arc::new(env::RealClock::new()), jiff::tz::TimeZone::UTC);
+        let logger = Logger::new(clock, Level::Debug, Format::Json, Outputs::stderr(), zone);
+        Logger { emits_events: true, ..logger }
+    }
+
     fn new(
         clock: Arc<dyn Clock>,
         level: Level,
@@ -80,7 +90,7 @@ impl Logger {
         zone: jiff::tz::TimeZone,
     ) -> Logger {
         let sink = Sink { level, format, zone, sampler: Sampler::new(), outputs };
-        Logger { clock, sink: Arc::new(RwLock::new(sink)) }
+        Logger { clock, sink: Arc::new(RwLock::new(sink)), emits_events: false }
     }
 
     /// Returns a logger for tests. It writes JSON of all levels into memory, at the Unix epoch.
@@ -156,6 +166,9 @@ impl Logger {
     }
 
     fn write(&self, level: Level, logger: Option<&str>, caller: &str, message: &str, fields: &str) {
+        if self.emits_events {
+            return emit_event(level, message, fields);
+        }
         let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
         let unix = self.clock.unix();
         if level < sink.level || !sink.sampler.allows(level, message, unix) {
@@ -163,6 +176,17 @@ impl Logger {
         }
         let header = LineHeader { level, unix, logger, caller, message };
         sink.outputs.write(line::render(sink.format, &header, &sink.zone, fields).as_bytes());
+    }
+}
+
+/// Emits a line as an event. Its fields become one JSON object, since `tracing` needs fixed names.
+fn emit_event(level: Level, message: &str, fields: &str) {
+    let fields = format_args!("{{{fields}}}");
+    match level {
+        Level::Debug => tracing::debug!(target: "server", %fields, "{message}"),
+        Level::Info => tracing::info!(target: "server", %fields, "{message}"),
+        Level::Warn => tracing::warn!(target: "server", %fields, "{message}"),
+        _ => tracing::error!(target: "server", %fields, "{message}"),
     }
 }
 

@@ -128,6 +128,12 @@ impl BoundSocket {
         }
     }
 
+    /// Returns the URL with which the socket was bound, with the actual port.
+    pub fn bound_url(&self, url: &Url) -> io::Result<Url> {
+        let StdListener::Tcp(socket) = &self.0 else { return Ok(url.clone()) };
+        Ok(url.with_port_instead_of_0(&socket.local_addr()?.port().to_string()))
+    }
+
     /// Starts to serve the socket on the current tokio runtime.
     pub fn listen(self, limit: ConnectionLimit) -> io::Result<Listener> {
         let socket = match self.0 {

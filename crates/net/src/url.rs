@@ -110,6 +110,14 @@ impl Url {
         Url::parse(&format!("{}://{}", self.scheme, host_port(host, port)))
     }
 
+    /// Returns the URL with this port if it has TCP port 0, which stands for any free one.
+    pub fn with_port_instead_of_0(&self, port: &str) -> Url {
+        match self.with_host_port(self.hostname(), port) {
+            Ok(url) if self.port() == "0" && !self.scheme.is_unix() => url,
+            _ => self.clone(),
+        }
+    }
+
     /// Returns the scheme.
     pub fn scheme(&self) -> Scheme {
         self.scheme

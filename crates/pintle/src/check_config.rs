@@ -8,9 +8,9 @@ use config::check::check;
 use config::log_options;
 use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
-use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, ValueKind};
+use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
-use server::listeners;
+use server::program::check_certificates;
 
 use crate::run::print;
 
@@ -130,7 +130,7 @@ pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
     let errors = [
         config.listen.check(&config.tls).err(),
         config.auth.token_options().err().map(|error| error.to_string()),
-        listeners::check_certificates(&config).err().map(|error| error.to_string()),
+        check_certificates(&config).err().map(|error| error.to_string()),
     ];
     errors.into_iter().flatten().map(Finding::new).collect()
 }
@@ -159,7 +159,7 @@ fn effective_value(settings: &Settings, name: &str) -> String {
         "data-dir" => Some(config::data_dir(settings).display().to_string()),
         "initial-cluster" => config().map(|config| config.bootstrap.initial_cluster),
         "advertise-client-urls" => {
-            config().map(|config| listeners::url_strings(&config.advertise.client).join(","))
+            config().map(|config| Value::Urls(config.advertise.client).to_string())
         }
         "discovery-password" if settings.is_set(name) => Some("***".to_owned()),
         _ => None,

@@ -1,30 +1,20 @@
-//! The server program: options, config file, logging, signals and startup.
+//! The program: a member with etcd's command line, log and exit codes, and all other commands.
 //!
-//! Installed as `pintle` or as `etcd`, it accepts the options and environment variables of etcd
-//! 3.7.1, logs the same lines and has the same exit codes.
+//! It adds to `server` what belongs to a process: the environment, the logger, the allocator,
+//! signals and systemd's notification.
 //!
-//! ```text
-//!  command line, environment, config file --options--> Settings --config--> MemberConfig
-//!  MemberConfig --bootstrap--> Bootstrap --run_member--> a running member
-//! ```
+//! Invariant: every failed start has a log line and an exit code that users of etcd know.
 //!
-//! Invariants: all options are in one table; an option that cannot take effect stops the start;
-//! every failed start has a log line and an exit code that users of etcd know.
-//!
-//! This crate only configures and connects the crates below it.
-//!
-//! Files in reading order: `main`, `run`, `options/`, `option_sources`, `config/`, `check_config`,
-//! `logging/`, `data_dir`, `mlock`, `certificates`, `listeners`, `bootstrap/`, `run_member`,
-//! `audit_log`, `span_exporter`, `systemd`, `signals`, `version`, `command/`, `gateway/`,
-//! `grpc_proxy/`, `programs`.
+//! Files in reading order: `main`, `programs`, `run`, `member`, `signals`, `systemd`,
+//! `check_config`, `command/`, `gateway/`, `grpc_proxy/`.
 
 mod check_config;
 mod command;
 mod gateway;
 mod grpc_proxy;
+mod member;
 mod programs;
 mod run;
-mod run_member;
 mod signals;
 mod systemd;
 

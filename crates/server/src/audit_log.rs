@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -21,10 +22,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The thread that writes the audit log. Dropping it writes all queued lines and stops the thread.
 #[derive(Debug)]
-pub struct AuditLogWriter {
+pub(crate) struct AuditLogWriter {
     stopping: Arc<AtomicBool>,
     /// Disconnected when the thread has ended.
     ended: Receiver<()>,
+    thread: Option<JoinHandle<()>>,
     stop_timeout: Duration,
 }
 
@@ -33,12 +35,18 @@ impl Drop for AuditLogWriter {
         self.stopping.store(true, Ordering::Release);
         if self.ended.recv_timeout(self.stop_timeout) == Err(RecvTimeoutError::Timeout) {
             tracing::error!("the audit log's disk does not respond; the last lines are lost");
+        } else {
+            // The panic hook has reported any panic.
+            let _ = self.thread.take().map(JoinHandle::join);
         }
     }
 }
 
 /// Opens the audit log if `--experimental-audit-log` is set. Fails if the file cannot be written.
-pub fn start(config: &MemberConfig, services: &Services) -> anyhow::Result<Option<AuditLogWriter>> {
+pub(crate) fn start(
+    config: &MemberConfig,
+    services: &Services,
+) -> anyhow::Result<Option<AuditLogWriter>> {
     let Some(log_config) = &config.extensions.audit_log else { return Ok(None) };
     let clock = Arc::new(RealClock::new());
     let mut file = RotatingFile::new(&log_config.path, log_config.rotation.clone(), clock);
@@ -57,11 +65,11 @@ impl AuditLogWriter {
         let stopping = Arc::new(AtomicBool::new(false));
         let thread_stopping = Arc::clone(&stopping);
         let (running, ended) = channel();
-        std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
+        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             write(append, &lines, &thread_stopping);
             drop(running);
         })?;
-        Ok(AuditLogWriter { stopping, ended, stop_timeout: STOP_TIMEOUT })
+        Ok(AuditLogWriter { stopping, ended, thread: Some(thread), stop_timeout: STOP_TIMEOUT })
     }
 }
 

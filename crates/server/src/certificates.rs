@@ -7,7 +7,7 @@ use net::{SelfSignedCertificate, TlsInfo, Url};
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TlsSide {
+pub(crate) enum TlsSide {
     Peer,
     Client,
 }
@@ -23,7 +23,7 @@ impl TlsSide {
 
 /// Returns the TLS settings of the listeners for one side. Generates a certificate if auto TLS is
 /// on and none is configured.
-pub fn listener_tls_info(
+pub(crate) fn listener_tls_info(
     config: &MemberConfig,
     logger: &Logger,
     side: TlsSide,
@@ -112,13 +112,18 @@ pub fn log_generated(
 }
 
 /// Logs the TLS files in one line.
-pub fn log_tls_info(logger: &Logger, message: &str, info: &TlsInfo) {
+pub(crate) fn log_tls_info(logger: &Logger, message: &str, info: &TlsInfo) {
     let line = logger.info(message).text("tls-info", info.to_string());
     line.list("cipher-suites", &info.cipher_suites).send();
 }
 
 /// Warns of a URL without TLS although certificates or client authentication are configured.
-pub fn warn_of_unused_tls_options(logger: &Logger, url: &Url, info: &TlsInfo, side: TlsSide) {
+pub(crate) fn warn_of_unused_tls_options(
+    logger: &Logger,
+    url: &Url,
+    info: &TlsInfo,
+    side: TlsSide,
+) {
     let unused = match side {
         TlsSide::Peer => url.scheme() == net::Scheme::Http,
         TlsSide::Client => !url.scheme().is_secure(),

@@ -7,9 +7,11 @@ use std::path::Path;
 use cli::{os_error_text, quoted};
 use logging::{Level, Logger};
 
+use crate::Error;
+
 /// The contents of a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DataDirKind {
+pub(crate) enum DataDirKind {
     /// Files of a member.
     Member,
     /// No member's files, or no directory.
@@ -17,7 +19,7 @@ pub enum DataDirKind {
 }
 
 impl DataDirKind {
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             DataDirKind::Member => "member",
             DataDirKind::Empty => "empty",
@@ -25,12 +27,8 @@ impl DataDirKind {
     }
 }
 
-/// The data directory cannot be used; the reason has been logged.
-#[derive(Debug)]
-pub struct Unusable;
-
-/// Determines what the data directory contains, and warns of unexpected files.
-pub fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Unusable> {
+/// Determines what the data directory contains, and warns of unexpected files. Logs its error.
+pub(crate) fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Error> {
     let shown = directory.display().to_string();
     let names = match file_names(directory) {
         Ok(names) => names,
@@ -38,8 +36,8 @@ pub fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Unusab
         Err(error) => {
             let line = logger.line(Level::Fatal, "failed to list data directory");
             let error = format!("open {shown}: {}", os_error_text(&error));
-            line.text("dir", shown).error(error).send();
-            return Err(Unusable);
+            line.text("dir", shown).error(&error).send();
+            return Err(Error::Storage(error));
         }
     };
     warn_if_open(logger, directory);
@@ -59,12 +57,12 @@ pub fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind, Unusab
         (true, true) => {
             let message = "invalid datadir; both member and proxy directories exist";
             logger.line(Level::Fatal, message).send();
-            Err(Unusable)
+            Err(Error::Storage(format!("{shown}: {message}")))
         }
         (false, true) => {
             let message = "v2 http proxy has already been deprecated in 3.6";
             logger.line(Level::Fatal, message).text("dir-type", "proxy").send();
-            Err(Unusable)
+            Err(Error::Storage(format!("{shown}: {message}")))
         }
         (true, false) => Ok(DataDirKind::Member),
         (false, false) => Ok(DataDirKind::Empty),

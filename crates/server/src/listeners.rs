@@ -6,19 +6,22 @@ use api::{ListenerKind, Server};
 use config::{Listen, MemberConfig};
 use logging::{Level, Logger};
 use net::{
-    BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, TlsInfo, Url,
-    descriptor_limit,
+    BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, SocketOptions,
+    TlsInfo, Url, descriptor_limit,
 };
 
 use crate::certificates::{self, TlsSide};
 
 /// Bound sockets. Connections wait in the backlog until they are served.
 #[derive(Debug)]
-pub struct MemberListeners {
+pub(crate) struct MemberListeners {
     peer: Vec<(BoundSocket, Security)>,
     client: Vec<ClientListener>,
+    metrics: Vec<(BoundSocket, Security)>,
+    /// The URLs of the options, with the actual ports.
+    pub(crate) urls: Listen,
     /// TLS settings of the peer listeners, also used to dial other members.
-    pub peer_tls: TlsInfo,
+    pub(crate) peer_tls: TlsInfo,
     client_tls: TlsInfo,
 }
 
@@ -31,38 +34,38 @@ struct ClientListener {
 }
 
 impl MemberListeners {
-    /// Binds the addresses for members and clients. It comes first, so that a second process with
-    /// the same addresses fails before it touches any data.
-    pub fn bind(config: &MemberConfig, logger: &Logger) -> Result<MemberListeners, anyhow::Error> {
-        let listen = &config.listen;
+    /// Binds all addresses. It comes first, so that a second process with the same addresses
+    /// fails before it touches any data.
+    pub(crate) fn bind(
+        config: &MemberConfig,
+        logger: &Logger,
+    ) -> Result<MemberListeners, anyhow::Error> {
+        let mut listen = config.listen.clone();
         let urls = url_strings(&listen.peer);
         logger.info("configuring peer listeners").list("listen-peer-urls", urls).send();
         let peer_tls = certificates::listener_tls_info(config, logger, TlsSide::Peer)?;
-        let bound = bind_peers(listen, logger, &peer_tls);
+        let bound = bind_peers(&mut listen, logger, &peer_tls);
         let peer = bound.inspect_err(|error| {
             logger.line(Level::Error, "creating peer listener failed").error(error).send();
         })?;
         let urls = url_strings(&listen.client);
         logger.info("configuring client listeners").list("listen-client-urls", urls).send();
         let client_tls = certificates::listener_tls_info(config, logger, TlsSide::Client)?;
-        let client = bind_clients(listen, &client_tls)?;
-        Ok(MemberListeners { peer, client, peer_tls, client_tls })
+        let client = bind_clients(&mut listen, &client_tls)?;
+        let metrics = bind_metrics(&mut listen, &client_tls)?;
+        Ok(MemberListeners { peer, client, metrics, urls: listen, peer_tls, client_tls })
     }
 
     /// Serves members and metrics, which does not require a ready member. Returns the addresses of
     /// the peer listeners.
-    pub fn serve_peers_and_metrics(
+    pub(crate) fn serve_peers_and_metrics(
         &mut self,
-        config: &MemberConfig,
         logger: &Logger,
         server: &Server,
         peers: &peer::Server,
     ) -> Result<Vec<LocalAddress>, anyhow::Error> {
         let unlimited = || ConnectionLimit::new(u64::MAX);
-        let tls = server_tls(&config.listen.metrics, &self.client_tls, Endpoint::Metrics)?;
-        for url in &config.listen.metrics {
-            let socket = BoundSocket::bind(url, config.listen.socket)?;
-            let security = security(url, tls.as_ref());
+        for ((socket, security), url) in self.metrics.drain(..).zip(&self.urls.metrics) {
             let address = server.open(socket, unlimited(), ListenerKind::Metrics, security)?;
             let scheme = url.scheme().as_str();
             logger.info("serving metrics").text("address", format!("{scheme}://{address}")).send();
@@ -80,7 +83,11 @@ impl MemberListeners {
     }
 
     /// Serves clients. Each listener has its own connection limit, as in etcd.
-    pub fn serve_clients(&mut self, logger: &Logger, server: &Server) -> Result<(), anyhow::Error> {
+    pub(crate) fn serve_clients(
+        &mut self,
+        logger: &Logger,
+        server: &Server,
+    ) -> Result<(), anyhow::Error> {
         for ClientListener { socket, security, kind, traffic } in self.client.drain(..) {
             let (plain, secure) = match &security {
                 Security::Plain => (true, false),
@@ -104,31 +111,47 @@ impl MemberListeners {
     }
 }
 
-pub fn bind_peers(
-    listen: &Listen,
+/// Binds a URL, and puts the actual port into it.
+fn bind(url: &mut Url, options: SocketOptions) -> Result<BoundSocket, anyhow::Error> {
+    let socket = BoundSocket::bind(url, options)?;
+    *url = socket.bound_url(url)?;
+    Ok(socket)
+}
+
+fn bind_metrics(
+    listen: &mut Listen,
+    info: &TlsInfo,
+) -> Result<Vec<(BoundSocket, Security)>, anyhow::Error> {
+    let tls = server_tls(&listen.metrics, info, Endpoint::Metrics)?;
+    let urls = listen.metrics.iter_mut();
+    urls.map(|url| Ok((bind(url, listen.socket)?, security(url, tls.as_ref())))).collect()
+}
+
+pub(crate) fn bind_peers(
+    listen: &mut Listen,
     logger: &Logger,
     info: &TlsInfo,
 ) -> Result<Vec<(BoundSocket, Security)>, anyhow::Error> {
     let tls = server_tls(&listen.peer, info, Endpoint::Peer)?;
     let mut listeners = Vec::new();
-    for url in &listen.peer {
+    for url in &mut listen.peer {
         certificates::warn_of_unused_tls_options(logger, url, info, TlsSide::Peer);
-        let socket = BoundSocket::bind(url, listen.socket)?;
+        let socket = bind(url, listen.socket)?;
         listeners.push((socket, security(url, tls.as_ref())));
     }
     Ok(listeners)
 }
 
 /// Binds the client URLs. An http and an https URL with the same address share one listener.
-fn bind_clients(listen: &Listen, info: &TlsInfo) -> Result<Vec<ClientListener>, anyhow::Error> {
+fn bind_clients(listen: &mut Listen, info: &TlsInfo) -> Result<Vec<ClientListener>, anyhow::Error> {
     let separate_http = !listen.client_http.is_empty();
     let (kind, traffic) = if separate_http {
         (ListenerKind::Grpc, "grpc")
     } else {
         (ListenerKind::Everything, "grpc+http")
     };
-    let clients = listen.client.iter().map(|url| (url, kind, traffic));
-    let http = listen.client_http.iter().map(|url| (url, ListenerKind::Http, "http"));
+    let clients = listen.client.iter_mut().map(|url| (url, kind, traffic));
+    let http = listen.client_http.iter_mut().map(|url| (url, ListenerKind::Http, "http"));
     let all: Vec<_> = clients.chain(http).collect();
     let urls: Vec<Url> = all.iter().map(|(url, ..)| (*url).clone()).collect();
     let tls = server_tls(&urls, info, Endpoint::Client)?;
@@ -142,7 +165,7 @@ fn bind_clients(listen: &Listen, info: &TlsInfo) -> Result<Vec<ClientListener>, 
             listener.security = combine_security(&listener.security, security);
             continue;
         }
-        let socket = BoundSocket::bind(url, listen.socket)?;
+        let socket = bind(url, listen.socket)?;
         listeners.push((address, ClientListener { socket, security, kind, traffic }));
     }
     Ok(listeners.into_iter().map(|(_, listener)| listener).collect())
@@ -186,6 +209,6 @@ fn combine_security(one: &Security, other: Security) -> Security {
     }
 }
 
-pub fn url_strings(urls: &[Url]) -> Vec<&str> {
+pub(crate) fn url_strings(urls: &[Url]) -> Vec<&str> {
     urls.iter().map(Url::as_str).collect()
 }

@@ -10,7 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// etcd locks its memory map of the db file. pintle has no memory map; it keeps the same data in
 /// process memory. Future memory is locked only if no limit applies: the limit counts reserved
 /// addresses, and an allocation or a thread beyond it would end the member.
-pub fn lock_memory(logger: &Logger) -> anyhow::Result<()> {
+pub(crate) fn lock_memory(logger: &Logger) -> anyhow::Result<()> {
     let maximum = getrlimit(Resource::Memlock).maximum;
     // Changing the soft limit needs no privilege. If it fails, `mlockall` reports the reason.
     let set_limit = |current| setrlimit(Resource::Memlock, Rlimit { current, maximum });

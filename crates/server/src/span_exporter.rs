@@ -40,7 +40,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The export thread. Dropping it sends the remaining spans within [`SHUTDOWN_TIMEOUT`] and stops
 /// it.
 #[derive(Debug)]
-pub struct SpanExporter {
+pub(crate) struct SpanExporter {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -49,7 +49,7 @@ impl Drop for SpanExporter {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic in any thread ends the process, so `join` cannot fail.
+            // A panic of the thread loses only spans.
             let _ = thread.join();
         }
     }
@@ -57,7 +57,7 @@ impl Drop for SpanExporter {
 
 /// Starts the export if distributed tracing is enabled. Fails if the collector's address is
 /// invalid.
-pub fn start(
+pub(crate) fn start(
     config: &MemberConfig,
     logger: &Logger,
     services: &Services,

@@ -12,7 +12,7 @@ use crate::version;
 ///
 /// `cluster` is `None` if the member already has a WAL.
 #[track_caller]
-pub fn log_settings(logger: &Logger, config: &MemberConfig, cluster: Option<&ClusterSpec>) {
+pub(crate) fn log_settings(logger: &Logger, config: &MemberConfig, cluster: Option<&ClusterSpec>) {
     let line = logger.info("starting an etcd server");
     let line = identity_fields(line, config, cluster.is_none());
     let line = raft_fields(line, config);

@@ -24,6 +24,19 @@ pub struct Warning {
     pub field: Option<(&'static str, String)>,
 }
 
+impl CheckResult {
+    /// Logs the warnings, and the ignored keys of the config file.
+    pub fn log_warnings(&self, settings: &Settings, logger: &Logger) {
+        for warning in &self.warnings {
+            warning.log(logger);
+        }
+        for key in &settings.ignored {
+            let line = logger.warn("ignored a key of the config file").text("key", &key.text);
+            key.add_details(line).send();
+        }
+    }
+}
+
 impl Warning {
     #[track_caller]
     pub fn log(&self, logger: &Logger) {

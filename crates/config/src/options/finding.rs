@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use logging::LogLine;
+
 /// An error in an option, or a setting without effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
@@ -26,6 +28,17 @@ impl Finding {
     pub fn with_advice(mut self, advice: Option<String>) -> Finding {
         self.advice = advice;
         self
+    }
+
+    /// Adds the line in the config file and the advice, if there are any.
+    pub fn add_details<'a>(&self, mut line: LogLine<'a>) -> LogLine<'a> {
+        if let Some(number) = self.line {
+            line = line.value("line", number);
+        }
+        match &self.advice {
+            Some(advice) => line.text("advice", advice),
+            None => line,
+        }
     }
 }
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 
-use cli::GoDuration;
+use cli::{GoDuration, quoted};
 use net::Url;
 
 use super::feature_gates::FeatureGates;
 use super::old_settings::OldSetting;
-use super::{Finding, OPTIONS, OptionRow, Value};
+use super::{Finding, OPTIONS, OptionRow, Value, advice, find};
 
 /// The source of an option's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +85,22 @@ impl Settings {
         let value = row.kind.read_os(given, &self.entries[at].0)?;
         self.entries[at] = (value, source);
         Ok(())
+    }
+
+    /// Sets an option as its flag would, after all sources have been read. A wrong name or value
+    /// becomes one of the problems.
+    pub fn set_by_name(&mut self, name: &str, given: &OsStr) {
+        let problem = match find(name) {
+            Some(_) if name == "config-file" => Finding::new("a config file must be read first"),
+            Some(row) => {
+                let Err(reason) = self.set(row, given, Source::Flag) else { return };
+                let text = format!("invalid value {} for {name}: {reason}", quoted(given));
+                return self.reject(row, Finding::new(text));
+            }
+            None => Finding::new(format!("unknown option {name:?}"))
+                .with_advice(advice::for_option(name, given.to_str(), Source::Flag)),
+        };
+        self.problems.push(problem);
     }
 
     /// Sets a parsed value.

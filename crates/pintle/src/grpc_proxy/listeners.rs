@@ -11,7 +11,7 @@ use net::{
     Url,
 };
 use proxy::Proxy;
-use server::certificates;
+use server::program::log_generated;
 
 use crate::command::CommandError;
 
@@ -128,6 +128,6 @@ fn generate_certificate(logger: &Logger, flags: &Flags) -> Result<TlsInfo, Comma
     let (hosts, years) = ([url.hostname().to_owned()], flags.uint("self-signed-cert-validity"));
     let generated =
         net::self_signed_certificate(&directory, &hosts, years).map_err(CommandError::stderr)?;
-    certificates::log_generated(logger, &generated).map_err(CommandError::stderr)?;
+    log_generated(logger, &generated).map_err(CommandError::stderr)?;
     Ok(generated.info)
 }

@@ -19,35 +19,33 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Asks the other initial members whether they are empty, and tells them that this one is.
-pub fn check_empty_members(
+pub(crate) async fn check_empty_members(
     name: &str,
     cluster: &InitialCluster,
     sockets: Vec<(BoundSocket, Security)>,
     dialer: &Dialer,
 ) -> anyhow::Result<()> {
-    super::runtime()?.block_on(async {
-        for (socket, security) in sockets {
-            let listener = socket.listen(ConnectionLimit::new(u64::MAX))?;
-            tokio::spawn(peer::serve_empty_member(listener, security));
-        }
-        let deadline = Instant::now() + CHECK_TIMEOUT;
-        'round: loop {
-            for (other, urls) in super::names_and_urls(cluster).filter(|(it, _)| *it != name) {
-                match cluster_info::fetch_members(dialer, &urls, CHECK_TIMEOUT).await {
-                    Ok((_, members)) => ensure!(
-                        members.iter().all(|member| member.client_urls.is_empty()),
-                        "{other} has the data of a cluster"
-                    ),
-                    Err(error) if Instant::now() >= deadline => {
-                        return Err(anyhow!("{other} may have data, but does not answer: {error}"));
-                    }
-                    Err(_) => {
-                        sleep(POLL_INTERVAL).await;
-                        continue 'round;
-                    }
+    for (socket, security) in sockets {
+        let listener = socket.listen(ConnectionLimit::new(u64::MAX))?;
+        tokio::spawn(peer::serve_empty_member(listener, security));
+    }
+    let deadline = Instant::now() + CHECK_TIMEOUT;
+    'round: loop {
+        for (other, urls) in super::names_and_urls(cluster).filter(|(it, _)| *it != name) {
+            match cluster_info::fetch_members(dialer, &urls, CHECK_TIMEOUT).await {
+                Ok((_, members)) => ensure!(
+                    members.iter().all(|member| member.client_urls.is_empty()),
+                    "{other} has the data of a cluster"
+                ),
+                Err(error) if Instant::now() >= deadline => {
+                    return Err(anyhow!("{other} may have data, but does not answer: {error}"));
+                }
+                Err(_) => {
+                    sleep(POLL_INTERVAL).await;
+                    continue 'round;
                 }
             }
-            return Ok(());
         }
-    })
+        return Ok(());
+    }
 }

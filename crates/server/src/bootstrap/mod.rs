@@ -29,7 +29,7 @@ use node::{Bootstrap, Member};
 use peer::Dialer;
 
 use discovery::DiscoveryClient;
-pub use empty_members::check_empty_members;
+pub(crate) use empty_members::check_empty_members;
 use v2_discovery::V2DiscoveryClient;
 
 /// Timeout for asking the other members whether this one has been bootstrapped before. It is short
@@ -38,15 +38,15 @@ const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The initial members of the cluster, read from flags, DNS or this member's own URLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterSpec {
-    pub members: InitialCluster,
+pub(crate) struct ClusterSpec {
+    pub(crate) members: InitialCluster,
     /// Part of the hash that gives cluster and member ids.
-    pub token: String,
+    pub(crate) token: String,
 }
 
 /// The reason why a member cannot bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BootstrapError {
+pub(crate) enum BootstrapError {
     /// The options are inconsistent, or the cluster does not accept this member.
     #[error("{0}")]
     Refused(String),
@@ -57,7 +57,7 @@ pub enum BootstrapError {
 
 /// The reason why a discovery service did not give a list of members.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DiscoveryFailure {
+pub(crate) enum DiscoveryFailure {
     /// The member is registered already, probably because it has lost its data directory.
     #[error("discovery: found duplicate id")]
     DuplicateId,
@@ -82,16 +82,16 @@ impl From<String> for BootstrapError {
 }
 
 /// Bootstraps a member that has no WAL.
-pub struct Bootstrapper<'a, L> {
-    pub config: &'a MemberConfig,
-    pub logger: &'a Logger,
-    pub lookup: &'a L,
-    pub dialer: &'a Dialer,
+pub(crate) struct Bootstrapper<'a, L> {
+    pub(crate) config: &'a MemberConfig,
+    pub(crate) logger: &'a Logger,
+    pub(crate) lookup: &'a L,
+    pub(crate) dialer: &'a Dialer,
 }
 
 /// Returns the bootstrap of a member that has a WAL. The WAL takes precedence; the flags are used
 /// only if its very first write was incomplete.
-pub fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
+pub(crate) fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
     if config.bootstrap.uses_discovery_service() {
         let message = "discovery token is ignored since cluster already initialized; valid logs \
                        are found";
@@ -104,29 +104,27 @@ pub fn with_wal(config: &MemberConfig, logger: &Logger) -> Option<Bootstrap> {
 }
 
 /// Returns the initial members for a member without a WAL.
-pub fn resolve_cluster(config: &MemberConfig, logger: &Logger) -> anyhow::Result<ClusterSpec> {
+pub(crate) async fn resolve_cluster(
+    config: &MemberConfig,
+    logger: &Logger,
+) -> anyhow::Result<ClusterSpec> {
     // This step connects to no member.
     let dialer = &Dialer::default();
     let bootstrapper = Bootstrapper { config, logger, lookup: &SystemDns, dialer };
-    let cluster = runtime()?.block_on(bootstrapper.resolve_cluster());
+    let cluster = bootstrapper.resolve_cluster().await;
     cluster
         .map_err(|error| anyhow::Error::msg(format!("error setting up initial cluster: {error}")))
 }
 
 /// Bootstraps a member without a WAL.
-pub fn without_wal(
+pub(crate) async fn without_wal(
     config: &MemberConfig,
     logger: &Logger,
     dialer: &Dialer,
     cluster: &ClusterSpec,
 ) -> anyhow::Result<Bootstrap> {
     let bootstrapper = Bootstrapper { config, logger, lookup: &SystemDns, dialer };
-    Ok(runtime()?.block_on(bootstrapper.bootstrap(cluster))?)
-}
-
-/// Returns a runtime for the requests made before the member exists.
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
+    Ok(bootstrapper.bootstrap(cluster).await?)
 }
 
 impl<L: DnsLookup> Bootstrapper<'_, L> {
@@ -148,7 +146,10 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
     }
 
     /// Forms or joins the cluster of these initial members.
-    pub async fn bootstrap(&self, cluster: &ClusterSpec) -> Result<Bootstrap, BootstrapError> {
+    pub(crate) async fn bootstrap(
+        &self,
+        cluster: &ClusterSpec,
+    ) -> Result<Bootstrap, BootstrapError> {
         match self.config.bootstrap.state {
             ClusterState::New => self.new_cluster(cluster).await,
             ClusterState::Existing => Ok(self.join_cluster(&cluster.members).await?),
@@ -166,8 +167,9 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
             return Err(verify::name_not_in_cluster(&self.config.name).into());
         };
         let urls = remote_cluster::peer_urls_of_others(members, &self.config.name);
-        if let Ok(remote) =
-            remote_cluster::fetch(self.dialer, &urls, NEW_CLUSTER_TIMEOUT, None).await
+        if !self.config.bootstrap.others_are_empty
+            && let Ok(remote) =
+                remote_cluster::fetch(self.dialer, &urls, NEW_CLUSTER_TIMEOUT, None).await
             && remote
                 .members
                 .iter()

@@ -1,0 +1,48 @@
+//! Runs a member as a service: with signals, systemd's notification and exit codes.
+
+use std::io;
+use std::process::ExitCode;
+
+use config::options::Settings;
+use logging::{Level, Logger};
+use server::{Member, StopReason, program};
+
+use crate::signals::{Signals, exit_by_signal};
+use crate::systemd;
+
+/// Runs a member until it stops. The member logs its failures.
+pub(crate) fn run(logger: &Logger, settings: Settings) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+    runtime.and_then(|runtime| runtime.block_on(supervise(logger, settings))).unwrap_or_else(
+        |error| {
+            logger.line(Level::Fatal, "failed to listen for signals").error(error).send();
+            ExitCode::FAILURE
+        },
+    )
+}
+
+async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> {
+    let mut signals = Signals::listen()?;
+    let Ok(member) = program::start(settings, logger) else { return Ok(ExitCode::FAILURE) };
+    let reason = tokio::select! {
+        biased;
+        reason = notify_and_wait(logger, &member) => reason,
+        signal = signals.wait(logger) => {
+            if program::is_opening(&member) {
+                exit_by_signal(signal);
+            }
+            match member.stop().await {
+                StopReason::Requested => exit_by_signal(signal),
+                reason => reason,
+            }
+        }
+    };
+    Ok(if reason == StopReason::Removed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn notify_and_wait(logger: &Logger, member: &Member) -> StopReason {
+    if member.ready().await.is_ok() {
+        systemd::notify_ready(logger);
+    }
+    member.stopped().await
+}

@@ -1,0 +1,107 @@
+//! Converts the configuration to the options of `node` and `api`.
+
+use std::time::Duration;
+
+use api::Access;
+use config::MemberConfig;
+use net::Url;
+use node::Bootstrap;
+
+pub(crate) fn limits(config: &MemberConfig) -> api::Limits {
+    api::Limits {
+        request_bytes: to_usize(config.limits.max_request_bytes),
+        txn_ops: to_usize(config.limits.max_txn_ops),
+        concurrent_streams: config.limits.max_concurrent_streams,
+        watch_progress_interval: config.watch_progress_notify_interval,
+        warning_unary_duration: config.warning_unary_request_duration,
+        extensive_metrics: config.http.extensive_metrics,
+        go_metrics: config.extensions.go_metrics,
+        pprof: config.http.pprof,
+        v2: config.http.v2,
+        stop_serving_on_defrag: config.feature_gates.enabled("StopGRPCServiceOnDefrag"),
+        keepalive: config.keepalive,
+    }
+}
+
+pub(crate) fn access(config: &MemberConfig) -> Access {
+    Access {
+        hosts: config.http.host_whitelist.clone(),
+        origins: config.http.cors.clone(),
+        gateway: config.http.enable_grpc_gateway,
+    }
+}
+
+pub(crate) fn node_options(config: &MemberConfig, bootstrap: Option<Bootstrap>) -> node::Options {
+    let url_strings =
+        |urls: &[Url]| -> Vec<String> { urls.iter().map(|url| url.as_str().to_owned()).collect() };
+    node::Options {
+        name: config.name.clone(),
+        data_dir: config.data_dir.clone(),
+        wal_dir: config.wal_dir.clone(),
+        client_urls: url_strings(&config.advertise.client),
+        bootstrap,
+        force_new_cluster: config.bootstrap.force_new_cluster,
+        tick: Duration::from_millis(config.raft.heartbeat_interval_ms),
+        election_ticks: u32::try_from(config.raft.election_ticks()).unwrap_or(u32::MAX),
+        pre_vote: config.raft.pre_vote,
+        catchup_entries: config.raft.snapshot_catchup_entries,
+        strict_reconfig_check: config.raft.strict_reconfig_check,
+        snapshot_count: config.raft.snapshot_count,
+        max_snapshots: to_usize(config.raft.max_snapshots),
+        max_wals: to_usize(config.raft.max_wals),
+        quota_bytes: quota(config),
+        batch_interval: config.storage.batch_interval,
+        batch_limit: to_usize(config.storage.batch_limit),
+        request_bytes: to_usize(config.limits.max_request_bytes),
+        max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
+        auto_compaction: auto_compaction(config.compaction.auto),
+        compaction_batch: to_usize(config.compaction.batch_limit),
+        compaction_pause: config.compaction.sleep_interval,
+        corrupt_check_interval: config.checks.corrupt_check_time,
+        compact_hash_check_interval: config
+            .feature_gates
+            .enabled("CompactHashCheck")
+            .then_some(config.checks.compact_hash_check_time),
+        downgrade_check_interval: config.checks.downgrade_check_time,
+        lease_checkpoint_interval: node::Options::LEASE_CHECKPOINT_INTERVAL,
+        initial_corrupt_check: config.feature_gates.enabled("InitialCorruptCheck"),
+        initial_election_tick_advance: config.raft.initial_election_tick_advance,
+        warning_apply_duration: config.warning_apply_duration,
+        features: features(config),
+        no_fsync: config.storage.unsafe_no_fsync,
+        value_budget_bytes: to_usize(config.extensions.value_memory_bytes),
+        // Only history is read through this cache: the newest values have their own memory.
+        page_cache_bytes: to_usize(config.extensions.page_cache_bytes),
+        recent_events_bytes: to_usize(config.extensions.recent_events_bytes),
+        enable_v2: config.http.v2,
+        v2_history_len: to_usize(config.extensions.v2_history),
+        disarm_when_space: config.extensions.alarm_auto_disarm,
+        simple_token_ttl: config.auth.simple_token_ttl(),
+    }
+}
+
+fn features(config: &MemberConfig) -> Vec<node::Feature> {
+    let gates = config.feature_gates.all();
+    gates.map(|(name, stage, enabled)| node::Feature { name, stage, enabled }).collect()
+}
+
+fn quota(config: &MemberConfig) -> i64 {
+    match config.storage.quota_bytes {
+        // 0 is reported to clients as the default quota.
+        Some(config::DEFAULT_QUOTA_BYTES) => 0,
+        Some(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
+        None => -1,
+    }
+}
+
+fn auto_compaction(setting: config::AutoCompaction) -> node::AutoCompaction {
+    match setting {
+        config::AutoCompaction::Off => node::AutoCompaction::Off,
+        config::AutoCompaction::Periodic(period) => node::AutoCompaction::Periodic(period),
+        config::AutoCompaction::Revisions(count) => node::AutoCompaction::Revision(count),
+    }
+}
+
+fn to_usize(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}

@@ -1,0 +1,38 @@
+//! Entry points for the program `pintle`, which reads and logs the options itself. They are no part
+//! of the stable API.
+
+use config::MemberConfig;
+use config::options::Settings;
+use logging::Logger;
+
+pub use crate::certificates::log_generated;
+use crate::certificates::{TlsSide, listener_tls_info};
+use crate::failure_log::log_start_failure;
+pub use crate::listeners::check_certificates;
+use crate::start::{BoundMember, has_wal, peer_dialer};
+use crate::{Config, Error, Member, bootstrap, listeners};
+
+/// Starts a member with checked settings, and logs all its errors. As in etcd, an advertised port 0
+/// stays 0.
+pub fn start(settings: Settings, logger: &Logger) -> Result<Member, Error> {
+    let bound = BoundMember::new(&settings, logger.clone())?;
+    Member::spawn(Config { settings }, bound).inspect_err(|error| log_start_failure(logger, error))
+}
+
+/// Returns whether the member still looks for its cluster or reads its files, which can take long.
+/// It has nothing to hand over then.
+pub fn is_opening(member: &Member) -> bool {
+    member.is_opening()
+}
+
+/// Checks that this member and all other initial members are empty.
+pub async fn check_empty(settings: &Settings, logger: &Logger) -> anyhow::Result<()> {
+    let config = MemberConfig::new(settings, net::default_host().ok());
+    let mut config = config.map_err(anyhow::Error::msg)?;
+    anyhow::ensure!(!has_wal(&config), "this member has data");
+    let tls = listener_tls_info(&config, logger, TlsSide::Peer)?;
+    let sockets = listeners::bind_peers(&mut config.listen, logger, &tls)?;
+    let cluster = bootstrap::resolve_cluster(&config, logger).await?;
+    let dialer = peer_dialer(&config, Some(&cluster), &tls)?;
+    bootstrap::check_empty_members(&config.name, &cluster.members, sockets, &dialer).await
+}

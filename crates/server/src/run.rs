@@ -1,0 +1,237 @@
+//! Starts the parts of a member, serves until it has to stop, and stops them in order.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Server, Services};
+use config::MemberConfig;
+use env::{RealClock, RealDisk};
+use logging::{Level, LogLine, Logger};
+use net::LocalAddress;
+use node::{Bootstrap, Environment, Fatal, Running};
+use tokio::runtime::Runtime;
+use tokio::sync::{oneshot, watch};
+
+use crate::error::as_kind;
+use crate::failure_log::log_start_failure;
+use crate::listeners::url_strings;
+use crate::part_options::{access, limits, node_options};
+use crate::start::BoundMember;
+use crate::{Error, StopReason, audit_log, span_exporter};
+
+/// Longest time for calls in progress to finish when the member stops, in addition to two election
+/// timeouts.
+const STOP_GRACE: Duration = Duration::from_secs(5);
+/// Longest time to send finished responses after the member has failed.
+const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The phases of a member, in their order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// It looks for its cluster, and reads its files.
+    Opening,
+    /// It serves other members, and waits for a quorum.
+    Joining,
+    /// It serves clients.
+    Ready,
+    /// It has released everything.
+    Stopped(StopReason),
+}
+
+impl Phase {
+    /// Returns the reason of the stop, given that this was the last phase.
+    pub(crate) fn stop_reason(&self) -> StopReason {
+        match self {
+            Self::Stopped(reason) => reason.clone(),
+            _ => StopReason::Failed(Error::panicked()),
+        }
+    }
+}
+
+/// The channels to the [`Member`](crate::Member) that owns the thread.
+pub(crate) struct Owner {
+    pub(crate) phase: watch::Sender<Phase>,
+    /// Closed when the member has to stop.
+    pub(crate) stop: oneshot::Receiver<()>,
+}
+
+/// Runs a member on this thread until it stops. Logs the reason if that is a failure.
+pub(crate) fn run(member: BoundMember, mut owner: Owner) {
+    let logger = member.logger.clone();
+    let reason = find_cluster_and_run(member, &mut owner).unwrap_or_else(|error| {
+        log_start_failure(&logger, &error);
+        StopReason::Failed(error)
+    });
+    owner.phase.send_replace(Phase::Stopped(reason));
+}
+
+/// Returns a failure as a reason if it has been logged, and otherwise as an error.
+fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<StopReason, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(as_kind(Error::Internal))?;
+    let found = runtime.block_on(async {
+        tokio::select! {
+            found = member.find_cluster() => found.map_err(StopReason::Failed),
+            _ = &mut owner.stop => Err(StopReason::Requested),
+        }
+    });
+    match found {
+        Ok((dialer, bootstrap)) => run_parts(&runtime, &mut member, dialer, bootstrap, owner),
+        Err(reason) => Ok(reason),
+    }
+}
+
+fn run_parts(
+    runtime: &Runtime,
+    member: &mut BoundMember,
+    dialer: peer::Dialer,
+    bootstrap: Option<Bootstrap>,
+    owner: &mut Owner,
+) -> Result<StopReason, Error> {
+    let BoundMember { config, listeners, logger } = member;
+    let environment = Environment { disk: Arc::new(RealDisk), clock: Arc::new(RealClock::new()) };
+    let auth = auth(config).map_err(as_kind(Error::Config))?;
+    let running = Running::start(environment, node_options(config, bootstrap))
+        .map_err(|fatal| Error::from_fatal(&fatal))?;
+    owner.phase.send_replace(Phase::Joining);
+    log_listen_urls(config, logger, running.node().header().member_id);
+    let services = Services::new(running.node().clone(), limits(config), access(config), auth);
+    running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
+    let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
+    let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let server = Server::start(&services, cores).map_err(as_kind(Error::Internal))?;
+    let transport =
+        peer::Transport::start(running.node().clone(), peer_identity(config, &running, dialer))
+            .map_err(as_kind(Error::Internal))?;
+    running.connect(transport.clone());
+    let peers = peer::Server::new(&transport, Arc::new(AdminAuthorizer(Arc::clone(&services))));
+    let (peer_addresses, reason) = match listeners.serve_peers_and_metrics(logger, &server, &peers)
+    {
+        Ok(addresses) => {
+            let serve = || runtime.block_on(serve(member, &running, &services, &server, owner));
+            (addresses, catch_unwind(AssertUnwindSafe(serve)).unwrap_or(Err(Error::panicked())))
+        }
+        Err(error) => (Vec::new(), Err(as_kind(Error::Listen)(error))),
+    };
+
+    let BoundMember { config, logger, .. } = member;
+    with_member_urls(config, logger.info("closing etcd server")).send();
+    let is_requested = reason == Ok(StopReason::Requested);
+    if is_requested {
+        runtime.block_on(running.transfer_leadership());
+    }
+    log_for_each_address(logger, "stopping serving peer traffic", &peer_addresses);
+    server.stop(match is_requested {
+        true => STOP_GRACE + Duration::from_millis(config.raft.election_timeout_ms) * 2,
+        // Responses that are complete may still be sent; no other call will finish.
+        false => RESPONSE_FLUSH_TIMEOUT,
+    });
+    transport.stop();
+    log_for_each_address(logger, "stopped serving peer traffic", &peer_addresses);
+    drop((peers, services, audit_log, spans));
+    let stopped = running.stop();
+    with_member_urls(config, logger.info("closed etcd server")).send();
+    match &reason {
+        // A failed member cannot stop in order, so only here the error says something new.
+        Ok(StopReason::Requested) => stopped.map_err(|fatal| Error::from_fatal(&fatal))?,
+        Ok(StopReason::Failed(error)) => {
+            logger.line(Level::Fatal, "member failed").error(error).send()
+        }
+        _ => {}
+    }
+    reason
+}
+
+/// Makes the member ready, and runs its periodic tasks until it has to stop.
+async fn serve(
+    BoundMember { config, listeners, logger }: &mut BoundMember,
+    running: &Running,
+    services: &Services,
+    server: &Server,
+    Owner { phase, stop }: &mut Owner,
+) -> Result<StopReason, Error> {
+    let mut failure = running.failure();
+    let failed = async {
+        let failure = failure.wait_for(Option::is_some).await;
+        failure.ok().and_then(|failure| failure.clone())
+    };
+    let ready = async {
+        let threshold = config.storage.bootstrap_defrag_threshold_megabytes;
+        running.node().defragment_at_start(threshold).await.map_err(as_kind(Error::Storage))?;
+        running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
+        running.publish().await.map_err(as_kind(Error::Bootstrap))?;
+        services.announce();
+        listeners.serve_clients(logger, server).map_err(as_kind(Error::Listen))?;
+        phase.send_replace(Phase::Ready);
+        running.watch().await;
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        Some(failure) = failed => Ok(match &*failure {
+            Fatal::Removed => StopReason::Removed,
+            fatal => StopReason::Failed(Error::from_fatal(fatal)),
+        }),
+        _ = stop => Ok(StopReason::Requested),
+        Err(error) = ready => Err(error),
+    }
+}
+
+fn auth(config: &MemberConfig) -> anyhow::Result<api::Auth> {
+    let auth = &config.auth;
+    Ok(api::Auth::new(auth.token_options()?, auth.bcrypt_cost, auth.client_cert_auth)?)
+}
+
+/// Checks the tokens of requests that other members forward for a user.
+struct AdminAuthorizer(Arc<Services>);
+
+impl peer::Authorizer for AdminAuthorizer {
+    fn authorize_admin(&self, token: Option<bytes::Bytes>) -> peer::AuthorizationFuture {
+        let services = Arc::clone(&self.0);
+        Box::pin(async move { services.require_admin_token(token).await })
+    }
+}
+
+/// Returns this member's identity towards other members.
+fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer) -> peer::Identity {
+    let node = running.node();
+    let election = Duration::from_millis(config.raft.election_timeout_ms);
+    peer::Identity {
+        member_id: node.member_id(),
+        cluster_id: node.cluster_id(),
+        urls: url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect(),
+        dial_timeout: Duration::from_secs(1) + election,
+        request_timeout: STOP_GRACE + election * 2,
+        dialer,
+        read_timeout: config.raft.read_timeout,
+        write_timeout: config.raft.write_timeout,
+    }
+}
+
+fn log_listen_urls(config: &MemberConfig, logger: &Logger, member_id: u64) {
+    logger
+        .info("now serving peer/client/metrics")
+        .text("local-member-id", format!("{member_id:x}"))
+        .list("initial-advertise-peer-urls", url_strings(&config.advertise.peer))
+        .list("listen-peer-urls", url_strings(&config.listen.peer))
+        .list("advertise-client-urls", url_strings(&config.advertise.client))
+        .list("listen-client-urls", url_strings(&config.listen.client))
+        .list("listen-metrics-urls", url_strings(&config.listen.metrics))
+        .send();
+}
+
+/// Adds the member's name and URLs to a log line.
+fn with_member_urls<'a>(config: &MemberConfig, line: LogLine<'a>) -> LogLine<'a> {
+    line.text("name", &config.name)
+        .text("data-dir", config.data_dir.display().to_string())
+        .list("advertise-peer-urls", url_strings(&config.advertise.peer))
+        .list("advertise-client-urls", url_strings(&config.advertise.client))
+}
+
+fn log_for_each_address(logger: &Logger, message: &str, addresses: &[LocalAddress]) {
+    for address in addresses {
+        logger.info(message).text("address", address.to_string()).send();
+    }
+}

@@ -1,0 +1,198 @@
+//! The steps before a member opens its files: binding its addresses, and finding its cluster.
+
+use config::options::Settings;
+use config::{MemberConfig, SrvConfig};
+use logging::Logger;
+use net::{BindError, ClientTls, InitialCluster, TlsInfo};
+use node::Bootstrap;
+
+use crate::bootstrap::{self, BootstrapError, ClusterSpec};
+use crate::error::as_kind;
+use crate::failure_log::{log_discovery_failure, log_start_failure};
+use crate::listeners::{self, MemberListeners};
+use crate::{Error, data_dir, mlock, startup_log};
+
+/// Requests larger than this are known to cause problems.
+const RECOMMENDED_REQUEST_BYTES: u64 = 10 * 1024 * 1024;
+
+/// A member that has bound its addresses, and serves none yet.
+pub(crate) struct BoundMember {
+    pub(crate) config: MemberConfig,
+    pub(crate) listeners: MemberListeners,
+    pub(crate) logger: Logger,
+}
+
+impl BoundMember {
+    /// Looks at the data directory, and binds the addresses of checked settings. Logs its error.
+    pub(crate) fn new(settings: &Settings, logger: Logger) -> Result<Self, Error> {
+        let config = prepare(&logger, settings)?;
+        let listeners =
+            bind(&logger, &config).inspect_err(|error| log_start_failure(&logger, error))?;
+        Ok(Self { config, listeners, logger })
+    }
+
+    /// Finds the cluster to form or join, and the way to dial its members. Logs its error.
+    pub(crate) async fn find_cluster(&self) -> Result<(peer::Dialer, Option<Bootstrap>), Error> {
+        let Self { config, listeners, logger } = self;
+        find_cluster(logger, config, &listeners.peer_tls).await.map_err(|cause| {
+            let error = Error::Bootstrap(format!("{cause:#}"));
+            match cause.downcast_ref() {
+                Some(BootstrapError::Discovery(failure)) => {
+                    log_discovery_failure(logger, config, failure)
+                }
+                _ => log_start_failure(logger, &error),
+            }
+            error
+        })
+    }
+}
+
+/// Converts the settings, and checks the data directory, with etcd's log lines in etcd's order.
+fn prepare(logger: &Logger, settings: &Settings) -> Result<MemberConfig, Error> {
+    let directory = config::data_dir(settings);
+    let shown = directory.display().to_string();
+    let host = net::default_host();
+    let config = MemberConfig::new(settings, host.as_ref().ok().copied());
+    match (host, &config) {
+        (Ok(host), Ok(config)) if config.advertise.uses_detected_host => {
+            let host = host.to_string();
+            logger.info("detected default host for advertise").text("host", host).send();
+        }
+        (Ok(_), _) => {}
+        (Err(error), _) => logger.info("failed to detect default host").error(error).send(),
+    }
+    if settings.path("data-dir").is_empty() {
+        logger.warn("'data-dir' was empty; using default").text("data-dir", &shown).send();
+    }
+    let kind = data_dir::identify(logger, &directory)?;
+    let message = match kind {
+        data_dir::DataDirKind::Member => "server has already been initialized",
+        data_dir::DataDirKind::Empty => "Initialize and start etcd server",
+    };
+    logger.info(message).text("data-dir", shown).text("dir-type", kind.as_str()).send();
+    config.map_err(Error::Config).inspect_err(|error| log_start_failure(logger, error))
+}
+
+fn bind(logger: &Logger, config: &MemberConfig) -> Result<MemberListeners, Error> {
+    config.listen.check(&config.tls).map_err(Error::Config)?;
+    if config.storage.memory_mlock {
+        mlock::lock_memory(logger).map_err(as_kind(Error::Internal))?;
+    }
+    MemberListeners::bind(config, logger).map_err(|error| {
+        // The other errors are those of certificates.
+        as_kind(if error.is::<BindError>() { Error::Listen } else { Error::Config })(error)
+    })
+}
+
+async fn find_cluster(
+    logger: &Logger,
+    config: &MemberConfig,
+    peer_tls: &TlsInfo,
+) -> anyhow::Result<(peer::Dialer, Option<Bootstrap>)> {
+    log_local_address(config, logger);
+    let cluster = match has_wal(config) {
+        true => None,
+        false => Some(bootstrap::resolve_cluster(config, logger).await?),
+    };
+    let dialer = peer_dialer(config, cluster.as_ref(), peer_tls)?;
+    startup_log::log_settings(logger, config, cluster.as_ref());
+    warn_of_large_request_limit(logger, config);
+    let bootstrap = match &cluster {
+        None => bootstrap::with_wal(config, logger),
+        Some(cluster) => Some(bootstrap::without_wal(config, logger, &dialer, cluster).await?),
+    };
+    Ok((dialer, bootstrap))
+}
+
+/// Returns the settings for connections to other members.
+pub(crate) fn peer_dialer(
+    config: &MemberConfig,
+    cluster: Option<&ClusterSpec>,
+    info: &TlsInfo,
+) -> anyhow::Result<peer::Dialer> {
+    let members = cluster.map(|cluster| &cluster.members);
+    let info = with_srv_server_name(config.bootstrap.srv.as_ref(), members, info.clone());
+    let tls = Some(ClientTls::new(&info, &[])?);
+    Ok(peer::Dialer { tls, local_address: config.member_local_address() })
+}
+
+/// Sets the domain as the expected server name of members found by SRV discovery, if no CA is
+/// configured for peers.
+fn with_srv_server_name(
+    srv: Option<&SrvConfig>,
+    members: Option<&InitialCluster>,
+    mut info: TlsInfo,
+) -> TlsInfo {
+    if let (Some(srv), Some(members)) = (srv, members)
+        && info.trusted_ca_file.is_empty()
+        && members.to_string().contains("https://")
+    {
+        info.server_name = srv.domain.clone();
+    }
+    info
+}
+
+/// Logs the address from which other members are dialled, if the feature gate is on.
+fn log_local_address(config: &MemberConfig, logger: &Logger) {
+    if !config.feature_gates.enabled(config::SET_MEMBER_LOCAL_ADDRESS) {
+        return;
+    }
+    let urls = || listeners::url_strings(&config.advertise.peer);
+    let message = "searching for a suitable member local address in AdvertisePeerURLs";
+    logger.info(message).list("advertise-peer-urls", urls()).send();
+    match config.member_local_address() {
+        Some(address) => logger
+            .info("setting member local address")
+            .text("LocalAddr", address.to_string())
+            .send(),
+        None => logger
+            .warn("unable to set a member local address due to lack of suitable local addresses")
+            .list("advertise-peer-urls", urls())
+            .send(),
+    }
+}
+
+fn warn_of_large_request_limit(logger: &Logger, config: &MemberConfig) {
+    let bytes = config.limits.max_request_bytes;
+    if bytes > RECOMMENDED_REQUEST_BYTES {
+        logger
+            .warn("exceeded recommended request limit")
+            .value("max-request-bytes", bytes)
+            .text("max-request-size", node::human_bytes(bytes))
+            .value("recommended-request-bytes", RECOMMENDED_REQUEST_BYTES)
+            .text("recommended-request-size", node::human_bytes(RECOMMENDED_REQUEST_BYTES))
+            .send();
+    }
+}
+
+/// Returns whether the member has a WAL, which makes its start a restart.
+pub(crate) fn has_wal(config: &MemberConfig) -> bool {
+    let Ok(entries) = std::fs::read_dir(config.wal_path()) else { return false };
+    entries.flatten().any(|entry| entry.path().extension().is_some_and(|end| end == "wal"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn srv_members_are_verified_by_domain_where_there_is_no_ca() {
+        let srv = SrvConfig { domain: "example.com".to_owned(), name: String::new() };
+        let members = |text| InitialCluster::parse(text).expect("the cluster is valid");
+        let secure = members("a=http://10.0.0.1:2380,b=https://10.0.0.2:2380");
+        let plain = members("a=http://10.0.0.1:2380");
+        let with_ca = TlsInfo { trusted_ca_file: "ca.crt".into(), ..TlsInfo::default() };
+        let without_ca = TlsInfo::default();
+        for (srv, members, info, name) in [
+            (Some(&srv), Some(&secure), &without_ca, "example.com"),
+            (Some(&srv), Some(&plain), &without_ca, ""),
+            (Some(&srv), Some(&secure), &with_ca, ""),
+            // A member with a WAL does not use SRV discovery.
+            (Some(&srv), None, &without_ca, ""),
+            (None, Some(&secure), &without_ca, ""),
+        ] {
+            let actual = with_srv_server_name(srv, members, info.clone());
+            assert_eq!(actual, TlsInfo { server_name: name.to_owned(), ..info.clone() });
+        }
+    }
+}
