@@ -10,18 +10,8 @@
 use std::fmt::{Display, Write as _};
 
 use proto::etcdserverpb::ResponseHeader;
-
-/// Quotes bytes like `%q`: special characters and bytes that are not UTF-8 are escaped.
-pub fn quote(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() + 2);
-    out.push('"');
-    for chunk in bytes.utf8_chunks() {
-        chunk.valid().chars().for_each(|c| push_escaped(&mut out, c));
-        chunk.invalid().iter().for_each(|byte| push_hex(&mut out, *byte));
-    }
-    out.push('"');
-    out
-}
+use proto::json::is_printable;
+pub use proto::json::quote;
 
 /// Returns bytes as they are if all their characters can be printed or are in `others`, and quoted
 /// otherwise.
@@ -35,7 +25,10 @@ pub(crate) fn readable(bytes: &[u8], others: &[char]) -> String {
 /// Returns each byte as `\x` with two hexadecimal digits.
 pub fn hex_text(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() * 4);
-    bytes.iter().for_each(|byte| push_hex(&mut out, *byte));
+    for byte in bytes {
+        // Writing to a String cannot fail.
+        let _ = write!(out, "\\x{byte:02x}");
+    }
     out
 }
 
@@ -64,69 +57,9 @@ pub fn header_fields(header: Option<ResponseHeader>, hex: bool) -> String {
     out
 }
 
-fn push_hex(out: &mut String, byte: u8) {
-    // Writing to a String cannot fail.
-    let _ = write!(out, "\\x{byte:02x}");
-}
-
-fn push_escaped(out: &mut String, c: char) {
-    let short = match c {
-        '"' | '\\' => c,
-        '\x07' => 'a',
-        '\x08' => 'b',
-        '\x0c' => 'f',
-        '\n' => 'n',
-        '\r' => 'r',
-        '\t' => 't',
-        '\x0b' => 'v',
-        _ if is_printable(c) => return out.push(c),
-        _ => {
-            // Writing to a String cannot fail.
-            let _ = match u32::from(c) {
-                number @ ..0x80 => write!(out, "\\x{number:02x}"),
-                number @ ..0x1_0000 => write!(out, "\\u{number:04x}"),
-                number => write!(out, "\\U{number:08x}"),
-            };
-            return;
-        }
-    };
-    out.push('\\');
-    out.push(short);
-}
-
-/// Returns whether a character is a letter, mark, number, punctuation, symbol or ASCII space.
-fn is_printable(c: char) -> bool {
-    if c.is_ascii() {
-        return matches!(c, ' '..='~');
-    }
-    // The standard library escapes the other characters, and marks at the start of a text. The
-    // letter before `c` keeps it from the start.
-    let mut buffer = [b'a'; 5];
-    let len = buffer.get_mut(1..).map_or(0, |rest| c.encode_utf8(rest).len());
-    let text = buffer.get(..=len).and_then(|text| std::str::from_utf8(text).ok());
-    text.is_some_and(|text| text.escape_debug().nth(1) == Some(c))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn quotes_like_go() {
-        // Output of `etcdctl get -w fields`.
-        assert_eq!(quote(b"b\xfe\n'\""), r#""b\xfe\n'\"""#);
-        assert_eq!(quote(b"a\0\xff\n\"q\"<&>\xe2\x80\xa8"), r#""a\x00\xff\n\"q\"<&>\u2028""#);
-        assert_eq!(quote(b""), r#""""#);
-    }
-
-    #[test]
-    fn quotes_other_languages() {
-        for printable in ["\u{fc}", "\u{4e16}", "e\u{301}", "\u{301}", "\u{1f600}", "\u{fffd}"] {
-            assert_eq!(quote(printable.as_bytes()), format!("\"{printable}\""));
-        }
-        let special = "\u{a0}\u{e000}\u{e0001}\x7f";
-        assert_eq!(quote(special.as_bytes()), r#""\u00a0\ue000\U000e0001\x7f""#);
-    }
 
     #[test]
     fn hexadecimal_text_has_a_prefix_per_byte() {

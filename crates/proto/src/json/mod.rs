@@ -34,7 +34,7 @@ pub use from_wire::{
     Escaping, MalformedMessage, WriteBytes, wire_to_json, wire_to_struct_json, write_base64,
     write_json_string,
 };
-pub use quote::quote;
+pub use quote::{is_printable, quote};
 pub use scan::Scanner;
 pub use schema::{Enum, Field, Kind, Method, Schema, method, response_schema};
 pub use text::{escape_octal, internal_raft_request_to_text};

@@ -39,20 +39,32 @@ fn push(out: &mut String, c: char, quote: char) {
         '\x0b' => 'v',
         '\\' => '\\',
         _ if c == quote => quote,
+        _ if is_printable(c) => return out.push(c),
         _ => {
             // Writing to a String cannot fail.
             let _ = match u32::from(c) {
-                number @ (0..0x20 | 0x7f) => write!(out, "\\x{number:02x}"),
-                number @ (0x80..0xa1 | 0xad | 0xfeff | 0x200b..0x2010 | 0x2028..0x202f) => {
-                    write!(out, "\\u{number:04x}")
-                }
-                _ => write!(out, "{c}"),
+                number @ ..0x80 => write!(out, "\\x{number:02x}"),
+                number @ ..0x1_0000 => write!(out, "\\u{number:04x}"),
+                number => write!(out, "\\U{number:08x}"),
             };
             return;
         }
     };
     out.push('\\');
     out.push(short);
+}
+
+/// Returns whether a character is a letter, mark, number, punctuation, symbol or ASCII space.
+pub fn is_printable(c: char) -> bool {
+    if c.is_ascii() {
+        return matches!(c, ' '..='~');
+    }
+    // The standard library escapes the other characters, and marks at the start of a text. The
+    // letter before `c` keeps it from the start.
+    let mut buffer = [b'a'; 5];
+    let len = buffer.get_mut(1..).map_or(0, |rest| c.encode_utf8(rest).len());
+    let text = buffer.get(..=len).and_then(|text| std::str::from_utf8(text).ok());
+    text.is_some_and(|text| text.escape_debug().nth(1) == Some(c))
 }
 
 #[cfg(test)]
@@ -68,5 +80,22 @@ mod tests {
         assert_eq!(quote_byte(0xff), "'\u{ff}'");
         assert_eq!(quote_byte(0), r"'\x00'");
         assert_eq!(quote_byte(0x80), r"'\u0080'");
+    }
+
+    #[test]
+    fn quotes_like_etcdctl() {
+        // Output of `etcdctl get -w fields`.
+        assert_eq!(quote(b"b\xfe\n'\""), r#""b\xfe\n'\"""#);
+        assert_eq!(quote(b"a\0\xff\n\"q\"<&>\xe2\x80\xa8"), r#""a\x00\xff\n\"q\"<&>\u2028""#);
+        assert_eq!(quote(b""), r#""""#);
+    }
+
+    #[test]
+    fn quotes_other_languages() {
+        for printable in ["\u{fc}", "\u{4e16}", "e\u{301}", "\u{301}", "\u{1f600}", "\u{fffd}"] {
+            assert_eq!(quote(printable.as_bytes()), format!("\"{printable}\""));
+        }
+        let special = "\u{a0}\u{e000}\u{e0001}\x7f";
+        assert_eq!(quote(special.as_bytes()), r#""\u00a0\ue000\U000e0001\x7f""#);
     }
 }
