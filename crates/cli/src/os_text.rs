@@ -27,10 +27,13 @@ pub fn quoted(text: &OsStr) -> String {
 /// The error text for a value that is not valid UTF-8 although it is no path.
 pub const NOT_UTF8: &str = "not valid UTF-8";
 
-/// Returns an operating system error as Go formats it: in lower case and without its number.
+/// Returns an operating system error as Go formats it: without its number, and with the first
+/// letter in lower case.
 pub fn os_error_text(error: &io::Error) -> String {
-    let text = error.to_string().to_lowercase();
-    text.split(" (os error").next().unwrap_or_default().to_owned()
+    let text = error.to_string();
+    let text = text.split_once(" (os error").map_or(text.as_str(), |(text, _)| text);
+    let mut marks = text.chars();
+    marks.next().map_or_else(String::new, |first| first.to_lowercase().chain(marks).collect())
 }
 
 #[cfg(test)]
@@ -44,5 +47,10 @@ mod tests {
         for (number, text) in [(2, "no such file or directory"), (111, "connection refused")] {
             assert_eq!(os_error_text(&io::Error::from_raw_os_error(number)), text);
         }
+    }
+
+    #[test]
+    fn names_in_an_error_keep_their_case() {
+        assert_eq!(os_error_text(&io::Error::other("Cannot use /Backup")), "cannot use /Backup");
     }
 }

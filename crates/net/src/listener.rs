@@ -33,20 +33,12 @@ pub struct SocketOptions {
 
 /// A URL that could not be bound.
 #[derive(Debug, thiserror::Error)]
-#[error("listen {network} {address}: bind: {}", os_error_text(reason))]
+#[error("listen {network} {address}: bind: {}", cli::os_error_text(reason))]
 pub struct BindError {
     network: &'static str,
     address: String,
     /// Included in the text, so it is not also returned as the error's source.
     reason: io::Error,
-}
-
-/// Returns an operating system error as Go formats it: in lower case and without its number.
-pub(crate) fn os_error_text(error: &io::Error) -> String {
-    let text = error.to_string();
-    let text = text.split_once(" (os error").map_or(text.as_str(), |(text, _)| text);
-    let mut marks = text.chars();
-    marks.next().map_or_else(String::new, |first| first.to_lowercase().chain(marks).collect())
 }
 
 /// The address of a listener, with the actual port.

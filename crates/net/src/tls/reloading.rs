@@ -8,8 +8,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use crate::listener::os_error_text;
-
 /// A file changed within this time may change again without a new time stamp.
 const RECENT_CHANGE: Duration = Duration::from_millis(100);
 
@@ -134,7 +132,7 @@ fn unless_recent(stamps: Vec<Option<FileStamp>>) -> Option<Vec<Option<FileStamp>
 fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
     let read = |path: &PathBuf| {
         std::fs::read(path)
-            .map_err(|error| format!("open {}: {}", path.display(), os_error_text(&error)))
+            .map_err(|error| format!("open {}: {}", path.display(), cli::os_error_text(&error)))
     };
     paths.iter().map(read).collect()
 }
