@@ -16,7 +16,7 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 28] = [
+const CRATES: [Crate; 29] = [
     row(8, "bench", &[]),
     row(8, "e2e", &[]),
     row(8, "oracle", &[]),
@@ -49,6 +49,7 @@ const CRATES: [Crate; 28] = [
     row(0, "cli", &[]),
     row(0, "env", &[]),
     row(0, "proto", &[]),
+    row(0, "urltext", &[]),
     row(0, TEST_SUPPORT, &[]),
 ];
 
