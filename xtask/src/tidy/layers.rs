@@ -16,16 +16,18 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 26] = [
-    row(7, "bench", &[]),
-    row(7, "e2e", &[]),
-    row(7, "oracle", &[]),
-    row(7, "pintle", &[]),
-    row(7, "sim", &[]),
+const CRATES: [Crate; 29] = [
+    row(8, "bench", &[]),
+    row(8, "e2e", &[]),
+    row(8, "oracle", &[]),
+    row(8, "pintle", &[]),
+    row(8, "sim", &[]),
+    row(7, "server", &[]),
     // It works on files only through `utl`.
     row(6, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
+    row(6, "config", &[]),
     // These crates serve clients and members. They do not access the storage directly.
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
@@ -41,6 +43,7 @@ const CRATES: [Crate; 26] = [
     row(2, "v2store", &["raft", "wal", "bolt"]),
     row(1, "bolt", &["proto"]),
     row(1, "http2", &["proto", "env"]),
+    row(1, "logging", &[]),
     row(1, "raft", &["proto", "env"]),
     row(1, "wal", &[]),
     row(0, "cli", &[]),
@@ -54,7 +57,7 @@ const CRATES: [Crate; 26] = [
 const TEST_SUPPORT: &str = "testkit";
 
 /// The layer of the binaries. Crates of lower layers must not use them, not even in tests.
-const BINARY_LAYER: u8 = 7;
+const BINARY_LAYER: u8 = 8;
 
 /// The lowest layer that may use sockets and async tasks.
 const ASYNC_LAYER: u8 = 4;

@@ -4,16 +4,16 @@ use std::path::Path;
 
 use api::{ListenerKind, Server};
 use cli::Flags;
+use config::check::cipher_suite_warning;
+use logging::{Level, Logger};
 use net::{
     BoundSocket, ConnectionLimit, Endpoint, Security, ServerTls, SocketOptions, TlsError, TlsInfo,
     Url,
 };
 use proxy::Proxy;
+use server::program::log_generated;
 
-use crate::certificates;
 use crate::command::CommandError;
-use crate::config::check::cipher_suite_warning;
-use crate::logging::{Level, Logger};
 
 /// Bound sockets. Connections wait in the backlog until the listeners are opened.
 pub(super) struct ProxyListeners {
@@ -128,6 +128,6 @@ fn generate_certificate(logger: &Logger, flags: &Flags) -> Result<TlsInfo, Comma
     let (hosts, years) = ([url.hostname().to_owned()], flags.uint("self-signed-cert-validity"));
     let generated =
         net::self_signed_certificate(&directory, &hosts, years).map_err(CommandError::stderr)?;
-    certificates::log_generated(logger, &generated).map_err(CommandError::stderr)?;
+    log_generated(logger, &generated).map_err(CommandError::stderr)?;
     Ok(generated.info)
 }

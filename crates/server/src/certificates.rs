@@ -1,0 +1,147 @@
+//! TLS settings of the member's listeners, with certificates generated for `--auto-tls` and
+//! `--peer-auto-tls`, and the log lines about them.
+
+use config::MemberConfig;
+use logging::{Level, Logger};
+use net::{SelfSignedCertificate, TlsInfo, Url};
+
+/// The clients of a listener.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TlsSide {
+    Peer,
+    Client,
+}
+
+impl TlsSide {
+    fn as_str(self) -> &'static str {
+        match self {
+            TlsSide::Peer => "peer",
+            TlsSide::Client => "client",
+        }
+    }
+}
+
+/// Returns the TLS settings of the listeners for one side. Generates a certificate if auto TLS is
+/// on and none is configured.
+pub(crate) fn listener_tls_info(
+    config: &MemberConfig,
+    logger: &Logger,
+    side: TlsSide,
+) -> Result<TlsInfo, anyhow::Error> {
+    let (tls, listen) = (&config.tls, &config.listen);
+    let (configured, auto_tls) = match side {
+        TlsSide::Peer => (&tls.peer, tls.peer_auto),
+        TlsSide::Client => (&tls.client, tls.client_auto),
+    };
+    let mut info = configured.clone();
+    if auto_tls && !configured.is_empty() {
+        logger.warn(&format!("ignoring {} auto TLS since certs given", side.as_str())).send();
+    } else if auto_tls {
+        let hosts: Vec<String> = match side {
+            TlsSide::Peer => listen.peer.iter().map(hostname).collect(),
+            TlsSide::Client => {
+                listen.client.iter().chain(&listen.client_http).map(hostname).collect()
+            }
+        };
+        info = generate(config, logger, side, &hosts)?;
+    }
+    if side == TlsSide::Peer && !info.is_empty() {
+        log_tls_info(logger, "starting with peer TLS", &info);
+    }
+    if side == TlsSide::Client {
+        for url in listen.client.iter().chain(&listen.client_http) {
+            warn_of_unused_tls_options(logger, url, &info, side);
+        }
+    }
+    Ok(info)
+}
+
+fn hostname(url: &Url) -> String {
+    url.hostname().to_owned()
+}
+
+/// Generates a certificate, or loads the one generated earlier. As in etcd, only cipher suites and
+/// TLS versions of the configured settings apply to it.
+fn generate(
+    config: &MemberConfig,
+    logger: &Logger,
+    side: TlsSide,
+    hosts: &[String],
+) -> Result<TlsInfo, anyhow::Error> {
+    let directory = config.data_dir.join("fixtures").join(side.as_str());
+    let generated = net::self_signed_certificate(&directory, hosts, config.tls.self_signed_years);
+    let generated = generated.inspect_err(|error| {
+        let message = format!("failed to get {} self-signed certs", side.as_str());
+        logger.line(Level::Fatal, &message).error(error).send();
+    })?;
+    let configured = match side {
+        TlsSide::Peer => &config.tls.peer,
+        TlsSide::Client => &config.tls.client,
+    };
+    log_generated(logger, &generated)?;
+    if configured.client_cert_auth || !configured.trusted_ca_file.is_empty() {
+        let message = "client certificates are not verified with auto TLS";
+        logger.warn(message).text("side", side.as_str()).send();
+    }
+    Ok(TlsInfo {
+        cipher_suites: configured.cipher_suites.clone(),
+        without_tls12: configured.without_tls12,
+        without_tls13: configured.without_tls13,
+        ..generated.info
+    })
+}
+
+/// Logs a certificate that has just been generated.
+pub fn log_generated(
+    logger: &Logger,
+    generated: &SelfSignedCertificate,
+) -> Result<(), anyhow::Error> {
+    let Some(until) = generated.expires_if_generated else { return Ok(()) };
+    let until = jiff::Timestamp::try_from(until)?.to_string();
+    let line = logger.warn("automatically generate certificates");
+    line.text("certificate-validity-bound-not-after", until).send();
+    logger
+        .info("created cert file")
+        .text("path", generated.info.cert_file.display().to_string())
+        .send();
+    logger
+        .info("created key file")
+        .text("path", generated.info.key_file.display().to_string())
+        .send();
+    Ok(())
+}
+
+/// Logs the TLS files in one line.
+pub(crate) fn log_tls_info(logger: &Logger, message: &str, info: &TlsInfo) {
+    let line = logger.info(message).text("tls-info", info.to_string());
+    line.list("cipher-suites", &info.cipher_suites).send();
+}
+
+/// Warns of a URL without TLS although certificates or client authentication are configured.
+pub(crate) fn warn_of_unused_tls_options(
+    logger: &Logger,
+    url: &Url,
+    info: &TlsInfo,
+    side: TlsSide,
+) {
+    let unused = match side {
+        TlsSide::Peer => url.scheme() == net::Scheme::Http,
+        TlsSide::Client => !url.scheme().is_secure(),
+    };
+    let (scheme, flag, key) = match side {
+        TlsSide::Peer => ("HTTP", "--peer-client-cert-auth", "peer-url"),
+        TlsSide::Client => ("http or unix", "--client-cert-auth", "client-url"),
+    };
+    if unused && !info.is_empty() {
+        let message = format!(
+            "scheme is {scheme} while key and cert files are present; ignoring key and cert files"
+        );
+        logger.warn(&message).text(key, url.as_str()).send();
+    }
+    if unused && info.client_cert_auth {
+        let message = format!(
+            "scheme is {scheme} while {flag} is enabled; ignoring client cert auth for this URL"
+        );
+        logger.warn(&message).text(key, url.as_str()).send();
+    }
+}

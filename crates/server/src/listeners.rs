@@ -1,0 +1,214 @@
+//! The member's listeners: bound before anything else starts, served when the member is ready.
+
+use std::sync::Arc;
+
+use api::{ListenerKind, Server};
+use config::{Listen, MemberConfig};
+use logging::{Level, Logger};
+use net::{
+    BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, SocketOptions,
+    TlsInfo, Url, descriptor_limit,
+};
+
+use crate::certificates::{self, TlsSide};
+
+/// Bound sockets. Connections wait in the backlog until they are served.
+#[derive(Debug)]
+pub(crate) struct MemberListeners {
+    peer: Vec<(BoundSocket, Security)>,
+    client: Vec<ClientListener>,
+    metrics: Vec<(BoundSocket, Security)>,
+    /// The URLs of the options, with the actual ports.
+    pub(crate) urls: Listen,
+    /// TLS settings of the peer listeners, also used to dial other members.
+    pub(crate) peer_tls: TlsInfo,
+    client_tls: TlsInfo,
+}
+
+#[derive(Debug)]
+struct ClientListener {
+    socket: BoundSocket,
+    security: Security,
+    kind: ListenerKind,
+    traffic: &'static str,
+}
+
+impl MemberListeners {
+    /// Binds all addresses. It comes first, so that a second process with the same addresses
+    /// fails before it touches any data.
+    pub(crate) fn bind(
+        config: &MemberConfig,
+        logger: &Logger,
+    ) -> Result<MemberListeners, anyhow::Error> {
+        let mut listen = config.listen.clone();
+        let urls = url_strings(&listen.peer);
+        logger.info("configuring peer listeners").list("listen-peer-urls", urls).send();
+        let peer_tls = certificates::listener_tls_info(config, logger, TlsSide::Peer)?;
+        let bound = bind_peers(&mut listen, logger, &peer_tls);
+        let peer = bound.inspect_err(|error| {
+            logger.line(Level::Error, "creating peer listener failed").error(error).send();
+        })?;
+        let urls = url_strings(&listen.client);
+        logger.info("configuring client listeners").list("listen-client-urls", urls).send();
+        let client_tls = certificates::listener_tls_info(config, logger, TlsSide::Client)?;
+        let client = bind_clients(&mut listen, &client_tls)?;
+        let metrics = bind_metrics(&mut listen, &client_tls)?;
+        Ok(MemberListeners { peer, client, metrics, urls: listen, peer_tls, client_tls })
+    }
+
+    /// Serves members and metrics, which does not require a ready member. Returns the addresses of
+    /// the peer listeners.
+    pub(crate) fn serve_peers_and_metrics(
+        &mut self,
+        logger: &Logger,
+        server: &Server,
+        peers: &peer::Server,
+    ) -> Result<Vec<LocalAddress>, anyhow::Error> {
+        let unlimited = || ConnectionLimit::new(u64::MAX);
+        for ((socket, security), url) in self.metrics.drain(..).zip(&self.urls.metrics) {
+            let address = server.open(socket, unlimited(), ListenerKind::Metrics, security)?;
+            let scheme = url.scheme().as_str();
+            logger.info("serving metrics").text("address", format!("{scheme}://{address}")).send();
+        }
+        let mut addresses = Vec::new();
+        for (socket, security) in self.peer.drain(..) {
+            let address = peers.open(socket, unlimited(), security)?;
+            logger.info("serving peer traffic").text("address", address.to_string()).send();
+            addresses.push(address);
+        }
+        if !self.client_tls.is_empty() {
+            certificates::log_tls_info(logger, "starting with client TLS", &self.client_tls);
+        }
+        Ok(addresses)
+    }
+
+    /// Serves clients. Each listener has its own connection limit, as in etcd.
+    pub(crate) fn serve_clients(
+        &mut self,
+        logger: &Logger,
+        server: &Server,
+    ) -> Result<(), anyhow::Error> {
+        for ClientListener { socket, security, kind, traffic } in self.client.drain(..) {
+            let (plain, secure) = match &security {
+                Security::Plain => (true, false),
+                Security::Tls(_) => (false, true),
+                Security::Either(_) => (true, true),
+            };
+            let limit = ConnectionLimit::from_descriptors(descriptor_limit())?;
+            let address = server.open(socket, limit, kind, security)?.to_string();
+            logger.info("ready to serve client requests").send();
+            let serving = |message: &str| {
+                logger.info(message).text("traffic", traffic).text("address", &address).send();
+            };
+            if plain {
+                serving("serving client traffic insecurely; this is strongly discouraged!");
+            }
+            if secure {
+                serving("serving client traffic securely");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Binds a URL, and puts the actual port into it.
+fn bind(url: &mut Url, options: SocketOptions) -> Result<BoundSocket, anyhow::Error> {
+    let socket = BoundSocket::bind(url, options)?;
+    *url = socket.bound_url(url)?;
+    Ok(socket)
+}
+
+fn bind_metrics(
+    listen: &mut Listen,
+    info: &TlsInfo,
+) -> Result<Vec<(BoundSocket, Security)>, anyhow::Error> {
+    let tls = server_tls(&listen.metrics, info, Endpoint::Metrics)?;
+    let urls = listen.metrics.iter_mut();
+    urls.map(|url| Ok((bind(url, listen.socket)?, security(url, tls.as_ref())))).collect()
+}
+
+pub(crate) fn bind_peers(
+    listen: &mut Listen,
+    logger: &Logger,
+    info: &TlsInfo,
+) -> Result<Vec<(BoundSocket, Security)>, anyhow::Error> {
+    let tls = server_tls(&listen.peer, info, Endpoint::Peer)?;
+    let mut listeners = Vec::new();
+    for url in &mut listen.peer {
+        certificates::warn_of_unused_tls_options(logger, url, info, TlsSide::Peer);
+        let socket = bind(url, listen.socket)?;
+        listeners.push((socket, security(url, tls.as_ref())));
+    }
+    Ok(listeners)
+}
+
+/// Binds the client URLs. An http and an https URL with the same address share one listener.
+fn bind_clients(listen: &mut Listen, info: &TlsInfo) -> Result<Vec<ClientListener>, anyhow::Error> {
+    let separate_http = !listen.client_http.is_empty();
+    let (kind, traffic) = if separate_http {
+        (ListenerKind::Grpc, "grpc")
+    } else {
+        (ListenerKind::Everything, "grpc+http")
+    };
+    let clients = listen.client.iter_mut().map(|url| (url, kind, traffic));
+    let http = listen.client_http.iter_mut().map(|url| (url, ListenerKind::Http, "http"));
+    let all: Vec<_> = clients.chain(http).collect();
+    let urls: Vec<Url> = all.iter().map(|(url, ..)| (*url).clone()).collect();
+    let tls = server_tls(&urls, info, Endpoint::Client)?;
+    let mut listeners: Vec<(String, ClientListener)> = Vec::new();
+    for (url, kind, traffic) in all {
+        let (address, security) = (url.address(), security(url, tls.as_ref()));
+        // Port 0 gives a different port each time.
+        let existing =
+            listeners.iter_mut().find(|(existing, _)| *existing == address && url.port() != "0");
+        if let Some((_, listener)) = existing {
+            listener.security = combine_security(&listener.security, security);
+            continue;
+        }
+        let socket = bind(url, listen.socket)?;
+        listeners.push((address, ClientListener { socket, security, kind, traffic }));
+    }
+    Ok(listeners.into_iter().map(|(_, listener)| listener).collect())
+}
+
+fn server_tls(
+    urls: &[Url],
+    info: &TlsInfo,
+    endpoint: Endpoint,
+) -> Result<Option<Arc<ServerTls>>, net::TlsError> {
+    let wanted = urls.iter().any(|url| url.scheme().is_secure());
+    wanted.then(|| ServerTls::new(info, endpoint)).transpose()
+}
+
+/// Checks that the configured certificates can be loaded, as far as a listener uses them.
+pub fn check_certificates(config: &MemberConfig) -> Result<(), net::TlsError> {
+    let (listen, tls) = (&config.listen, &config.tls);
+    if !tls.peer.is_empty() {
+        server_tls(&listen.peer, &tls.peer, Endpoint::Peer)?;
+    }
+    if !tls.client.is_empty() {
+        server_tls(&listen.client, &tls.client, Endpoint::Client)?;
+        server_tls(&listen.client_http, &tls.client, Endpoint::Client)?;
+        server_tls(&listen.metrics, &tls.client, Endpoint::Metrics)?;
+    }
+    Ok(())
+}
+
+fn security(url: &Url, tls: Option<&Arc<ServerTls>>) -> Security {
+    match tls {
+        Some(tls) if url.scheme().is_secure() => Security::Tls(Arc::clone(tls)),
+        _ => Security::Plain,
+    }
+}
+
+fn combine_security(one: &Security, other: Security) -> Security {
+    match (one, other) {
+        (Security::Plain, Security::Tls(tls)) => Security::Either(tls),
+        (Security::Tls(tls), Security::Plain) => Security::Either(Arc::clone(tls)),
+        (one, _) => one.clone(),
+    }
+}
+
+pub(crate) fn url_strings(urls: &[Url]) -> Vec<&str> {
+    urls.iter().map(Url::as_str).collect()
+}
