@@ -321,6 +321,10 @@ impl Node {
 mod tests {
     use super::*;
 
+    const fn at(minor: u64) -> Version {
+        Version::new(3, minor)
+    }
+
     fn downgrade(to: &str) -> Downgrade {
         Downgrade { target_version: to.to_owned(), enabled: !to.is_empty() }
     }
