@@ -71,6 +71,11 @@ impl Limits {
 }
 
 impl Context {
+    /// Returns the time of the monotonic clock.
+    pub(crate) fn now(&self) -> Duration {
+        self.environment.clock.now()
+    }
+
     /// Returns the directory of the db file and the snapshots.
     pub(crate) fn snap_dir(&self) -> PathBuf {
         self.db_path.parent().map_or_else(PathBuf::new, Path::to_owned)

@@ -1,9 +1,14 @@
 //! Drives the raft loop for many threads: queues requests, runs steps, and passes the work that
 //! these leave to the workers.
+//!
+//! Files in reading order: this one, `requests`, `stepping`, `workers`, `cpu_holder`.
 
 mod cpu_holder;
 mod requests;
 mod stepping;
+#[cfg(test)]
+mod tests;
+pub(crate) mod workers;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -18,16 +23,12 @@ use crate::observability::slow_request_log::SlowRequestLog;
 use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Queue;
 
-#[cfg(test)]
-mod tests;
-pub(crate) mod workers;
-
 /// Limit on concurrent long reads. Each of them keeps a core busy, which the threads of connections
 /// need too.
 const BLOCKING_LIMIT: usize = 4;
 
 /// The raft loop with its queue, its worker threads and the state that it publishes.
-pub(crate) struct Shared {
+pub(crate) struct Driver {
     pub(crate) context: Arc<Context>,
     /// The readable state. Replaced when the member installs a snapshot of the leader.
     views: RwLock<Arc<Views>>,
@@ -38,17 +39,17 @@ pub(crate) struct Shared {
     /// Allows one snapshot to be received at a time.
     pub(crate) snapshot_permit: Arc<Semaphore>,
     pub(crate) queue: Queue,
-    pub(crate) raft_loop: Mutex<RaftLoop>,
+    raft_loop: Mutex<RaftLoop>,
     pub(crate) workers: Workers,
     /// Logs slow requests with the time of each phase.
     pub(crate) slow_request_log: SlowRequestLog,
     /// Permits for long reads and other work on blocking threads.
-    pub(crate) blocking_permits: Arc<Semaphore>,
+    blocking_permits: Arc<Semaphore>,
     /// The moving average of the duration of steps.
-    pub(crate) step_micros: AtomicU64,
+    step_micros: AtomicU64,
 }
 
-impl Shared {
+impl Driver {
     pub(crate) fn new(context: Arc<Context>, raft_loop: RaftLoop, workers: Workers) -> Self {
         let views = raft_loop.state().views().clone();
         Self {
@@ -72,7 +73,7 @@ impl Shared {
     }
 
     /// Replaces the state that readers see.
-    pub(crate) fn replace_views(&self, views: Views) {
+    fn replace_views(&self, views: Views) {
         *self.views.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(views);
     }
 

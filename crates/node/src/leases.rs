@@ -9,12 +9,12 @@
 //!
 //! Renewals are not in the log. The first guarantee holds because each new leader restarts all
 //! leases and adds an election timeout: a leader answers only if a quorum has confirmed it less
-//! than that long ago (`lessor`), and if no checkpoint would shorten the lease
+//! than that long ago (`context::lessor`), and if no checkpoint would shorten the lease
 //! ([`state::LeaseExpiry`]).
 //!
 //! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
-//! repeated as soon as the leader changes (`crate::context::forward`), and a leader that was out of reach
-//! gives the waiting renewals time to arrive (`crate::raft_loop::leases`).
+//! repeated as soon as the leader changes (`context::forward`), and a leader that was out of reach
+//! gives the waiting renewals time to arrive (`raft_loop::leases`).
 //!
 //! The methods of [`Context`] use no timers, so the simulation runs them too.
 
@@ -25,66 +25,75 @@ use state::LeaseId;
 
 use crate::context::Context;
 use crate::context::lessor::Lessor;
+use crate::driver::Driver;
 use crate::transport::PeerError;
-use crate::{Error, LeaseTimeToLive, Node};
+use crate::{Error, LeaseTimeToLive};
 
-impl Node {
+/// The handle for renewals and remaining TTLs of leases.
+#[derive(Clone, Copy)]
+pub struct Leases<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Leases<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Returns an id for a lease whose client did not choose one.
-    pub fn next_lease_id(&self) -> i64 {
+    pub fn next_id(self) -> i64 {
         self.context.request_ids.next_lease()
     }
 
     /// Renews a lease, through the leader. Returns the renewed TTL in seconds, or `None` if the
     /// lease does not exist.
-    pub async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Error> {
-        self.within_request_timeout(self.context.renew_lease(id)).await
+    pub async fn renew(self, id: i64) -> Result<Option<i64>, Error> {
+        self.driver.within_request_timeout(self.context.renew_lease(id)).await
     }
 
-    /// As [`Node::renew_lease`], but fails with [`Error::NotPrimary`] if this member does not lead.
-    pub async fn renew_lease_here(&self, id: i64) -> Result<Option<i64>, Error> {
-        self.within_request_timeout(self.context.renew_lease_here(id)).await
+    /// As [`Leases::renew`], but fails with [`Error::NotPrimary`] if this member does not lead.
+    pub async fn renew_here(self, id: i64) -> Result<Option<i64>, Error> {
+        self.driver.within_request_timeout(self.context.renew_lease_here(id)).await
     }
 
     /// Renews many leases on the leader, and returns their TTLs. So that none delays the others,
-    /// those that are unknown, expired or checkpointed get `None`: [`Node::renew_lease_here`] has
+    /// those that are unknown, expired or checkpointed get `None`: [`Leases::renew_here`] has
     /// their answers.
-    pub async fn renew_leases_here(&self, ids: &[i64]) -> Result<Vec<Option<i64>>, Error> {
-        let arrived = self.now();
+    pub async fn renew_many_here(self, ids: &[i64]) -> Result<Vec<Option<i64>>, Error> {
+        let arrived = self.context.now();
         let renewal = self.context.ask_lessor(|lessor, now| lessor.renew_many(now, arrived, ids));
-        let ttls = self.within_request_timeout(renewal).await?;
+        let ttls = self.driver.within_request_timeout(renewal).await?;
         self.context.metrics.leases_renewed.inc_by(ttls.iter().flatten().count() as u64);
         Ok(ttls)
     }
 
     /// Returns the remaining TTL of a lease, and its keys if `keys` is set, from the leader.
     /// Returns `None` if the lease does not exist.
-    pub async fn lease_time_to_live(
-        &self,
-        id: i64,
-        keys: bool,
-    ) -> Result<Option<LeaseTimeToLive>, Error> {
-        self.within_request_timeout(self.context.call_leader(
-            || self.lease_time_to_live_here(id, keys),
-            |peers, leader| peers.lease_time_to_live(leader, id, keys),
-            forwarded_result,
-        ))
-        .await
+    pub async fn time_to_live(self, id: i64, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
+        self.driver
+            .within_request_timeout(self.context.call_leader(
+                || self.time_to_live_here(id, keys),
+                |peers, leader| peers.lease_time_to_live(leader, id, keys),
+                forwarded_result,
+            ))
+            .await
     }
 
-    /// As [`Node::lease_time_to_live`], but fails with [`Error::NotPrimary`] if this member does
+    /// As [`Leases::time_to_live`], but fails with [`Error::NotPrimary`] if this member does
     /// not lead.
-    pub async fn lease_time_to_live_here(
-        &self,
+    pub async fn time_to_live_here(
+        self,
         id: i64,
         keys: bool,
     ) -> Result<Option<LeaseTimeToLive>, Error> {
-        let (id, arrived) = (LeaseId(id), self.now());
+        let (id, arrived) = (LeaseId(id), self.context.now());
         let remaining = async {
             self.context.member_status.wait_until_applied().await;
             self.context.ask_lessor(|lessor, now| lessor.remaining(now, arrived, id)).await
         };
-        let remaining = self.within_request_timeout(remaining).await?;
-        let leases = &self.shared.views().leases;
+        let remaining = self.driver.within_request_timeout(remaining).await?;
+        let leases = &self.driver.views().leases;
         Ok(remaining.zip(leases.lease(id)).map(|(remaining_seconds, lease)| LeaseTimeToLive {
             remaining_seconds,
             granted_seconds: lease.ttl,
@@ -94,7 +103,7 @@ impl Node {
 
     /// Returns the ids of all leases: on the leader by expiry time, on other members, which do not
     /// know that, by ascending id.
-    pub fn leases(&self) -> Vec<i64> {
+    pub fn list(self) -> Vec<i64> {
         let lessor = self.context.lessor.lock();
         if lessor.expiry.is_primary() {
             let mut expiry_times = lessor.expiry.expiry_times();
@@ -104,19 +113,19 @@ impl Node {
             return expiry_times.into_iter().map(|(_, id)| id.0).collect();
         }
         drop(lessor);
-        self.shared.views().leases.list().into_iter().map(|lease| lease.id.0).collect()
+        self.driver.views().leases.list().into_iter().map(|lease| lease.id.0).collect()
     }
 }
 
 impl Context {
-    /// As [`Node::renew_lease`], without a time limit.
+    /// As [`Leases::renew`], without a time limit.
     pub(crate) async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Error> {
         let here = || self.renew_lease_here(id);
         self.call_leader(here, |peers, leader| peers.renew_lease(leader, id), forwarded_result)
             .await
     }
 
-    /// As [`Node::renew_lease_here`], without a time limit.
+    /// As [`Leases::renew_here`], without a time limit.
     pub(crate) async fn renew_lease_here(&self, id: i64) -> Result<Option<i64>, Error> {
         let arrived = self.environment.clock.now();
         let renew = || self.ask_lessor(|lessor, now| lessor.renew(now, arrived, LeaseId(id)));

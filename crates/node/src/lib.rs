@@ -15,8 +15,21 @@
 //!
 //! This crate does not know gRPC, HTTP, TLS, JSON or flags.
 //!
-//! Files in reading order: `options`, `bootstrap`, `context`, `raft_loop`, `queue`, `node`,
-//! `stepping`, `running`, then the modules that these use. `stepped` is the entry for simulations.
+//! The modules in reading order. Each uses only those before it.
+//!
+//! | modules | contents |
+//! |---|---|
+//! | `error`, `options`, `wire` | errors, settings, and the encoding of entries and messages |
+//! | `observability` | metrics and log messages |
+//! | `storage` | commits, compactions, vacuum and snapshots of the files |
+//! | `transport` | the interface to other members |
+//! | `context` | the state that threads share: status, lessor, tokens |
+//! | `raft_loop`, `bootstrap` | the raft loop, and its creation from a data directory |
+//! | `driver` | runs the raft loop for requests, and passes work to other threads |
+//! | `status`, `reads`, `leases`, `auth` | one topic each, with its handle, such as [`Leases`] |
+//! | `membership`, `maintenance`, `v2`, `peer_events` | further topics with their handles |
+//! | `node` | [`Node`], which takes proposals and gives out the handles |
+//! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
 mod auth;
 mod bootstrap;
@@ -40,15 +53,22 @@ mod transport;
 mod v2;
 mod wire;
 
+pub use auth::Auth;
 pub use error::{Error, Fatal};
+pub use leases::Leases;
+pub use maintenance::Maintenance;
+pub use membership::Membership;
+pub use membership::cluster_version::Versions;
 pub use mvcc::HashKv;
 pub use node::Node;
 pub use observability::request_text::text;
 pub use options::{AutoCompaction, Bootstrap, Environment, Feature, Options};
+pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
-pub use reads::RangeRead;
+pub use reads::{RangeRead, Reads};
 pub use running::Running;
 pub use state::{AuthInfo, Member, MemberId, Rejected, RequiredPermission};
+pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
@@ -56,6 +76,7 @@ pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latenc
 pub use transport::{
     LeaseTimeToLive, Peer, PeerError, PeerHash, PeerResponse, PeerTransport, PeerVersion,
 };
+pub use v2::V2;
 pub use v2::member_stats::MemberStats;
 
 /// The version of etcd that this member implements.

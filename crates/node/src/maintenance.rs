@@ -6,40 +6,53 @@ mod quota_alarm;
 
 use mvcc::HashKv;
 
+use crate::context::Context;
+use crate::driver::Driver;
 use crate::storage::blocking;
-use crate::{DbSnapshot, Error, Node};
+use crate::{DbSnapshot, Error};
 
-impl Node {
+/// The handle for snapshots, hashes, defragmentation and the quota of the db file.
+#[derive(Clone, Copy)]
+pub struct Maintenance<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Maintenance<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Returns when the compactions up to `revision` are finished and committed to the db file.
-    pub async fn wait_compacted(&self, revision: i64) -> Result<(), Error> {
-        let mut changes = self.shared.workers.compactions.changes();
+    pub async fn wait_compacted(self, revision: i64) -> Result<(), Error> {
+        let mut changes = self.driver.workers.compactions.changes();
         loop {
-            let store = self.shared.views().reader.clone();
+            let store = self.driver.views().reader.clone();
             if store.is_compacting_to(revision)? {
                 changes.changed().await.map_err(|_| Error::Stopped)?;
                 continue;
             }
             self.flush().await?;
             // A snapshot may have brought a db file in which the compaction is not finished.
-            if store.backend().is_same(&self.shared.views().backend) {
+            if store.backend().is_same(&self.driver.views().backend) {
                 return Ok(());
             }
         }
     }
 
     /// Returns when everything applied by now is committed to the db file.
-    pub async fn flush(&self) -> Result<(), Error> {
-        let mut commits = self.shared.workers.committer.commits();
+    pub async fn flush(self) -> Result<(), Error> {
+        let mut commits = self.driver.workers.committer.commits();
         let mut begun = None;
         loop {
             if self.context.member_status.stopped.is_set() {
                 return Err(Error::Stopped);
             }
-            let flush = self.shared.raft_loop().flush(begun).map_err(|_| Error::Stopped)?;
+            let flush = self.driver.raft_loop().flush(begun).map_err(|_| Error::Stopped)?;
             // Threads that found the raft loop locked have left their input to this one.
-            self.shared.wake_if_queued();
+            self.driver.wake_if_queued();
             if flush.sealed {
-                self.shared.workers.committer.commit_sealed();
+                self.driver.workers.committer.commit_sealed();
             }
             // The next notification may be for an earlier commit, so the number decides.
             if flush.backend.commits() >= flush.commits {
@@ -54,15 +67,15 @@ impl Node {
     }
 
     /// Takes a snapshot of the db file with everything applied by now.
-    pub async fn db_snapshot(&self) -> Result<DbSnapshot, Error> {
+    pub async fn db_snapshot(self) -> Result<DbSnapshot, Error> {
         self.flush().await?;
-        Ok(DbSnapshot::of(&self.shared.views().backend, &self.context.metrics))
+        Ok(DbSnapshot::of(&self.driver.views().backend, &self.context.metrics))
     }
 
     /// Returns the hash of the whole db file.
-    pub async fn hash(&self) -> Result<u32, Error> {
+    pub async fn hash(self) -> Result<u32, Error> {
         self.flush().await?;
-        let reader = self.shared.views().reader.clone();
+        let reader = self.driver.views().reader.clone();
         let timer = self.context.metrics.hash.start_timer();
         let hash = blocking(move || Ok(reader.hash()?)).await;
         timer.observe_duration();
@@ -70,8 +83,8 @@ impl Node {
     }
 
     /// Returns the hash of the key history up to a revision.
-    pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
-        let reader = self.shared.views().reader.clone();
+    pub async fn hash_kv(self, revision: i64) -> Result<HashKv, Error> {
+        let reader = self.driver.views().reader.clone();
         let timer = self.context.metrics.hash_rev.start_timer();
         let hash = blocking(move || Ok(reader.hash_kv(revision)?)).await;
         timer.observe_duration();

@@ -1,4 +1,4 @@
-//! Membership changes: their checks, and their proposals.
+//! The members of the cluster, and the checks and proposals of their changes.
 
 pub(crate) mod cluster_version;
 mod leadership;
@@ -12,20 +12,33 @@ use raft::ConfChange;
 use state::{Member, MemberId};
 use tokio::sync::oneshot;
 
+use crate::Error;
+use crate::context::Context;
+use crate::driver::Driver;
 use crate::raft_loop::queue::Command;
 use crate::transport::PeerError;
 use crate::wire::{Payload, member_change, version_compat};
-use crate::{Error, Node};
 
 /// Time for which members must have been connected before the membership may change.
 const MIN_CONNECTED_TIME: Duration = Duration::from_secs(5);
 /// Share of the leader's log that a learner must have before it is promoted.
 const LEARNER_READY_RATIO: f64 = 0.9;
 
-impl Node {
+/// The handle for the list of members, its changes and transfers of the leadership.
+#[derive(Clone, Copy)]
+pub struct Membership<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Membership<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Returns the members in the order of their ids.
-    pub fn members(&self) -> Vec<MemberPb> {
-        let members = self.shared.views().members.list().into_iter();
+    pub fn list(self) -> Vec<MemberPb> {
+        let members = self.driver.views().members.list().into_iter();
         members
             .map(|member| MemberPb {
                 id: member.id.0,
@@ -38,29 +51,30 @@ impl Node {
     }
 
     /// Returns whether a member with this id belongs to the cluster.
-    pub fn is_member(&self, id: u64) -> bool {
-        self.shared.views().members.member(MemberId(id)).is_some()
+    pub fn is_member(self, id: u64) -> bool {
+        self.driver.views().members.member(MemberId(id)).is_some()
     }
 
     /// Returns whether a member with this id was removed from the cluster. Removed ids are never
     /// used again.
-    pub fn is_removed(&self, id: u64) -> bool {
-        self.shared.views().members.is_removed(MemberId(id))
+    pub fn is_removed(self, id: u64) -> bool {
+        self.driver.views().members.is_removed(MemberId(id))
     }
 
     /// Adds a member with these peer URLs. Returns it, and all members.
-    pub async fn add_member(
-        &self,
+    pub async fn add(
+        self,
         peer_urls: &[String],
         is_learner: bool,
     ) -> Result<(MemberPb, Vec<MemberPb>), Error> {
         let mut urls = peer_urls.to_vec();
         urls.sort();
-        let now = i64::try_from(self.wall_clock().as_secs()).unwrap_or(i64::MAX);
+        let now =
+            i64::try_from(self.context.environment.clock.unix().as_secs()).unwrap_or(i64::MAX);
         let id = state::member_id(&urls, "", Some(now));
         let member = Member { id, peer_urls: urls, is_learner, ..Member::default() };
         if is_learner {
-            version_compat::check_learner(self.shared.views().members.cluster_version())?;
+            version_compat::check_learner(self.driver.views().members.cluster_version())?;
         }
         self.check_add(&member)?;
         let members = self.propose_conf_change(|id| member_change::add(id, &member)).await?;
@@ -68,18 +82,14 @@ impl Node {
     }
 
     /// Removes a member. Its id cannot be used again.
-    pub async fn remove_member(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
+    pub async fn remove(self, id: u64) -> Result<Vec<MemberPb>, Error> {
         self.check_remove(MemberId(id))?;
         self.transfer_leadership_from(id).await;
         self.propose_conf_change(|change| member_change::remove(change, MemberId(id))).await
     }
 
     /// Changes the peer URLs of a member.
-    pub async fn update_member(
-        &self,
-        id: u64,
-        peer_urls: &[String],
-    ) -> Result<Vec<MemberPb>, Error> {
+    pub async fn update(self, id: u64, peer_urls: &[String]) -> Result<Vec<MemberPb>, Error> {
         let peer_urls = peer_urls.to_vec();
         let member = Member { id: MemberId(id), peer_urls, ..Member::default() };
         self.propose_conf_change(|change| member_change::update(change, &member)).await
@@ -87,12 +97,8 @@ impl Node {
 
     /// Promotes a learner to a voter. Only the leader knows whether the learner is ready, so other
     /// members forward the request, with the token of their client.
-    pub async fn promote_member(
-        &self,
-        id: u64,
-        token: Option<Bytes>,
-    ) -> Result<Vec<MemberPb>, Error> {
-        match self.promote_member_here(id).await {
+    pub async fn promote(self, id: u64, token: Option<Bytes>) -> Result<Vec<MemberPb>, Error> {
+        match self.promote_here(id).await {
             Ok(members) => {
                 self.context.metrics.learners_promoted.inc();
                 return Ok(members);
@@ -105,7 +111,7 @@ impl Node {
             }
         }
         let forwarded = self.context.call_leader(
-            || self.promote_member_here(id),
+            || self.promote_here(id),
             |peers, leader| peers.promote(leader, id, token.clone()),
             |response| match response {
                 Ok(members) => Some(Ok(members)),
@@ -114,26 +120,26 @@ impl Node {
                 Err(PeerError::Timeout | PeerError::Unreachable(_)) => None,
             },
         );
-        self.within_request_timeout(forwarded).await
+        self.driver.within_request_timeout(forwarded).await
     }
 
-    /// As [`Node::promote_member`], but fails with [`Error::NotLeader`] if this member does not
+    /// As [`Membership::promote`], but fails with [`Error::NotLeader`] if this member does not
     /// lead.
-    pub async fn promote_member_here(&self, id: u64) -> Result<Vec<MemberPb>, Error> {
+    pub async fn promote_here(self, id: u64) -> Result<Vec<MemberPb>, Error> {
         self.check_promote(MemberId(id))?;
         self.propose_conf_change(|change| member_change::promote(change, MemberId(id))).await
     }
 
     /// Returns all members, by a linearizable read.
-    pub async fn members_linearizable(&self) -> Result<Vec<MemberPb>, Error> {
-        self.read_barrier().await?;
-        Ok(self.members())
+    pub async fn list_linearizable(self) -> Result<Vec<MemberPb>, Error> {
+        self.driver.read_barrier().await?;
+        Ok(self.list())
     }
 
     /// Proposes a conf change. Returns all members when it is applied. As in etcd, the only time
     /// limit is the deadline of the caller.
     async fn propose_conf_change(
-        &self,
+        self,
         change: impl FnOnce(u64) -> ConfChange<Payload>,
     ) -> Result<Vec<MemberPb>, Error> {
         if self.context.member_status.stopped.is_set() {
@@ -142,24 +148,24 @@ impl Node {
         let _pending = self.context.metrics.pending_proposal();
         // A new leader silently drops conf changes until it has applied all entries of earlier
         // terms. It confirms reads only after that, too.
-        while let Err(error) = self.read_barrier().await {
+        while let Err(error) = self.driver.read_barrier().await {
             if error != Error::Timeout {
                 return Err(error);
             }
         }
         let id = self.context.request_ids.next();
         let (answer, outcome) = oneshot::channel();
-        self.shared.queue.push_command(Command::Change { id, change: change(id), answer });
+        self.driver.queue.push_command(Command::Change { id, change: change(id), answer });
         self.context.wake();
         outcome.await.unwrap_or(Err(Error::Stopped))?;
-        Ok(self.members())
+        Ok(self.list())
     }
 
-    fn check_add(&self, member: &Member) -> Result<(), Error> {
+    fn check_add(self, member: &Member) -> Result<(), Error> {
         if !self.context.limits.strict_reconfig {
             return Ok(());
         }
-        let membership = self.shared.views().members.membership();
+        let membership = self.driver.views().members.membership();
         let reject = |error: Error, text: &str| {
             let id = MemberId(self.context.member_id).to_string();
             let (error_text, member) = (error.to_string(), format!("{member:?}"));
@@ -186,8 +192,8 @@ impl Node {
         Ok(())
     }
 
-    fn check_remove(&self, id: MemberId) -> Result<(), Error> {
-        let membership = self.shared.views().members.membership();
+    fn check_remove(self, id: MemberId) -> Result<(), Error> {
+        let membership = self.driver.views().members.membership();
         let is_learner = membership.member(id).is_some_and(|member| member.is_learner);
         if !self.context.limits.strict_reconfig || is_learner {
             return Ok(());
@@ -222,9 +228,9 @@ impl Node {
         Ok(())
     }
 
-    fn check_promote(&self, id: MemberId) -> Result<(), Error> {
+    fn check_promote(self, id: MemberId) -> Result<(), Error> {
         let (learner, own) = {
-            let raft_loop = self.shared.raft_loop();
+            let raft_loop = self.driver.raft_loop();
             let status = raft_loop.status();
             if status.soft_state.role != raft::StateRole::Leader {
                 return Err(Error::NotLeader);
@@ -247,7 +253,7 @@ impl Node {
             );
             return Err(Error::LearnerNotReady);
         }
-        let membership = self.shared.views().members.membership();
+        let membership = self.driver.views().members.membership();
         if self.context.limits.strict_reconfig && !membership.is_ready_to_promote_learner() {
             return Err(Error::NotEnoughStarted);
         }
@@ -256,14 +262,14 @@ impl Node {
 
     /// Returns the number of voters that have been connected for [`MIN_CONNECTED_TIME`], including
     /// this member.
-    fn connected_voters(&self) -> usize {
+    fn connected_voters(self) -> usize {
         let connected = |id: u64| {
             let transport = self.context.peers.get();
             transport
                 .and_then(|transport| transport.active_for(id))
                 .is_some_and(|time| time >= MIN_CONNECTED_TIME)
         };
-        let members = self.shared.views().members.list();
+        let members = self.driver.views().members.list();
         let voters = members.iter().filter(|member| !member.is_learner);
         voters.filter(|it| it.id.0 == self.context.member_id || connected(it.id.0)).count()
     }

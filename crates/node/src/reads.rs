@@ -5,8 +5,10 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use state::{RangeReply, TxnReply};
 
+use crate::Error;
+use crate::context::Context;
+use crate::driver::Driver;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
-use crate::{Error, Node};
 
 /// Reads of more rows run on a blocking thread, because this one serves other clients too.
 const INLINE_ROWS: usize = 2000;
@@ -22,21 +24,32 @@ pub struct RangeRead {
     pub remaining: Option<Box<RemainingRows>>,
 }
 
-impl Node {
+/// The handle for ranges and read-only transactions.
+#[derive(Clone, Copy)]
+pub struct Reads<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Reads<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Answers a range request, which is linearizable unless it is marked as serializable. `permit`
     /// checks the permission of the caller, against the state that is read.
     pub async fn read_range(
-        &self,
+        self,
         request: &RangeRequest,
         permit: impl Future<Output = Result<(), Error>>,
     ) -> Result<RangeRead, Error> {
         let slow_apply_log = &self.context.slow_apply_log;
         let begun = slow_apply_log.now();
-        self.shared.workers.cpu_holder.hold(begun);
+        self.driver.workers.cpu_holder.hold(begun);
         let mut confirmed = begun;
         let outcome = async {
             if !request.serializable {
-                self.read_barrier().await?;
+                self.driver.read_barrier().await?;
                 confirmed = slow_apply_log.now();
             }
             permit.await?;
@@ -45,7 +58,7 @@ impl Node {
         let outcome = outcome.await;
         let took = slow_apply_log.now().saturating_sub(begun);
         if outcome.is_ok() {
-            self.shared.slow_request_log.read_done(
+            self.driver.slow_request_log.read_done(
                 RequestKind::Range,
                 took,
                 confirmed.saturating_sub(begun),
@@ -58,29 +71,29 @@ impl Node {
     }
 
     /// Makes a read that finds nothing, for health checks.
-    pub async fn probe_read(&self, serializable: bool) -> Result<(), Error> {
+    pub async fn probe(self, serializable: bool) -> Result<(), Error> {
         let probe = RangeRequest { limit: 1, keys_only: true, serializable, ..Default::default() };
         self.read_range(&probe, std::future::ready(Ok(()))).await.map(drop)
     }
 
     /// Answers a range request from the current state, with all rows.
-    pub async fn range(&self, request: &RangeRequest) -> Result<RangeReply, Error> {
+    pub async fn range(self, request: &RangeRequest) -> Result<RangeReply, Error> {
         Ok(self.range_up_to(request, usize::MAX).await?.reply)
     }
 
     async fn range_up_to(
-        &self,
+        self,
         request: &RangeRequest,
         max_bytes: usize,
     ) -> Result<RangeRead, Error> {
         let begun = self.context.slow_apply_log.now();
         let range = state::to_mvcc_range(request);
-        let reader = self.shared.views().reader.clone();
+        let reader = self.driver.views().reader.clone();
         let outcome = if reader.estimate_rows(&range, INLINE_ROWS) <= INLINE_ROWS {
             reader.range_up_to(&range, max_bytes).map_err(Error::from)
         } else {
             let reader = reader.clone();
-            match self.run_blocking(move || reader.range_up_to(&range, max_bytes)).await {
+            match self.driver.run_blocking(move || reader.range_up_to(&range, max_bytes)).await {
                 Ok(outcome) => outcome.map_err(Error::from),
                 Err(error) => Err(error),
             }
@@ -97,7 +110,7 @@ impl Node {
     /// as serializable. `permit` checks the permission of the caller, against the state that is
     /// read.
     pub async fn read_txn(
-        &self,
+        self,
         request: &TxnRequest,
         permit: impl Future<Output = Result<(), Error>>,
     ) -> Result<TxnReply, Error> {
@@ -105,7 +118,7 @@ impl Node {
         let begun = slow_apply_log.now();
         let mut confirmed = begun;
         if !state::is_serializable(request) {
-            self.read_barrier().await?;
+            self.driver.read_barrier().await?;
             confirmed = slow_apply_log.now();
         }
         permit.await?;
@@ -113,7 +126,7 @@ impl Node {
         let ended = slow_apply_log.now();
         if outcome.is_ok() {
             let (took, confirmed) = (ended.saturating_sub(begun), confirmed.saturating_sub(begun));
-            self.shared.slow_request_log.read_done(RequestKind::ReadonlyTxn, took, confirmed);
+            self.driver.slow_request_log.read_done(RequestKind::ReadonlyTxn, took, confirmed);
         }
         // As in etcd, the duration of a transaction is counted from the confirmation of the leader.
         let took = ended.saturating_sub(confirmed);
@@ -123,13 +136,13 @@ impl Node {
     }
 
     /// Answers a read-only transaction from the current state.
-    async fn txn(&self, request: &TxnRequest) -> Result<TxnReply, Error> {
-        let views = self.shared.views();
+    async fn txn(self, request: &TxnRequest) -> Result<TxnReply, Error> {
+        let views = self.driver.views();
         let outcome = if rows_of_txn(&views.reader, request) <= INLINE_ROWS {
             views.read_txn(request)
         } else {
             let (views, request) = (views.clone(), request.clone());
-            self.run_blocking(move || views.read_txn(&request)).await?
+            self.driver.run_blocking(move || views.read_txn(&request)).await?
         };
         let reply = outcome.map_err(|error| Error::Storage(error.to_string()))??;
         KeyOpCounts::of_reads(request, &reply).count(&self.context.metrics);

@@ -13,7 +13,7 @@ use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, bootstrap};
-use crate::driver::Shared;
+use crate::driver::Driver;
 use crate::driver::workers::Workers;
 use crate::node::Node;
 use crate::storage::vacuum::{MIN_FREE_BYTES, Vacuum};
@@ -42,9 +42,9 @@ impl Running {
         context.metrics.set_member_info(context.member_id, &options.features);
         let (workers, states) =
             Workers::new(&context, &mut raft_loop, &options, Vacuum::new(MIN_FREE_BYTES));
-        let shared = Arc::new(Shared::new(Arc::clone(&context), raft_loop, workers));
-        let threads = Threads::start(Arc::clone(&shared), states)?;
-        Ok(Self { node: Node { context, shared }, options, threads })
+        let driver = Arc::new(Driver::new(Arc::clone(&context), raft_loop, workers));
+        let threads = Threads::start(Arc::clone(&driver), states)?;
+        Ok(Self { node: Node { context, driver }, options, threads })
     }
 
     /// Returns the handle for callers.
@@ -55,16 +55,16 @@ impl Running {
     /// Sets the transport to the other members. To be called at most once; a member without one
     /// stays alone.
     pub fn connect(&self, peers: Arc<dyn PeerTransport>) {
-        let Node { context, shared } = &self.node;
+        let Node { context, driver } = &self.node;
         context.peers.set(peers);
-        shared.raft_loop().update_peers();
+        driver.raft_loop().update_peers();
         context.wake();
     }
 
     /// Transfers the leadership before this member stops, so that no election timeout passes.
     pub async fn transfer_leadership(&self) {
         let (node, log) = (&self.node, self.node.context.member_log());
-        if !node.is_leader() {
+        if !node.status().is_leader() {
             return log.transfer_skipped_by_follower(node.context.member_status.leader.read());
         }
         if node.context.member_status.reads_without_quorum.is_set() {
@@ -72,8 +72,8 @@ impl Running {
         }
         // If most members are stopping, there is no quorum to answer.
         let election_timeout = self.options.tick * self.options.election_ticks;
-        let transferred = match node.longest_connected_voter() {
-            Some(to) => tokio::time::timeout(election_timeout, node.move_leader(to))
+        let transferred = match node.membership().longest_connected_voter() {
+            Some(to) => tokio::time::timeout(election_timeout, node.membership().move_leader(to))
                 .await
                 .unwrap_or(Err(crate::Error::TransferTimeout)),
             None => Err(crate::Error::Unhealthy),
@@ -93,12 +93,12 @@ impl Running {
     pub async fn publish(&self) -> Result<(), crate::Error> {
         tokio::select! {
             published = self.publish_attributes() => published,
-            never = self.node.warn_without_leader() => match never {},
+            never = self.node.membership().warn_without_leader() => match never {},
         }
     }
 
     async fn publish_attributes(&self) -> Result<(), crate::Error> {
-        self.node.wait_for_cluster_version().await?;
+        self.node.versions().wait_for_cluster_version().await?;
         let member_id = self.node.context.member_id;
         let attributes = Attributes {
             name: self.options.name.clone(),
@@ -116,17 +116,21 @@ impl Running {
             &self.options.client_urls,
             timeout,
         );
-        if self.node.uses_v2() {
+        if self.node.v2().is_used() {
             // Before the first client can send a v2 request.
-            self.node.check_v2_support().await;
+            self.node.v2().check_support().await;
         }
-        if self.node.is_leader() { self.node.update_cluster_version().await } else { Ok(()) }
+        if self.node.status().is_leader() {
+            self.node.versions().update_cluster_version().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Compares the data of this member with that of the others if `InitialCorruptCheck` is on.
     pub async fn check_corruption_at_start(&self) -> Result<(), crate::Error> {
         if self.options.initial_corrupt_check {
-            self.node.check_corruption_at_start().await
+            self.node.maintenance().check_corruption_at_start().await
         } else {
             Ok(())
         }
@@ -137,13 +141,13 @@ impl Running {
         let Options { corrupt_check_interval, compact_hash_check_interval, .. } = self.options;
         tokio::join!(
             self.watch_versions(),
-            self.node.watch_v2_support(),
+            self.node.v2().watch_support(),
             self.watch_downgrade(),
-            self.node.warn_without_leader(),
-            self.node.monitor_hashes(corrupt_check_interval),
-            self.node.monitor_compaction_hashes(compact_hash_check_interval),
-            self.node.expire_tokens(),
-            self.node.monitor_quota(self.options.disarm_when_space),
+            self.node.membership().warn_without_leader(),
+            self.node.maintenance().monitor_hashes(corrupt_check_interval),
+            self.node.maintenance().monitor_compaction_hashes(compact_hash_check_interval),
+            self.node.auth().expire_tokens(),
+            self.node.maintenance().monitor_quota(self.options.disarm_when_space),
         );
     }
 
@@ -153,10 +157,10 @@ impl Running {
         loop {
             let leader_changed = leaders.changed();
             let _ = tokio::time::timeout(VERSION_INTERVAL, leader_changed).await;
-            if !self.node.is_leader() {
+            if !self.node.status().is_leader() {
                 continue;
             }
-            if let Err(failure) = self.node.update_cluster_version().await {
+            if let Err(failure) = self.node.versions().update_cluster_version().await {
                 let error = failure.to_string();
                 tracing::warn!(error, "failed to update cluster version");
             }
@@ -167,8 +171,8 @@ impl Running {
     async fn watch_downgrade(&self) {
         loop {
             tokio::time::sleep(self.options.downgrade_check_interval).await;
-            if self.node.is_leader()
-                && let Err(failure) = self.node.end_downgrade_if_done().await
+            if self.node.status().is_leader()
+                && let Err(failure) = self.node.versions().end_downgrade_if_done().await
             {
                 let error = failure.to_string();
                 tracing::warn!(error, "failed to cancel downgrade");

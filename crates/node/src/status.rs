@@ -2,20 +2,43 @@
 
 mod gauges;
 
-use proto::etcdserverpb::{AlarmMember, AlarmType, DowngradeInfo, StatusResponse};
+use proto::etcdserverpb::{AlarmMember, AlarmType, DowngradeInfo, ResponseHeader, StatusResponse};
 use state::Views;
 
-use crate::{Node, SERVER_VERSION};
+use crate::SERVER_VERSION;
+use crate::context::Context;
+use crate::driver::Driver;
 
-impl Node {
+/// The handle for the status of this member: leader, alarms and sizes.
+#[derive(Clone, Copy)]
+pub struct Status<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Status<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
+    /// Returns the header for a response.
+    pub(crate) fn header(self) -> ResponseHeader {
+        ResponseHeader {
+            cluster_id: self.context.cluster_id,
+            member_id: self.context.member_id,
+            revision: self.driver.views().reader.current_revision(),
+            raft_term: self.context.member_status.term.read(),
+        }
+    }
+
     /// Returns the active alarms.
-    pub fn alarms(&self) -> Vec<AlarmMember> {
-        self.shared.views().alarms.get(AlarmType::None)
+    pub fn alarms(self) -> Vec<AlarmMember> {
+        self.driver.views().alarms.get(AlarmType::None)
     }
 
     /// Returns the response to a `Status` request.
-    pub fn status(&self) -> StatusResponse {
-        let (member_status, views) = (&self.context.member_status, self.shared.views());
+    pub fn response(self) -> StatusResponse {
+        let (member_status, views) = (&self.context.member_status, self.driver.views());
         let mut errors = Vec::new();
         if member_status.leader.read() == 0 {
             errors.push("etcdserver: no leader".to_owned());
@@ -47,21 +70,21 @@ impl Node {
     }
 
     /// Returns whether this member knows a leader.
-    pub fn has_leader(&self) -> bool {
+    pub fn has_leader(self) -> bool {
         self.context.member_status.leader.read() != 0
     }
 
     /// Returns whether there is a leader, or was one less than an election timeout ago. Members of
     /// etcd keep a lost leader for that time. This member notices the loss at once, and usually has
     /// the next leader in a fraction of that time.
-    pub fn had_leader_recently(&self) -> bool {
+    pub fn had_leader_recently(self) -> bool {
         self.context
             .member_status
-            .had_leader_within(self.context.limits.election_timeout, self.now())
+            .had_leader_within(self.context.limits.election_timeout, self.context.now())
     }
 
     /// Returns when there has been no leader for three election timeouts.
-    pub async fn leaderless(&self) {
+    pub async fn leaderless(self) {
         let mut leaders = self.context.member_status.leaders();
         let time_limit = self.context.limits.election_timeout * 3;
         while leaders.wait_for(|leader| *leader == 0).await.is_ok() {
@@ -73,24 +96,24 @@ impl Node {
     }
 
     /// Returns whether this member is the leader.
-    pub fn is_leader(&self) -> bool {
+    pub fn is_leader(self) -> bool {
         self.context.member_status.leader.read() == self.context.member_id
     }
 
     /// Returns whether this member has lost a part of its raft log. Such a member is repaired by
     /// the leader, but no longer votes: it may have lost votes and entries that it has confirmed.
-    pub fn has_lost_log(&self) -> bool {
+    pub fn has_lost_log(self) -> bool {
         self.context.member_status.log_lost.is_set()
     }
 
     /// Returns whether this member is a learner.
-    pub fn is_learner(&self) -> bool {
+    pub fn is_learner(self) -> bool {
         self.context.member_status.learner.is_set()
     }
 
     /// Returns the schema version of the db file; empty if the file is too old to have one.
-    pub fn storage_version(&self) -> String {
-        let version = self.shared.views().storage_version().ok().flatten();
+    pub fn storage_version(self) -> String {
+        let version = self.driver.views().storage_version().ok().flatten();
         version.map_or_else(String::new, |it| it.to_string())
     }
 }

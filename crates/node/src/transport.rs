@@ -68,7 +68,7 @@ pub struct PeerVersion {
 /// Sends messages and requests to the other members. Only `stop` may block.
 ///
 /// Messages may be lost, duplicated and reordered, as raft allows. The transport reports losses
-/// with [`Node::report_unreachable`](crate::Node::report_unreachable).
+/// with [`PeerEvents::report_unreachable`](crate::PeerEvents::report_unreachable).
 pub trait PeerTransport: Send + Sync + 'static {
     /// Replaces the list of other members: connects to new ones, and disconnects from those that
     /// are missing.
@@ -80,7 +80,7 @@ pub trait PeerTransport: Send + Sync + 'static {
 
     /// Sends a `MsgSnap`, followed by its db file. It must not be encoded on the calling thread.
     /// The transport reports the outcome with
-    /// [`Node::report_snapshot`](crate::Node::report_snapshot), exactly once.
+    /// [`PeerEvents::report_snapshot`](crate::PeerEvents::report_snapshot), exactly once.
     fn send_snapshot(&self, message: SnapshotMessage, db: DbSnapshot);
 
     /// Returns for how long a member has been connected without interruption, or `None` if it is

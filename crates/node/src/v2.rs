@@ -7,49 +7,62 @@ use proto::etcdserverpb::{InternalRaftRequest, Request};
 use state::Reply;
 use v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};
 
-use crate::{Error, Node};
+use crate::Error;
+use crate::context::Context;
+use crate::driver::Driver;
 
-impl Node {
+/// The handle for the v2 API.
+#[derive(Clone, Copy)]
+pub struct V2<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> V2<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Returns whether this member serves the v2 API.
-    pub fn is_v2_enabled(&self) -> bool {
+    pub fn is_enabled(self) -> bool {
         self.context.v2_members.is_enabled
     }
 
     /// Replicates a write of the v2 API, and returns its result once it is applied. Refuses it if
     /// it would stop another member.
-    pub async fn propose_v2(&self, request: Request) -> Result<WriteResult, Error> {
+    pub async fn propose(self, request: Request) -> Result<WriteResult, Error> {
         self.context.v2_members.check_write()?;
         let v2 = Some(Box::new(request));
-        match self.propose(InternalRaftRequest { v2, ..Default::default() }).await? {
+        match self.driver.propose(InternalRaftRequest { v2, ..Default::default() }).await? {
             (Reply::V2(result), _) => Ok(result),
             _ => Err(Error::UnknownMethod),
         }
     }
 
     /// Returns the key tree of this member. It may lack the newest writes, unless
-    /// [`Node::read_barrier`] was called before.
-    pub fn v2_reader(&self) -> Reader {
-        self.shared.v2_tree.reader()
+    /// [`Node::read_barrier`](crate::Node::read_barrier) was called before.
+    pub fn reader(self) -> Reader {
+        self.driver.v2_tree.reader()
     }
 
     /// Begins a watch of the key tree of this member.
-    pub fn watch_v2(&self, request: WatchRequest<'_>) -> Result<Watcher, v2store::Error> {
+    pub fn watch(self, request: WatchRequest<'_>) -> Result<Watcher, v2store::Error> {
         self.context.metrics.v2().watch_requests.inc();
-        self.shared.v2_tree.watch(request)
+        self.driver.v2_tree.watch(request)
     }
 
     /// Returns the numbers of v2 requests.
-    pub fn v2_stats(&self) -> Stats {
-        self.shared.v2_tree.stats()
+    pub fn stats(self) -> Stats {
+        self.driver.v2_tree.stats()
     }
 
     /// Returns the wall clock time, from which TTLs of the v2 API are counted.
-    pub fn v2_time(&self) -> UnixTime {
+    pub fn time(self) -> UnixTime {
         self.context.environment.v2_time()
     }
 
     /// Returns the state of this member for the headers of v2 replies.
-    pub fn v2_member_state(&self) -> MemberState {
+    pub fn member_state(self) -> MemberState {
         MemberState {
             cluster_id: self.context.cluster_id,
             raft_index: self.context.member_status.committed.read(),

@@ -185,7 +185,7 @@ pub(crate) fn check_message(
 ) -> Result<(), ErrorResponse> {
     // A member that forwards a proposal keeps the original sender in the message. It must not stop
     // because that sender was removed. The node drops such messages.
-    if node.is_removed(sender.unwrap_or(message.from())) {
+    if node.membership().is_removed(sender.unwrap_or(message.from())) {
         let text = crate::rejection::REMOVED_SENDER;
         return Err(json_error_response(StatusCode::FORBIDDEN, text).into());
     }
@@ -200,7 +200,9 @@ pub(crate) fn check_message(
 /// Adds the sender as a remote if it is not a known member, so that it can receive responses.
 pub(crate) fn add_unknown_sender(shared: &Arc<Shared>, node: &Node, headers: &HeaderMap) {
     let from = headers::get_id(headers, &headers::SERVER_FROM);
-    if let Some(from) = from.filter(|from| !node.is_member(*from) && !node.is_removed(*from)) {
+    if let Some(from) = from
+        .filter(|from| !node.membership().is_member(*from) && !node.membership().is_removed(*from))
+    {
         shared.add_remote(from, headers::peer_urls(headers));
     }
 }
@@ -232,7 +234,7 @@ async fn receive_message(
     if let Some(counter) = shared.peer(message.from()).and_then(|it| it.append_counter.clone()) {
         counter.received(std::slice::from_ref(&message), len);
     }
-    match node.deliver([message]) {
+    match node.peer_events().deliver([message]) {
         Ok(()) => new_response(StatusCode::NO_CONTENT, "", Bytes::new()),
         Err(error) => error_response(StatusCode::BAD_REQUEST, &error.to_string()),
     }
@@ -258,7 +260,7 @@ fn attach_stream(
     let Ok(from) = u64::from_str_radix(from, 16) else {
         return error_response(StatusCode::NOT_FOUND, "invalid from");
     };
-    if node.is_removed(from) {
+    if node.membership().is_removed(from) {
         return reject_request(shared, headers, Rejection::Removed);
     }
     if from == shared.identity.member_id {
@@ -326,13 +328,13 @@ fn members_json(members: &[Member]) -> String {
 }
 
 fn members(node: &Node) -> HttpResponse {
-    new_response(StatusCode::OK, "application/json", members_json(&node.members()))
+    new_response(StatusCode::OK, "application/json", members_json(&node.membership().list()))
 }
 
 /// Returns the versions of this member. `with_v2` adds whether it serves the v2 API.
 fn version(node: &Node, with_v2: bool) -> HttpResponse {
-    let PeerVersion { server, cluster, v2_enabled } = node.reported_versions();
-    let storage = node.storage_version();
+    let PeerVersion { server, cluster, v2_enabled } = node.versions().reported();
+    let storage = node.status().storage_version();
     let storage = if storage.is_empty() { "unknown" } else { &storage };
     let v2 = match v2_enabled.filter(|_| with_v2) {
         Some(true) => r#","v2":"enabled""#,
@@ -364,7 +366,7 @@ async fn hash_kv(shared: &Shared, node: &Node, request: Request<Incoming>) -> Ht
     let Ok(request) = serde_json::from_slice::<HashKvRequest>(&bytes) else {
         return error_response(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match node.hash_kv(request.revision).await {
+    match node.maintenance().hash_kv(request.revision).await {
         Ok(hash) => {
             let revision = node.header().revision;
             let mut fields = vec![format!("\"header\":{{\"revision\":{revision}}}")];
@@ -384,7 +386,7 @@ async fn hash_kv(shared: &Shared, node: &Node, request: Request<Incoming>) -> Ht
 async fn downgrade_enabled(node: &Node) -> HttpResponse {
     match node.read_barrier().await {
         Ok(()) => {
-            let downgrade = node.status().downgrade_info.unwrap_or_default();
+            let downgrade = node.status().response().downgrade_info.unwrap_or_default();
             new_response(StatusCode::OK, "text/plain", downgrade.enabled.to_string())
         }
         Err(error) => {
@@ -407,7 +409,7 @@ async fn promote_member(
     let token = request.headers().get(AUTHORIZATION).filter(|token| !token.is_empty());
     let token = token.map(|token| Bytes::copy_from_slice(token.as_bytes()));
     let result = match authorizer.authorize_admin(token.clone()).await {
-        Ok(()) => node.promote_member(id, token).await,
+        Ok(()) => node.membership().promote(id, token).await,
         Err(error) => Err(error),
     };
     match result {
@@ -454,7 +456,7 @@ async fn renew_lease(shared: &Shared, node: &Node, request: Request<Incoming>) -
     let Ok(request) = LeaseKeepAliveRequest::decode(bytes) else {
         return error_response(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match node.renew_lease_here(request.id).await {
+    match node.leases().renew_here(request.id).await {
         Ok(Some(ttl)) => {
             let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             new_response(StatusCode::OK, "application/protobuf", response.encode_to_vec())
@@ -476,7 +478,7 @@ async fn renew_leases(shared: &Shared, node: &Node, request: Request<Incoming>) 
     let Some(ids) = ids else {
         return error_response(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match node.renew_leases_here(&ids).await {
+    match node.leases().renew_many_here(&ids).await {
         Ok(ttls) => {
             let ttls = encode_numbers(ttls.into_iter().map(Option::unwrap_or_default));
             new_response(StatusCode::OK, BATCH_CONTENT_TYPE, ttls)
@@ -498,7 +500,7 @@ async fn lease_time_to_live(
     let Some(request) = request.ok().and_then(|it| it.lease_time_to_live_request) else {
         return error_response(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match node.lease_time_to_live_here(request.id, request.keys).await {
+    match node.leases().time_to_live_here(request.id, request.keys).await {
         Ok(Some(lease)) => {
             let response = LeaseTimeToLiveResponse {
                 header: Some(ResponseHeader::default()),

@@ -163,7 +163,7 @@ impl<'a> SnapshotDownload<'a> {
             "receiving database snapshot"
         );
         shared.metrics.received_bytes.with_label_values(&[from]).inc_by(size);
-        let result = node.begin_snapshot(message).await;
+        let result = node.peer_events().begin_snapshot(message).await;
         let file = result.map_err(|error| internal_error(from, index, &error))?;
         Ok(Self {
             file,

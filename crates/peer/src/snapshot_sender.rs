@@ -53,7 +53,7 @@ struct SnapshotReport {
 impl Drop for SnapshotReport {
     fn drop(&mut self) {
         if let Some(node) = self.shared.node() {
-            node.report_snapshot(self.to, self.succeeded);
+            node.peer_events().report_snapshot(self.to, self.succeeded);
         }
     }
 }

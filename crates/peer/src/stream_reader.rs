@@ -39,12 +39,12 @@ pub(crate) async fn read_streams(
                 let started = Instant::now();
                 peer.stream_connected();
                 if let Some(node) = shared.node() {
-                    node.report_connected(peer.id);
+                    node.peer_events().report_connected(peer.id);
                 }
                 let reason = read_messages(&shared, &peer, stream_type, body).await;
                 peer.stream_disconnected(&reason);
                 if let Some(node) = shared.node() {
-                    node.report_disconnected(peer.id);
+                    node.peer_events().report_disconnected(peer.id);
                 }
                 tracing::warn!(
                     "stream-reader-type" = stream_type.log_name(),
@@ -150,7 +150,7 @@ async fn read_messages(
         let Some(node) = shared.node() else { return "server stopped".to_owned() };
         // Messages to other members do not belong on this stream.
         messages.retain(|message| message.to() == shared.identity.member_id);
-        let delivered = node.deliver(messages.drain(..));
+        let delivered = node.peer_events().deliver(messages.drain(..));
         if let Err(error) = decoded {
             shared.metrics.received_failures.with_label_values(&[peer.id_text.as_str()]).inc();
             return error.to_string();

@@ -97,7 +97,7 @@ impl Transport {
             identity,
             runtime: runtime.handle().clone(),
             metrics: Arc::new(metrics),
-            append_counter: node.is_v2_enabled().then(Arc::default),
+            append_counter: node.v2().is_enabled().then(Arc::default),
             node: RwLock::new(Some(node)),
             peers: RwLock::default(),
             remotes: Mutex::default(),
@@ -164,7 +164,7 @@ impl Shared {
 
     pub(crate) fn report_unreachable(&self, id: u64) {
         if let Some(node) = self.node() {
-            node.report_unreachable(id);
+            node.peer_events().report_unreachable(id);
         }
     }
 
@@ -203,7 +203,7 @@ impl Shared {
         if rejection::is_removal(error)
             && let Some(node) = self.node()
         {
-            node.report_removed();
+            node.peer_events().report_removed();
         }
     }
 

@@ -159,7 +159,12 @@ async fn serve(
     };
     let ready = async {
         let threshold = config.storage.bootstrap_defrag_threshold_megabytes;
-        running.node().defragment_at_start(threshold).await.map_err(as_kind(Error::Storage))?;
+        running
+            .node()
+            .maintenance()
+            .defragment_at_start(threshold)
+            .await
+            .map_err(as_kind(Error::Storage))?;
         running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
         running.publish().await.map_err(as_kind(Error::Bootstrap))?;
         services.announce();

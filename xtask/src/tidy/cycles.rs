@@ -11,7 +11,7 @@ use super::mask::{is_word, mask};
 use super::source::{end_of_item, is_test_file, line_of, test_lines, words};
 
 /// The source directories of the crates that are checked.
-const CHECKED: &[&str] = &["crates/api/src/"];
+const CHECKED: &[&str] = &["crates/api/src/", "crates/node/src/"];
 
 /// File and line of the first import, by importing and imported module.
 type Imports<'a> = BTreeMap<(&'a str, &'a str), (&'a str, usize)>;

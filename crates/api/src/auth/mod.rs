@@ -127,7 +127,7 @@ impl Auth {
 
     async fn user_of_token(&self, node: &Node, token: &str) -> Option<AuthInfo> {
         match &self.tokens {
-            TokenKind::Simple => node.user_of_token(token).await,
+            TokenKind::Simple => node.auth().user_of_token(token).await,
             TokenKind::Jwt(jwt) => jwt.verify(token, node.wall_clock()),
             TokenKind::Disabled => None,
         }
@@ -160,7 +160,7 @@ impl Auth {
             );
             return Ok(None);
         }
-        Ok(Some(AuthInfo { username: name.clone(), revision: node.auth().revision() }))
+        Ok(Some(AuthInfo { username: name.clone(), revision: node.auth().store().revision() }))
     }
 }
 
@@ -188,7 +188,7 @@ impl Authorizer {
         service: &str,
         method: &str,
     ) -> Result<(), Status> {
-        if !self.node.is_auth_enabled() {
+        if !self.node.auth().is_enabled() {
             return Ok(());
         }
         match access_rule(service, method) {
@@ -200,7 +200,7 @@ impl Authorizer {
 
     /// Returns the caller's user name. `None` while auth is disabled or if authentication fails.
     pub(crate) async fn username_of(&self, caller: &Caller) -> Option<Arc<str>> {
-        if !self.node.is_auth_enabled() {
+        if !self.node.auth().is_enabled() {
             return None;
         }
         let user = self.auth.authenticate(&self.node, &caller.credentials).await.ok().flatten();
@@ -209,7 +209,7 @@ impl Authorizer {
 
     /// Refuses callers without a user.
     pub(crate) async fn require_user(&self, caller: &Caller) -> Result<(), Status> {
-        if !self.node.is_auth_enabled() {
+        if !self.node.auth().is_enabled() {
             return Ok(());
         }
         let user = self.auth.authenticate(&self.node, &caller.credentials).await?;
@@ -228,12 +228,12 @@ impl Authorizer {
         caller: &Caller,
         required: RequiredPermission<'_>,
     ) -> Result<Option<AuthInfo>, Error> {
-        if !self.node.is_auth_enabled() {
+        if !self.node.auth().is_enabled() {
             return Ok(None);
         }
         let user =
             self.auth.authenticate(&self.node, &caller.credentials).await?.unwrap_or_default();
-        self.node.permit(&user, required)?;
+        self.node.auth().permit(&user, required)?;
         Ok(Some(user))
     }
 
@@ -261,7 +261,9 @@ impl Authorizer {
     /// [`Authorizer::permit`].
     pub(crate) fn check_auth_revision(&self, permitted: Option<AuthInfo>) -> Result<(), Status> {
         match permitted {
-            Some(user) if user.revision != 0 && user.revision != self.node.auth().revision() => {
+            Some(user)
+                if user.revision != 0 && user.revision != self.node.auth().store().revision() =>
+            {
                 Err(error::AUTH_OLD_REVISION)
             }
             _ => Ok(()),
@@ -274,7 +276,7 @@ impl Authorizer {
         caller: &Caller,
         mut request: InternalRaftRequest,
     ) -> Result<(Reply, i64), Error> {
-        if self.node.is_auth_enabled()
+        if self.node.auth().is_enabled()
             && let Some(user) = self.auth.authenticate(&self.node, &caller.credentials).await?
         {
             request.header = Some(RequestHeader {

@@ -39,7 +39,7 @@ impl Authorizer {
         let credentials = &caller.credentials;
         let has_token = credentials.token.is_some() || credentials.authorization.is_some();
         let password = if has_token { self.password_hash(&username) } else { None };
-        if revision != self.node.auth().revision() {
+        if revision != self.node.auth().store().revision() {
             // The password may be newer than the token.
             return Err(Rejected::AuthOldRevision.into());
         }
@@ -47,7 +47,7 @@ impl Authorizer {
     }
 
     fn password_hash(&self, username: &str) -> Option<Bytes> {
-        self.node.auth().password(username).ok().map(|(hash, _)| hash)
+        self.node.auth().store().password(username).ok().map(|(hash, _)| hash)
     }
 
     /// Refuses what was permitted by [`Self::permit_watch`], if the user may no longer read the
@@ -56,18 +56,18 @@ impl Authorizer {
         &self,
         permission: Option<&mut WatchPermission>,
     ) -> Result<(), Error> {
-        if !self.node.is_auth_enabled() {
+        if !self.node.auth().is_enabled() {
             return Ok(());
         }
         let permission = permission.ok_or(Rejected::UserEmpty)?;
         loop {
-            let revision = self.node.auth().revision();
+            let revision = self.node.auth().store().revision();
             if permission.revision == revision {
                 return Ok(());
             }
             let user = AuthInfo { username: Arc::clone(&permission.username), revision };
             let (key, range_end) = (&permission.key, &permission.range_end);
-            match self.node.permit(&user, RequiredPermission::Read { key, range_end }) {
+            match self.node.auth().permit(&user, RequiredPermission::Read { key, range_end }) {
                 // Users were changed once more.
                 Err(Error::Rejected(Rejected::AuthOldRevision)) => continue,
                 outcome => outcome?,

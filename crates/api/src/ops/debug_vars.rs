@@ -38,9 +38,9 @@ fn memstats() -> Value {
 }
 
 fn raft_status(node: &Node) -> Value {
-    let (header, status) = (node.header(), node.status());
+    let (header, status) = (node.header(), node.status().response());
     let (me, leader) = (format!("{:x}", header.member_id), format!("{:x}", status.leader));
-    let leads = node.is_leader();
+    let leads = node.status().is_leader();
     // The log of the leader itself matches up to the commit index.
     let progress = json!({
         "match": status.raft_index,

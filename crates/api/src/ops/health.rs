@@ -69,7 +69,7 @@ pub(super) async fn health(
     let excluded: Vec<_> = parameters(request, "exclude").collect();
     let reason = match alarm(node, &excluded) {
         Some(reason) => Some(reason),
-        None if !serializable && !node.has_leader() => Some("RAFT NO LEADER".to_owned()),
+        None if !serializable && !node.status().has_leader() => Some("RAFT NO LEADER".to_owned()),
         None => read(node, serializable).await.err().map(|text| format!("RANGE ERROR:{text}")),
     };
     match reason {
@@ -87,7 +87,7 @@ pub(super) async fn health(
 }
 
 fn alarm(node: &Node, excluded: &[&str]) -> Option<String> {
-    node.alarms().into_iter().find_map(|alarm| {
+    node.status().alarms().into_iter().find_map(|alarm| {
         let name = AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |kind| kind.as_str_name());
         (!excluded.contains(&name)).then(|| format!("ALARM {name}"))
     })
@@ -95,7 +95,7 @@ fn alarm(node: &Node, excluded: &[&str]) -> Option<String> {
 
 async fn read(node: &Node, serializable: bool) -> Result<(), Cow<'static, str>> {
     // gRPC clients get the same text.
-    node.probe_read(serializable).await.map_err(|failure| Status::from(failure).message)
+    node.reads().probe(serializable).await.map_err(|failure| Status::from(failure).message)
 }
 
 /// A check of `/livez` or `/readyz`.
@@ -126,16 +126,18 @@ impl Check {
                 let corrupt = |alarm: &proto::etcdserverpb::AlarmMember| {
                     alarm.alarm == AlarmType::Corrupt as i32
                 };
-                if node.alarms().iter().any(corrupt) {
+                if node.status().alarms().iter().any(corrupt) {
                     return Err("alarm activated: CORRUPT".into());
                 }
                 Ok(())
             }
             Self::SerializableRead => read(node, true).await,
             Self::LinearizableRead => read(node, false).await,
-            Self::NonLearner if node.is_learner() => Err("not supported for learner".into()),
+            Self::NonLearner if node.status().is_learner() => {
+                Err("not supported for learner".into())
+            }
             Self::NonLearner => Ok(()),
-            Self::RaftLog if node.has_lost_log() => {
+            Self::RaftLog if node.status().has_lost_log() => {
                 Err("this member has lost a part of its raft log and does not vote; `pintle ctl \
                  diagnose` tells whether it is safe to replace it"
                     .into())

@@ -146,9 +146,9 @@ fn version(router: &Router, _: &request::Parts) -> Response<Bytes> {
         if text.is_empty() { otherwise.to_owned() } else { text }
     };
     let body = serde_json::json!({
-        "etcdserver": router.node.server_version(),
-        "etcdcluster": unless_empty(router.node.cluster_version(), "not_decided"),
-        "storage": unless_empty(router.node.storage_version(), "unknown"),
+        "etcdserver": router.node.versions().server(),
+        "etcdcluster": unless_empty(router.node.versions().cluster(), "not_decided"),
+        "storage": unless_empty(router.node.status().storage_version(), "unknown"),
     });
     // Scripts compare the text, so the order of the keys must be etcd's.
     let body = format!(

@@ -145,7 +145,7 @@ fn has_pprof(router: &Router) -> bool {
 }
 
 fn metrics(router: &Router, request: &request::Parts) -> Response<Bytes> {
-    router.node.refresh_metrics();
+    router.node.status().refresh_metrics();
     router.metrics_page.answer(request)
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn status(
     let (reply, revision) = match services.authorizer.propose(&caller, proposal).await {
         Err(node::Error::OlderMembers { .. }) => {
             node.read_barrier().await?;
-            let (enabled, revision) = (node.is_auth_enabled(), node.auth().revision());
+            let (enabled, revision) = (node.auth().is_enabled(), node.auth().store().revision());
             (Reply::Auth(AuthReply::Status { enabled, revision }), node.header().revision)
         }
         other => other?,
@@ -100,7 +100,11 @@ pub(super) async fn user_change_password(
 
 /// Returns the password if members older than 3.5 need it in the log, or else an empty string.
 fn password_for_old_members(services: &Services, password: &str) -> String {
-    if services.node.logs_plain_passwords() { password.to_owned() } else { String::new() }
+    if services.node.versions().logs_plain_passwords() {
+        password.to_owned()
+    } else {
+        String::new()
+    }
 }
 
 /// Checks the password, then proposes the token. Both are repeated if users or roles were changed
@@ -122,7 +126,7 @@ pub(super) async fn authenticate(
             ..Default::default()
         };
         let (reply, log_revision) = services.node.propose(proposal).await?;
-        if revision != services.node.auth().revision() {
+        if revision != services.node.auth().store().revision() {
             tracing::info!("revision when password checked became stale; retrying");
             continue;
         }
@@ -138,7 +142,7 @@ pub(super) async fn authenticate(
 
 /// Returns the auth revision at which the password was checked.
 async fn check_password(services: &Services, name: &str, password: &str) -> Result<u64, Status> {
-    let stored = services.node.auth().password(name);
+    let stored = services.node.auth().store().password(name);
     let failure = match stored {
         Ok((hash, revision)) => {
             if services.auth.passwords.verify(name, hash, revision, password).await? {

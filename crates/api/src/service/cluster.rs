@@ -29,7 +29,7 @@ pub(super) async fn member_list(
         services.node.read_barrier().await?;
     }
     services.authorizer.require_user(&caller).await?;
-    let members = services.node.members();
+    let members = services.node.membership().list();
     Ok(encode(&MemberListResponse { header: header(&services), members }))
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn member_add(
     let request: MemberAddRequest = decode(request)?;
     let urls = peer_urls(&request.peer_urls).ok_or(error::MEMBER_BAD_URLS)?;
     services.authorizer.require_admin(&caller).await?;
-    let (member, members) = services.node.add_member(&urls, request.is_learner).await?;
+    let (member, members) = services.node.membership().add(&urls, request.is_learner).await?;
     let header = header(&services);
     Ok(encode(&MemberAddResponse { header, member: Some(member), members }))
 }
@@ -61,7 +61,7 @@ pub(super) async fn member_remove(
 ) -> Result<Bytes, Status> {
     let request: MemberRemoveRequest = decode(request)?;
     services.authorizer.require_admin(&caller).await?;
-    let members = services.node.remove_member(request.id).await?;
+    let members = services.node.membership().remove(request.id).await?;
     Ok(encode(&MemberRemoveResponse { header: header(&services), members }))
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn member_update(
 ) -> Result<Bytes, Status> {
     let request: MemberUpdateRequest = decode(request)?;
     services.authorizer.require_admin(&caller).await?;
-    let members = services.node.update_member(request.id, &request.peer_urls).await?;
+    let members = services.node.membership().update(request.id, &request.peer_urls).await?;
     Ok(encode(&MemberUpdateResponse { header: header(&services), members }))
 }
 
@@ -84,7 +84,7 @@ pub(super) async fn member_promote(
     let request: MemberPromoteRequest = decode(request)?;
     services.authorizer.require_admin(&caller).await?;
     let token = caller.credentials.token.or(caller.credentials.authorization);
-    let members = services.node.promote_member(request.id, token).await?;
+    let members = services.node.membership().promote(request.id, token).await?;
     Ok(encode(&MemberPromoteResponse { header: header(&services), members }))
 }
 

@@ -135,12 +135,12 @@ impl Host for Services {
         rpc: &Rpc<Self>,
         request: Option<&Bytes>,
     ) -> Result<(), Status> {
-        if self.node.is_learner() && !rpc.is_served_by_learner(request) {
+        if self.node.status().is_learner() && !rpc.is_served_by_learner(request) {
             return Err(error::NOT_FOR_LEARNERS);
         }
         let label = if matches!(rpc.kind, Kind::Unary(_)) { "unary" } else { "stream" };
         self.client_metrics.count(label, caller.api_version.as_deref());
-        if caller.require_leader && !self.node.had_leader_recently() {
+        if caller.require_leader && !self.node.status().had_leader_recently() {
             return Err(error::NO_LEADER);
         }
         Ok(())
@@ -153,7 +153,7 @@ impl Host for Services {
     fn leaderless(&self) -> BoxFuture<Status> {
         let node = self.node.clone();
         Box::pin(async move {
-            node.leaderless().await;
+            node.status().leaderless().await;
             error::NO_LEADER
         })
     }

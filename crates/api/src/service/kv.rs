@@ -38,7 +38,8 @@ pub(super) async fn range(
         permitted = services.authorizer.permit(&caller, read_permission(&request)).await?;
         Ok(())
     };
-    let RangeRead { reply: rows, remaining } = services.node.read_range(&request, permit).await?;
+    let RangeRead { reply: rows, remaining } =
+        services.node.reads().read_range(&request, permit).await?;
     services.authorizer.check_auth_revision(permitted)?;
     let header = range_header(&services, &rows);
     if let Some(remaining) = remaining {
@@ -109,7 +110,7 @@ pub(super) async fn range_stream(
     let mut first = None;
     loop {
         request.limit = if limit == 0 { chunk_rows } else { chunk_rows.min(limit - sent) };
-        let mut rows = services.node.range(&request).await?;
+        let mut rows = services.node.reads().range(&request).await?;
         if request.revision <= 0 {
             request.revision = rows.revision;
         }
@@ -138,7 +139,7 @@ async fn send_sorted_range(
     request: &RangeRequest,
     replies: &mut dyn Replies,
 ) -> Result<(), Status> {
-    let mut rows = services.node.range(request).await?;
+    let mut rows = services.node.reads().range(request).await?;
     let mut bytes = 0;
     for kv in std::mem::take(&mut rows.kvs) {
         if bytes > 0 && bytes + kv.len() > services.limits.request_bytes {
@@ -186,7 +187,7 @@ pub(super) async fn put(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: PutRequest = decode(request)?;
-    services.node.check_quota(state::put_cost(&request)).await?;
+    services.node.maintenance().check_quota(state::put_cost(&request)).await?;
     checks::put(&request)?;
     let caller = caller.with_child_span("put", || vec![trace::text("key", &request.key)]);
     propose(&services, &caller, InternalRaftRequest { put: Some(request), ..Default::default() })
@@ -215,7 +216,7 @@ pub(super) async fn txn(
         // The decoder refuses deeply nested messages with an error that lists all levels.
         if checks::is_nested_too_deep(&request) { error::TOO_MANY_OPS } else { status }
     })?;
-    services.node.check_quota(state::txn_cost(&request)).await?;
+    services.node.maintenance().check_quota(state::txn_cost(&request)).await?;
     checks::txn(&request, services.limits.txn_ops)?;
     let caller = caller.with_child_span("txn", || trace::txn_attributes(&request));
     if !state::is_read_only(&request) {
@@ -231,7 +232,7 @@ pub(super) async fn txn(
         permitted = services.authorizer.permit(&caller, RequiredPermission::Txn(&request)).await?;
         Ok(())
     };
-    let reply = Reply::Txn(services.node.read_txn(&request, permit).await?);
+    let reply = Reply::Txn(services.node.reads().read_txn(&request, permit).await?);
     services.authorizer.check_auth_revision(permitted)?;
     let header = services.node.header();
     encode_reply(&services.node, reply::rows_len(&reply), move || reply::encode(header, &reply))
@@ -252,7 +253,7 @@ pub(super) async fn compact(
     let outcome = propose(&services, &caller, proposal).await;
     // An earlier compaction may have been requested by another client; wait for its end as well.
     if physical && (outcome.is_ok() || outcome == Err(error::COMPACTED)) {
-        services.node.wait_compacted(revision).await?;
+        services.node.maintenance().wait_compacted(revision).await?;
     }
     outcome
 }

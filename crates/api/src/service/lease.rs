@@ -26,9 +26,9 @@ pub(super) async fn grant(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let mut request: LeaseGrantRequest = decode(request)?;
-    services.node.check_quota(state::lease_cost()).await?;
+    services.node.maintenance().check_quota(state::lease_cost()).await?;
     if request.id == 0 {
-        request.id = services.node.next_lease_id();
+        request.id = services.node.leases().next_id();
     }
     let caller = caller.with_child_span("lease_grant", || {
         vec![trace::number("id", request.id), trace::number("ttl", request.ttl)]
@@ -81,7 +81,7 @@ async fn renew(
         .await?;
     let span = caller.span.as_ref();
     let _span = span.map(|span| span.child("lease_renew", vec![trace::number("id", id)]));
-    let ttl = services.node.renew_lease(id).await?.unwrap_or(0);
+    let ttl = services.node.leases().renew(id).await?.unwrap_or(0);
     Ok(encode(&LeaseKeepAliveResponse { header, id, ttl }))
 }
 
@@ -101,7 +101,7 @@ pub(super) async fn time_to_live(
         }
         false => None,
     };
-    let lease = services.node.lease_time_to_live(request.id, request.keys).await?;
+    let lease = services.node.leases().time_to_live(request.id, request.keys).await?;
     services.authorizer.check_auth_revision(permitted)?;
     let Some(lease) = lease else {
         let expired =
@@ -124,6 +124,6 @@ pub(super) async fn leases(
 ) -> Result<Bytes, Status> {
     let LeaseLeasesRequest {} = decode(request)?;
     services.authorizer.permit(&caller, RequiredPermission::ReadAllLeaseKeys).await?;
-    let leases = services.node.leases().into_iter().map(|id| LeaseStatus { id }).collect();
+    let leases = services.node.leases().list().into_iter().map(|id| LeaseStatus { id }).collect();
     Ok(encode(&LeaseLeasesResponse { header: Some(services.node.header()), leases }))
 }

@@ -43,7 +43,7 @@ pub(super) async fn status(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let StatusRequest {} = decode(request)?;
-    Ok(encode(&services.node.status()))
+    Ok(encode(&services.node.status().response()))
 }
 
 pub(super) async fn defragment(
@@ -54,7 +54,7 @@ pub(super) async fn defragment(
     let DefragmentRequest {} = decode(request)?;
     tracing::info!("starting defragment");
     let serving = health::begin_defragmentation(&services);
-    let outcome = services.node.defragment().await;
+    let outcome = services.node.maintenance().defragment().await;
     drop(serving);
     if let Err(failure) = &outcome {
         tracing::warn!(error = failure.to_string(), "failed to defragment");
@@ -70,7 +70,7 @@ pub(super) async fn downgrade(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: DowngradeRequest = decode(request)?;
-    let version = services.node.downgrade(&request).await?;
+    let version = services.node.versions().downgrade(&request).await?;
     Ok(encode(&DowngradeResponse { header: Some(services.node.header()), version }))
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn hash(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let HashRequest {} = decode(request)?;
-    let hash = services.node.hash().await?;
+    let hash = services.node.maintenance().hash().await?;
     Ok(encode(&HashResponse { header: Some(services.node.header()), hash }))
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn hash_kv(
 ) -> Result<Bytes, Status> {
     let request: HashKvRequest = decode(request)?;
     let before = services.node.header().revision;
-    let hashed = services.node.hash_kv(request.revision).await?;
+    let hashed = services.node.maintenance().hash_kv(request.revision).await?;
     let mut header = services.node.header();
     if request.revision == 0 && hashed.revision >= before {
         // Clients that do not know `hash_revision` read it from the header. A hash that was stored
@@ -113,7 +113,7 @@ pub(super) async fn move_leader(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let request: MoveLeaderRequest = decode(request)?;
-    services.node.move_leader(request.target_id).await?;
+    services.node.membership().move_leader(request.target_id).await?;
     Ok(encode(&MoveLeaderResponse::default()))
 }
 
@@ -127,8 +127,8 @@ pub(super) async fn snapshot(
     if let Some(request) = rpc::next(&mut *requests).await {
         let _: proto::etcdserverpb::SnapshotRequest = decode_received(request?)?;
     }
-    let image = services.node.db_snapshot().await?;
-    let version = services.node.storage_version();
+    let image = services.node.maintenance().db_snapshot().await?;
+    let version = services.node.status().storage_version();
     let total = image.len();
     let size = human_bytes(total);
     tracing::info!(

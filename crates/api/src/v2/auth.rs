@@ -28,7 +28,7 @@ async fn run(api: &V2Api, request: &request::Parts, call: Call<'_>) -> Result<Re
     if matches!(call.method, "PUT" | "DELETE") {
         node.read_barrier().await?;
     }
-    let reader = node.v2_reader();
+    let reader = node.v2().reader();
     let client = client::authenticate(&api.auth, &reader, request).await?;
     let mut step = auth::run(&reader, &client, call);
     drop(reader);
@@ -40,7 +40,7 @@ async fn run(api: &V2Api, request: &request::Parts, call: Call<'_>) -> Result<Re
                 new.next(hash)
             }
             Step::Propose(proposal) => {
-                let written = node.propose_v2(with_all_fields(proposal.request())).await?;
+                let written = node.v2().propose(with_all_fields(proposal.request())).await?;
                 proposal.next(written.map(drop))
             }
         };
@@ -67,7 +67,7 @@ pub(super) fn to_response(node: &Node, reply: Reply) -> Response<Bytes> {
         add_header(headers, "X-Content-Type-Options", "nosniff");
     }
     if reply.has_cluster_id {
-        let cluster_id = node.v2_member_state().cluster_id;
+        let cluster_id = node.v2().member_state().cluster_id;
         add_header(headers, "X-Etcd-Cluster-Id", &format!("{cluster_id:x}"));
     }
     if let Some(index) = reply.index {

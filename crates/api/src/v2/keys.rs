@@ -29,12 +29,12 @@ pub(super) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBo
     let node = &api.node;
     let keys = match parse(node, &mut request).await {
         Ok(keys) => keys,
-        Err(rejected) => return whole(node.v2_member_state().reply_to_rejected(&rejected)),
+        Err(rejected) => return whole(node.v2().member_state().reply_to_rejected(&rejected)),
     };
     let Request { parts, client_gone, .. } = request;
     match run(api, keys, &parts, client_gone).await {
         Ok(response) => response,
-        Err(error) => whole(node.v2_member_state().reply_to_error(&error)),
+        Err(error) => whole(node.v2().member_state().reply_to_error(&error)),
     }
 }
 
@@ -51,7 +51,7 @@ async fn parse(node: &Node, request: &mut Request) -> Result<KeysRequest, Reject
     let body = read_body(&mut request.body, limit).await;
     let body = body.map_err(|_| Error::in_request(ErrorCode::InvalidForm, "unexpected EOF"))?;
     http.body = &body;
-    KeysRequest::parse(&http, node.v2_time())
+    KeysRequest::parse(&http, node.v2().time())
 }
 
 async fn run(
@@ -64,13 +64,13 @@ async fn run(
     let node = &api.node;
     let reply = match keys.operation {
         Operation::Watch { is_stream, wait_index } => {
-            let watcher = node.watch_v2(WatchRequest {
+            let watcher = node.v2().watch(WatchRequest {
                 path: &keys.path,
                 is_recursive: keys.is_recursive,
                 is_stream,
                 wait_index,
             })?;
-            let reply = node.v2_member_state().reply_to_watch(watcher.start_index());
+            let reply = node.v2().member_state().reply_to_watch(watcher.start_index());
             let head = response::head(&reply);
             let body = WatchBody::new(
                 Arc::clone(&api.event_lines),
@@ -81,16 +81,16 @@ async fn run(
             return Ok(head.map(|()| HttpBody::Stream(body.boxed_unsync())));
         }
         Operation::Replicated(write) if write.method() != "QGET" => {
-            let result = node.propose_v2(*write).await.map_err(internal_error)?;
-            node.v2_member_state().reply_to_write(&result, keys.without_nodes)
+            let result = node.v2().propose(*write).await.map_err(internal_error)?;
+            node.v2().member_state().reply_to_write(&result, keys.without_nodes)
         }
         read => {
             // With `quorum=true`, etcd sends the read through the log, which has the same effect.
             if matches!(read, Operation::Replicated(_)) {
                 node.read_barrier().await.map_err(internal_error)?;
             }
-            let found = node.v2_reader().get(&keys.path, keys.is_recursive, node.v2_time());
-            reply_to_read(node.v2_member_state(), found, keys.is_recursive, &api.large_reads)
+            let found = node.v2().reader().get(&keys.path, keys.is_recursive, node.v2().time());
+            reply_to_read(node.v2().member_state(), found, keys.is_recursive, &api.large_reads)
                 .await?
         }
     };
@@ -123,7 +123,7 @@ async fn check_access(
     keys: &KeysRequest,
     request: &request::Parts,
 ) -> Result<(), Error> {
-    let reader = api.node.v2_reader();
+    let reader = api.node.v2().reader();
     let client = client::authenticate(&api.auth, &reader, request).await;
     let client = client.map_err(|status| with_text_of(&status))?;
     let is_write = !matches!(request.method.as_str(), "GET" | "HEAD");

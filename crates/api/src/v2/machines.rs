@@ -12,7 +12,7 @@ pub(super) fn answer(node: &Node, method: &Method) -> Response<Bytes> {
     if !matches!(*method, Method::GET | Method::HEAD) {
         return method_not_allowed("GET,HEAD");
     }
-    let members = node.members().into_iter();
+    let members = node.membership().list().into_iter();
     let mut urls: Vec<String> = members.flat_map(|member| member.client_urls).collect();
     urls.sort();
     typed_response(StatusCode::OK, TEXT, urls.join(", "))

@@ -40,7 +40,7 @@ pub(super) async fn answer(node: &Node, client: &Client, request: Request) -> Re
         Method::POST => add(node, request).await.unwrap_or_else(|refused| refused),
         _ => change(node, name, request).await.unwrap_or_else(|refused| refused),
     };
-    let cluster_id = format!("{:x}", node.v2_member_state().cluster_id);
+    let cluster_id = format!("{:x}", node.v2().member_state().cluster_id);
     if let Ok(cluster_id) = HeaderValue::from_str(&cluster_id) {
         response.headers_mut().insert(CLUSTER_ID, cluster_id);
     }
@@ -48,7 +48,7 @@ pub(super) async fn answer(node: &Node, client: &Client, request: Request) -> Re
 }
 
 fn read(node: &Node, name: &str) -> Response<Bytes> {
-    let members = node.members();
+    let members = node.membership().list();
     match name {
         "" => {
             let members: Vec<String> = members.iter().map(member_json).collect();
@@ -56,7 +56,7 @@ fn read(node: &Node, name: &str) -> Response<Bytes> {
             typed_response(StatusCode::OK, JSON, body)
         }
         "leader" => {
-            let leader = node.status().leader;
+            let leader = node.status().response().leader;
             match members.iter().find(|member| member.id == leader) {
                 Some(leader) => {
                     typed_response(StatusCode::OK, JSON, format!("{}\n", member_json(leader)))
@@ -70,7 +70,7 @@ fn read(node: &Node, name: &str) -> Response<Bytes> {
 
 async fn add(node: &Node, request: Request) -> Result<Response<Bytes>, Response<Bytes>> {
     let urls = read_peer_urls(request).await?;
-    let added = run(node, node.add_member(&urls, false)).await;
+    let added = run(node, node.membership().add(&urls, false)).await;
     let (member, _) = added.map_err(|error| match error {
         Error::Rejected(Rejected::MemberIdExists) => {
             json_error(StatusCode::CONFLICT, "membership: ID exists")
@@ -93,7 +93,7 @@ async fn change(
     let id = parse_id(name).ok_or_else(|| no_such_member(name))?;
     let id_text = format!("{id:x}");
     let changed = if request.parts.method == Method::DELETE {
-        run(node, node.remove_member(id)).await.map_err(|error| match error {
+        run(node, node.membership().remove(id)).await.map_err(|error| match error {
             Error::Rejected(Rejected::MemberIdRemoved) => {
                 let text = format!("Member permanently removed: {id_text}");
                 json_error(StatusCode::GONE, &text)
@@ -102,7 +102,7 @@ async fn change(
         })
     } else {
         let urls = read_peer_urls(request).await?;
-        let updated = run(node, node.update_member(id, &urls)).await;
+        let updated = run(node, node.membership().update(id, &urls)).await;
         updated.map_err(|error| change_error(&error, &id_text))
     };
     changed.map(|_| {
@@ -115,7 +115,7 @@ async fn change(
 /// Runs a change of the members within the time limit of requests. If the v3 API has
 /// authentication, it is refused: users of the v2 API have no rights there.
 async fn run<T>(node: &Node, change: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    if node.is_auth_enabled() {
+    if node.auth().is_enabled() {
         return Err(Error::Rejected(Rejected::UserEmpty));
     }
     node.within_request_timeout(change).await

@@ -78,7 +78,7 @@ async fn respond(api: &V2Api, request: Request) -> Response<HttpBody> {
     };
     // `/v2/%6beys` is a path of keys, too, and redirects are the same for all paths.
     if http.path.starts_with("/v2/keys")
-        || KeysRequest::parse(&http, api.node.v2_time()) != Err(RejectedRequest::NotFound)
+        || KeysRequest::parse(&http, api.node.v2().time()) != Err(RejectedRequest::NotFound)
     {
         return keys::answer(api, request).await;
     }
@@ -91,7 +91,7 @@ async fn respond(api: &V2Api, request: Request) -> Response<HttpBody> {
         }
         path if is_below(path, "/auth") => HttpBody::whole(auth::answer(api, path, request).await),
         path if is_below(path, "/members") => {
-            let reader = api.node.v2_reader();
+            let reader = api.node.v2().reader();
             let client = client::authenticate(&api.auth, &reader, parts).await;
             // Writes copy what a reader still has.
             drop(reader);

@@ -22,11 +22,11 @@ pub(super) fn answer(node: &Node, request: &request::Parts) -> Response<Bytes> {
     }
     let path = urltext::unescape_valid(request.uri.path());
     let body = if path.ends_with(b"/self") {
-        member_json(&node.member_stats())
+        member_json(&node.v2().member_stats())
     } else if path.ends_with(b"/store") {
-        serde_json::to_string(&node.v2_stats()).expect("numbers can be serialized")
-    } else if node.is_leader() {
-        let MemberStats { id, appends, .. } = node.member_stats();
+        serde_json::to_string(&node.v2().stats()).expect("numbers can be serialized")
+    } else if node.status().is_leader() {
+        let MemberStats { id, appends, .. } = node.v2().member_stats();
         leader_json(id, &appends.followers)
     } else {
         return json_error(StatusCode::FORBIDDEN, "not current leader");

@@ -181,7 +181,7 @@ async fn a_watch_ends_with_its_client_and_with_the_member() {
         request.client_gone = Some(Box::pin(async { drop(gone.await) }));
         super::answer(&member.services.router.v2, request)
     };
-    let watchers = || member.services.node.v2_stats().watchers;
+    let watchers = || member.services.node.v2().stats().watchers;
     let ((leave, gone), (_stay, not_gone)) = (oneshot::channel(), oneshot::channel());
     let mut first = watch(gone).await.into_body();
     let mut second = watch(not_gone).await.into_body();

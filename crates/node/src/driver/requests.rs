@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use proto::etcdserverpb::{InternalRaftRequest, ResponseHeader};
+use proto::etcdserverpb::InternalRaftRequest;
 use state::Reply;
 use tokio::sync::oneshot;
 
+use super::Driver;
+use crate::Error;
 use crate::observability::request_metrics::RequestKind;
 use crate::raft_loop::AppliedRequest;
 use crate::raft_loop::queue::Proposal;
-use crate::{Error, Node};
 
 /// Limit on queued requests; more are refused.
 const QUEUE_LIMIT: usize = 5000;
@@ -17,25 +18,28 @@ const QUEUE_LIMIT: usize = 5000;
 /// Limit on queued reads; more are refused.
 const READ_LIMIT: usize = 100_000;
 
-impl Node {
+impl Driver {
     /// Replicates a request and returns its result once it is applied. The header may name the
     /// user.
-    pub async fn propose(&self, request: InternalRaftRequest) -> Result<(Reply, i64), Error> {
-        let begun = self.now();
+    pub(crate) async fn propose(
+        &self,
+        request: InternalRaftRequest,
+    ) -> Result<(Reply, i64), Error> {
+        let begun = self.context.now();
         let kind = RequestKind::of(&request);
         let outcome = self.propose_once(request).await;
         // As in etcd, a request that was rejected when it was applied counts as a success.
         let success = matches!(outcome, Ok(_) | Err(Error::Rejected(_)));
-        let took = self.now().saturating_sub(begun);
+        let took = self.context.now().saturating_sub(begun);
         self.context.metrics.observe_request(kind, success, took);
         outcome.map(|AppliedRequest { reply, revision, timings }| {
-            self.shared.slow_request_log.proposal_done(kind, begun, took, &timings);
+            self.slow_request_log.proposal_done(kind, begun, took, &timings);
             (reply, revision)
         })
     }
 
     async fn propose_once(&self, request: InternalRaftRequest) -> Result<AppliedRequest, Error> {
-        let begun = self.now();
+        let begun = self.context.now();
         let outcome = self.enqueue(request)?;
         let _pending = self.context.metrics.pending_proposal();
         let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
@@ -59,11 +63,11 @@ impl Node {
         &self,
         request: InternalRaftRequest,
     ) -> Result<oneshot::Receiver<Result<AppliedRequest, Error>>, Error> {
-        let (context, shared) = (&*self.context, &*self.shared);
+        let context = &*self.context;
         if context.member_status.stopped.is_set() {
             return Err(Error::Stopped);
         }
-        let agreed = || shared.views().members.cluster_version();
+        let agreed = || self.views().members.cluster_version();
         let mut proposal = Proposal::new(context.request_ids.next(), request, agreed)?;
         // The HTTP server has its own limit for v2 requests, as in etcd.
         let is_limited = proposal.request.v2.is_none();
@@ -72,7 +76,7 @@ impl Node {
         }
         let (answer, outcome) = oneshot::channel();
         proposal.answer = Some(answer);
-        if shared.queue.push_proposal(proposal, QUEUE_LIMIT) {
+        if self.queue.push_proposal(proposal, QUEUE_LIMIT) {
             Ok(outcome)
         } else {
             Err(Error::TooManyRequests)
@@ -80,8 +84,8 @@ impl Node {
     }
 
     /// Returns when everything acknowledged before the call is visible to reads.
-    pub async fn read_barrier(&self) -> Result<(), Error> {
-        let (context, shared) = (&*self.context, &*self.shared);
+    pub(crate) async fn read_barrier(&self) -> Result<(), Error> {
+        let context = &*self.context;
         if context.member_status.reads_without_quorum.is_set() {
             return Ok(());
         }
@@ -89,7 +93,7 @@ impl Node {
             return Err(Error::Stopped);
         }
         let (read, confirmed) = oneshot::channel();
-        if !shared.queue.push_read(read, READ_LIMIT) {
+        if !self.queue.push_read(read, READ_LIMIT) {
             return Err(Error::TooManyRequests);
         }
         let confirmed = tokio::time::timeout(context.limits.request_timeout, async {
@@ -107,12 +111,12 @@ impl Node {
     }
 
     /// Runs work within the time limit of a request.
-    pub async fn within_request_timeout<T>(
+    pub(crate) async fn within_request_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         tokio::time::timeout(self.context.limits.request_timeout, work).await.unwrap_or_else(|_| {
-            match self.has_leader() {
+            match self.context.member_status.leader.read() != 0 {
                 true => Err(Error::Timeout),
                 false => Err(Error::NoLeader),
             }
@@ -120,11 +124,11 @@ impl Node {
     }
 
     /// Runs long work on a blocking thread, after waiting for a permit.
-    pub async fn run_blocking<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let permit = Arc::clone(&self.shared.blocking_permits).acquire_owned().await;
+        let permit = Arc::clone(&self.blocking_permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::Stopped)?;
         let work = move || {
             // The permit is held until the work is done, even if the caller has gone away.
@@ -132,15 +136,5 @@ impl Node {
             work()
         };
         tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)
-    }
-
-    /// Returns the header for a response.
-    pub fn header(&self) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: self.context.cluster_id,
-            member_id: self.context.member_id,
-            revision: self.shared.views().reader.current_revision(),
-            raft_term: self.context.member_status.term.read(),
-        }
     }
 }

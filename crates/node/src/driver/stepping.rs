@@ -6,19 +6,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 
+use super::Driver;
+use crate::Fatal;
 use crate::context::Context;
-use crate::driver::Shared;
 use crate::raft_loop::queue::Input;
 use crate::raft_loop::{FollowUp, RaftLoop};
 use crate::storage::snapshot::FileJob;
-use crate::{Fatal, Node};
 
 /// With a longer queue, the raft thread runs the step: the threads of requests have other work.
 const INLINE_LIMIT: usize = 4;
 /// If steps take longer than this (in microseconds), the raft thread runs them.
 const INLINE_MICROS: u64 = 1000;
 
-impl Shared {
+impl Driver {
     /// Runs one step with the queued input. A panic fails the member and not the calling thread,
     /// which may be that of any request.
     pub(crate) fn step(&self, raft_loop: &mut RaftLoop, input: &mut Input) {
@@ -125,21 +125,20 @@ impl Drop for WakeOnDrop<'_> {
     }
 }
 
-impl Node {
+impl Driver {
     /// Has the queued input processed after all other ready tasks of this thread have run, so that
     /// one step handles their requests too.
     pub(crate) async fn step_after_ready_tasks(&self) {
-        let shared = &*self.shared;
-        if shared.step_micros.load(Ordering::Relaxed) > INLINE_MICROS {
+        if self.step_micros.load(Ordering::Relaxed) > INLINE_MICROS {
             self.context.wake();
             return;
         }
         let mut guard = WakeOnDrop { context: &self.context, armed: true };
         yield_to_ready_tasks().await;
         guard.armed = false;
-        match shared.queue.len() {
+        match self.queue.len() {
             0 => {}
-            1..=INLINE_LIMIT => shared.step_if_free(),
+            1..=INLINE_LIMIT => self.step_if_free(),
             _ => self.context.wake(),
         }
     }

@@ -99,13 +99,13 @@ impl Simulation {
     }
 
     fn store(&self) -> mvcc::Reader {
-        self.node.shared.views().reader.clone()
+        self.node.driver.views().reader.clone()
     }
 
     async fn run(&self, job: Job) {
         match job {
             Job::Commit => self.commit().await,
-            Job::Defragment => self.node.defragment().await.unwrap(),
+            Job::Defragment => self.node.maintenance().defragment().await.unwrap(),
             Job::Vacuum => self.vacuum().await,
             Job::Compact => self.compact().await,
             Job::RaftSnapshot => self.raft_snapshot().await,
@@ -120,7 +120,7 @@ impl Simulation {
     async fn commit(&self) {
         self.cluster().put();
         let applied = applied_index(&self.node);
-        self.node.flush().await.unwrap();
+        self.node.maintenance().flush().await.unwrap();
         assert!(stored_number(&self.node, "consistent_index") >= applied);
     }
 
@@ -140,7 +140,7 @@ impl Simulation {
         while self.store().compact_revision() < revision {
             next_step().await;
         }
-        self.node.wait_compacted(revision).await.unwrap();
+        self.node.maintenance().wait_compacted(revision).await.unwrap();
         assert!(stored_number(&self.node, "finishedCompactRev") >= revision.cast_unsigned());
     }
 
@@ -184,7 +184,7 @@ impl Simulation {
 
     async fn save_snapshot(&self) {
         let applied = applied_index(&self.node);
-        let db = self.node.db_snapshot().await.unwrap();
+        let db = self.node.maintenance().db_snapshot().await.unwrap();
         assert!(self.check_snapshot(db).await >= applied);
     }
 
@@ -205,7 +205,7 @@ impl Simulation {
     async fn install_snapshot(&self) {
         let _roles = self.roles.lock().await;
         let (message, db) = self.cause_snapshot(1, TESTED).await;
-        let mut incoming = self.node.begin_snapshot(message.encode()).await.unwrap();
+        let mut incoming = self.node.peer_events().begin_snapshot(message.encode()).await.unwrap();
         incoming.write(db.bytes().unwrap().into()).await.unwrap();
         assert!(applied_index(&self.node) < message.index());
         incoming.finish().await.unwrap();
@@ -215,8 +215,8 @@ impl Simulation {
     }
 
     async fn hash(&self) {
-        self.node.hash().await.unwrap();
-        let hash = self.node.hash_kv(0).await.unwrap();
+        self.node.maintenance().hash().await.unwrap();
+        let hash = self.node.maintenance().hash_kv(0).await.unwrap();
         assert!(self.cluster().hashes.contains(&hash));
     }
 
@@ -266,12 +266,12 @@ fn begin_compaction(cluster: &mut Cluster) -> i64 {
 }
 
 fn applied_index(node: &Node) -> u64 {
-    node.shared.raft_loop().state().applied().index
+    node.driver.raft_loop().state().applied().index
 }
 
 /// Returns a field of the bucket `meta` in the db file, regardless of the write buffers.
 fn stored_number(node: &Node, key: &str) -> u64 {
-    let meta = node.shared.views().backend.snapshot().bucket(Bucket::Meta.name()).unwrap().unwrap();
+    let meta = node.driver.views().backend.snapshot().bucket(Bucket::Meta.name()).unwrap().unwrap();
     u64::from_be_bytes(*meta.get(key.as_bytes()).unwrap().unwrap().first_chunk().unwrap())
 }
 

@@ -6,7 +6,7 @@
 use std::sync::{Arc, mpsc};
 
 use crate::context::Context;
-use crate::driver::Shared;
+use crate::driver::Driver;
 use crate::driver::cpu_holder::CpuHolder;
 use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Command;
@@ -92,7 +92,7 @@ impl Workers {
     }
 }
 
-impl Shared {
+impl Driver {
     /// Runs a job of the thread `snapshots`, and reports its result to the member.
     pub(crate) fn run_file_job(&self, job: FileJob) {
         match job {

@@ -12,13 +12,15 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use state::MemberId;
 
+use super::Maintenance;
+use crate::Error;
+use crate::status::Status;
 use crate::transport::{PeerError, PeerHash};
-use crate::{Error, Node};
 
-impl Node {
+impl Maintenance<'_> {
     /// Compares the keys of this member with those of the others, before it serves clients. Fails
     /// with [`Error::Inconsistent`] if they differ.
-    pub async fn check_corruption_at_start(&self) -> Result<(), Error> {
+    pub async fn check_corruption_at_start(self) -> Result<(), Error> {
         let local_id = MemberId(self.context.member_id).to_string();
         let timeout = self.context.limits.request_timeout;
         tracing::info!(
@@ -76,12 +78,16 @@ impl Node {
     /// Compares the current keys of all members, and raises the CORRUPT alarm for one that is
     /// inconsistent. All reads and writes of keys are then refused until an operator disarms the
     /// alarm. Only the leader calls this.
-    pub(crate) async fn check_corruption(&self) -> Result<(), Error> {
+    pub(crate) async fn check_corruption(self) -> Result<(), Error> {
         let first = self.hash_kv(0).await?;
         let others = self.peer_hashes(first.revision).await;
-        self.read_barrier().await?;
+        self.driver.read_barrier().await?;
         let second = self.hash_kv(0).await?;
-        let leader = LeaderHashes { first, second, current_revision: self.header().revision };
+        let leader = LeaderHashes {
+            first,
+            second,
+            current_revision: Status::new(self.driver).header().revision,
+        };
         let mut corrupt = None;
         if leader.has_hash_mismatch() {
             let LeaderHashes { first, second, .. } = &leader;
@@ -125,10 +131,10 @@ impl Node {
     /// Compares the newest hash that all members have computed during a compaction. Returns the
     /// revision up to which all members are known to be equal, at least `checked`. Different hashes
     /// are compared again next time: disarming the alarm does not repair the data.
-    pub(crate) async fn check_compaction_hashes(&self, checked: i64) -> Result<i64, Error> {
+    pub(crate) async fn check_compaction_hashes(self, checked: i64) -> Result<i64, Error> {
         let local_id = MemberId(self.context.member_id);
         tracing::info!("local-member-id" = %local_id, "starting compact hash check");
-        let hashes = self.shared.views().reader.compaction_hashes();
+        let hashes = self.driver.views().reader.compaction_hashes();
         let unchecked = hashes.iter().rev().filter(|hash| hash.revision > checked);
         let mut compared = 0;
         let mut checked_revision = checked;
@@ -181,9 +187,9 @@ impl Node {
     }
 
     /// Requests the hash at a revision from all other members.
-    async fn peer_hashes(&self, revision: i64) -> Vec<(MemberId, Result<PeerHash, PeerError>)> {
+    async fn peer_hashes(self, revision: i64) -> Vec<(MemberId, Result<PeerHash, PeerError>)> {
         let Some(transport) = self.context.peers.get() else { return Vec::new() };
-        let members = self.shared.views().members.list();
+        let members = self.driver.views().members.list();
         let requests: Vec<_> = members
             .iter()
             .filter(|member| member.id.0 != self.context.member_id)
@@ -196,19 +202,19 @@ impl Node {
         hashes
     }
 
-    async fn raise_corrupt_alarm(&self, id: MemberId) -> Result<(), Error> {
+    async fn raise_corrupt_alarm(self, id: MemberId) -> Result<(), Error> {
         let alarm = AlarmRequest {
             action: AlarmAction::Activate as i32,
             member_id: id.0,
             alarm: AlarmType::Corrupt as i32,
         };
         let request = InternalRaftRequest { alarm: Some(alarm), ..Default::default() };
-        self.propose(request).await.map(drop)
+        self.driver.propose(request).await.map(drop)
     }
 
-    /// Calls [`Node::check_corruption`] periodically while this member leads. Never returns; does
+    /// Calls [`Maintenance::check_corruption`] periodically while this member leads. Never returns; does
     /// nothing without an interval.
-    pub(crate) async fn monitor_hashes(&self, interval: Option<Duration>) {
+    pub(crate) async fn monitor_hashes(self, interval: Option<Duration>) {
         let Some(interval) = interval else { return std::future::pending().await };
         let local_id = format!("{:x}", self.context.member_id);
         tracing::info!(
@@ -218,7 +224,7 @@ impl Node {
         );
         loop {
             tokio::time::sleep(interval).await;
-            if self.is_leader()
+            if Status::new(self.driver).is_leader()
                 && let Err(failure) = self.check_corruption().await
             {
                 tracing::warn!(error = failure.to_string(), "failed to check hash KV");
@@ -226,14 +232,14 @@ impl Node {
         }
     }
 
-    /// Calls [`Node::check_compaction_hashes`] periodically while this member leads. Never returns;
+    /// Calls [`Maintenance::check_compaction_hashes`] periodically while this member leads. Never returns;
     /// does nothing without an interval.
-    pub(crate) async fn monitor_compaction_hashes(&self, interval: Option<Duration>) {
+    pub(crate) async fn monitor_compaction_hashes(self, interval: Option<Duration>) {
         let Some(interval) = interval else { return std::future::pending().await };
         let mut checked = 0;
         loop {
             tokio::time::sleep(interval).await;
-            if self.is_leader() {
+            if Status::new(self.driver).is_leader() {
                 match self.check_compaction_hashes(checked).await {
                     Ok(revision) => checked = revision,
                     Err(failure) => {

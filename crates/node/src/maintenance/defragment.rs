@@ -2,14 +2,15 @@
 
 use cli::human_bytes;
 
-use crate::{Error, Node};
+use super::Maintenance;
+use crate::Error;
 
-impl Node {
+impl Maintenance<'_> {
     /// Shrinks the db file as far as possible. Requests are served meanwhile.
-    pub async fn defragment(&self) -> Result<(), Error> {
+    pub async fn defragment(self) -> Result<(), Error> {
         // A snapshot may replace the file in the meantime.
         let sizes = || {
-            let views = self.shared.views();
+            let views = self.driver.views();
             (views.backend.db().size(), views.backend.db().size_in_use())
         };
         let (size, in_use) = sizes();
@@ -22,10 +23,10 @@ impl Node {
             "current-db-size-in-use" = human_bytes(in_use),
             "defragmenting"
         );
-        let started = self.now();
+        let started = self.context.now();
         let flushed = self.flush().await;
-        let done = self.shared.workers.committer.vacuum().await;
-        let took = self.now().saturating_sub(started);
+        let done = self.driver.workers.committer.vacuum().await;
+        let took = self.context.now().saturating_sub(started);
         self.context.metrics.backend_defrag.observe(took.as_secs_f64());
         flushed?;
         done.map_err(|_| Error::Stopped)?.map_err(Error::Storage)?;
@@ -46,11 +47,11 @@ impl Node {
 
     /// Defragments at the start of the member, if that frees at least this many megabytes, as etcd
     /// does (`--bootstrap-defrag-threshold-megabytes`). Zero disables it.
-    pub async fn defragment_at_start(&self, threshold_megabytes: u64) -> Result<(), Error> {
+    pub async fn defragment_at_start(self, threshold_megabytes: u64) -> Result<(), Error> {
         if threshold_megabytes == 0 {
             return Ok(());
         }
-        let views = self.shared.views();
+        let views = self.driver.views();
         let db = views.backend.db();
         let free = db.size().saturating_sub(db.size_in_use());
         let threshold = threshold_megabytes.saturating_mul(1 << 20);

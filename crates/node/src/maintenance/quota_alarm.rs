@@ -7,8 +7,10 @@ use cli::human_bytes;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
+use super::Maintenance;
+use crate::Error;
 use crate::raft_loop::no_space_alarm_request;
-use crate::{Error, Node};
+use crate::status::Status;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -60,11 +62,11 @@ impl QuotaUsageLevel {
     }
 }
 
-impl Node {
+impl Maintenance<'_> {
     /// Checks that a request of this cost fits into the quota. If not, raises the NOSPACE alarm
     /// before it returns the error.
-    pub async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        let views = self.shared.views();
+    pub async fn check_quota(self, cost: u64) -> Result<(), Error> {
+        let views = self.driver.views();
         let Err(no_space) = views.check_quota(cost) else {
             let must_wait = cost > 0 && views.is_write_buffer_full();
             return if must_wait { Err(Error::TooManyRequests) } else { Ok(()) };
@@ -72,7 +74,7 @@ impl Node {
         if !views.alarms.is_active(AlarmType::Nospace) {
             let alarm = Some(no_space_alarm_request(self.context.member_id));
             let raise = InternalRaftRequest { alarm, ..Default::default() };
-            if let Err(error) = self.propose(raise).await {
+            if let Err(error) = self.driver.propose(raise).await {
                 tracing::warn!(%error, "failed to raise the alarm that space is used up");
             }
         }
@@ -81,11 +83,11 @@ impl Node {
 
     /// Checks the used space periodically, and disarms this member's alarm if `disarm` is set.
     /// Never returns.
-    pub(crate) async fn monitor_quota(&self, disarm: bool) {
+    pub(crate) async fn monitor_quota(self, disarm: bool) {
         let mut level = QuotaUsageLevel::default();
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let views = self.shared.views();
+            let views = self.driver.views();
             let (used, limit) = (views.used_bytes(), views.quota().limit());
             if let Some(limit) = limit {
                 log_level_change(level.update(percent(used, limit)), used, limit);
@@ -98,22 +100,22 @@ impl Node {
         }
     }
 
-    fn has_nospace_alarm(&self) -> bool {
+    fn has_nospace_alarm(self) -> bool {
         let is_own_alarm = |alarm: &proto::etcdserverpb::AlarmMember| {
             alarm.alarm == AlarmType::Nospace as i32 && alarm.member_id == self.context.member_id
         };
-        self.alarms().iter().any(is_own_alarm)
+        Status::new(self.driver).alarms().iter().any(is_own_alarm)
     }
 
     /// Disarms the alarm of this member only, as the usage of other members is not known here.
-    async fn disarm_nospace_alarm(&self, used: u64) {
+    async fn disarm_nospace_alarm(self, used: u64) {
         let alarm = AlarmRequest {
             action: AlarmAction::Deactivate as i32,
             member_id: self.context.member_id,
             alarm: AlarmType::Nospace as i32,
         };
         let request = InternalRaftRequest { alarm: Some(alarm), ..Default::default() };
-        match self.propose(request).await {
+        match self.driver.propose(request).await {
             Ok(_) => tracing::info!(
                 "used-bytes" = used,
                 used = human_bytes(used),

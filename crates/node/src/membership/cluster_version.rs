@@ -8,10 +8,13 @@ use proto::etcdserverpb::{DowngradeRequest, InternalRaftRequest};
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use state::{Downgrade, Member, Version};
 
+use crate::context::Context;
 use crate::context::v2_members::LAST_V2_VERSION;
+use crate::driver::Driver;
+use crate::status::Status;
 use crate::wire::version_compat;
 use crate::wire::version_compat::major_minor;
-use crate::{Error, Node, PeerResponse, PeerVersion, SERVER_VERSION};
+use crate::{Error, PeerResponse, PeerVersion, SERVER_VERSION};
 
 /// Highest cluster version that this member supports.
 pub(crate) const MAX_VERSION: Version = Version::new(3, 7);
@@ -104,34 +107,45 @@ fn parse_target(text: &str) -> Result<Version, Error> {
     version.map(Version::to_minor).map_err(|_| Error::DowngradeVersion)
 }
 
-impl Node {
+/// The handle for the versions of member and cluster, and for downgrades.
+#[derive(Clone, Copy)]
+pub struct Versions<'a> {
+    context: &'a Context,
+    driver: &'a Driver,
+}
+
+impl<'a> Versions<'a> {
+    pub(crate) fn new(driver: &'a Driver) -> Self {
+        Self { context: &driver.context, driver }
+    }
+
     /// Returns the version of etcd that this member implements.
-    pub fn server_version(&self) -> String {
+    pub fn server(self) -> String {
         SERVER_VERSION.to_owned()
     }
 
     /// Returns the cluster version, such as `3.7.0`; empty if it is not decided.
-    pub fn cluster_version(&self) -> String {
-        self.shared.views().members.cluster_version().map_or_else(String::new, |it| it.to_string())
+    pub fn cluster(self) -> String {
+        self.driver.views().members.cluster_version().map_or_else(String::new, |it| it.to_string())
     }
 
     /// Returns whether log entries must contain passwords, because older members hash them.
-    pub fn logs_plain_passwords(&self) -> bool {
-        version_compat::logs_plain_passwords(self.shared.views().members.cluster_version())
+    pub fn logs_plain_passwords(self) -> bool {
+        version_compat::logs_plain_passwords(self.driver.views().members.cluster_version())
     }
 
     /// Returns the versions that this member reports to the others. Clients see
-    /// [`Node::server_version`].
-    pub fn reported_versions(&self) -> PeerVersion {
+    /// [`Versions::server`].
+    pub fn reported(self) -> PeerVersion {
         let v2_enabled = self.context.v2_members.is_enabled;
-        let server = reported_version(v2_enabled, self.shared.views().members.cluster_version());
-        let cluster = self.cluster_version();
+        let server = reported_version(v2_enabled, self.driver.views().members.cluster_version());
+        let cluster = self.cluster();
         let cluster = if cluster.is_empty() { "not_decided".to_owned() } else { cluster };
         PeerVersion { server: server.to_string(), cluster, v2_enabled: Some(v2_enabled) }
     }
 
     /// Validates, enables or cancels a downgrade. Returns the current cluster version.
-    pub async fn downgrade(&self, request: &DowngradeRequest) -> Result<String, Error> {
+    pub async fn downgrade(self, request: &DowngradeRequest) -> Result<String, Error> {
         match DowngradeAction::try_from(request.action) {
             Ok(DowngradeAction::Validate) => {
                 let target = parse_target(&request.version)?;
@@ -158,46 +172,46 @@ impl Node {
         self.require_cluster_version().map(major_minor)
     }
 
-    fn require_cluster_version(&self) -> Result<Version, Error> {
-        self.shared.views().members.cluster_version().ok_or(Error::NoClusterVersion)
+    fn require_cluster_version(self) -> Result<Version, Error> {
+        self.driver.views().members.cluster_version().ok_or(Error::NoClusterVersion)
     }
 
-    async fn check_target(&self, target: Version) -> Result<(), Error> {
-        self.read_barrier().await?;
+    async fn check_target(self, target: Version) -> Result<(), Error> {
+        self.driver.read_barrier().await?;
         let cluster_version = self.require_cluster_version()?;
         if Some(target) != previous_minor(cluster_version) {
             return Err(Error::DowngradeTarget);
         }
         version_compat::check_downgrade(cluster_version)?;
-        if self.shared.views().members.downgrade().enabled {
+        if self.driver.views().members.downgrade().enabled {
             return Err(Error::DowngradeUnderWay);
         }
         Ok(())
     }
 
-    async fn enable_downgrade(&self, version: &str) -> Result<(), Error> {
+    async fn enable_downgrade(self, version: &str) -> Result<(), Error> {
         let target = parse_target(version)?;
         self.check_target(target).await?;
         self.set_downgrade(DowngradeInfoSetRequest { enabled: true, ver: target.to_string() }).await
     }
 
-    async fn cancel_downgrade(&self) -> Result<(), Error> {
-        self.read_barrier().await?;
-        if !self.shared.views().members.downgrade().enabled {
+    async fn cancel_downgrade(self) -> Result<(), Error> {
+        self.driver.read_barrier().await?;
+        if !self.driver.views().members.downgrade().enabled {
             return Err(Error::NoDowngrade);
         }
         self.set_downgrade(DowngradeInfoSetRequest::default()).await
     }
 
-    async fn set_downgrade(&self, set: DowngradeInfoSetRequest) -> Result<(), Error> {
+    async fn set_downgrade(self, set: DowngradeInfoSetRequest) -> Result<(), Error> {
         let downgrade_info_set = Some(Box::new(set));
         let request = InternalRaftRequest { downgrade_info_set, ..Default::default() };
-        self.propose(request).await.map(drop)
+        self.driver.propose(request).await.map(drop)
     }
 
     /// Proposes another cluster version if the members need one. Only the leader calls this.
-    pub(crate) async fn update_cluster_version(&self) -> Result<(), Error> {
-        let members = self.shared.views().members.clone();
+    pub(crate) async fn update_cluster_version(self) -> Result<(), Error> {
+        let members = self.driver.views().members.clone();
         let cluster_version = members.cluster_version();
         let (versions, is_complete) = self.server_versions().await;
         let version = versions.into_iter().min().unwrap_or(MAX_VERSION);
@@ -215,14 +229,16 @@ impl Node {
         }
         let set = ClusterVersionSetRequest { ver: next.to_string() };
         let cluster_version_set = Some(Box::new(set));
-        self.propose(InternalRaftRequest { cluster_version_set, ..Default::default() }).await?;
+        self.driver
+            .propose(InternalRaftRequest { cluster_version_set, ..Default::default() })
+            .await?;
         tracing::info!("cluster-version" = to, "cluster version is updated");
         Ok(())
     }
 
     /// Ends a downgrade when all members run the older version.
-    pub(crate) async fn end_downgrade_if_done(&self) -> Result<(), Error> {
-        let downgrade = self.shared.views().members.downgrade();
+    pub(crate) async fn end_downgrade_if_done(self) -> Result<(), Error> {
+        let downgrade = self.driver.views().members.downgrade();
         let Ok(target) = downgrade.target_version.parse::<Version>() else { return Ok(()) };
         if !downgrade.enabled {
             return Ok(());
@@ -238,15 +254,15 @@ impl Node {
 
     /// Waits until this member knows the format in which the others need its requests: until it has
     /// applied the cluster version and, if there are members before 3.5, until one is set.
-    pub(crate) async fn wait_for_cluster_version(&self) -> Result<(), Error> {
+    pub(crate) async fn wait_for_cluster_version(self) -> Result<(), Error> {
         let mut is_logged = false;
         while !self.context.member_status.stopped.is_set() {
-            match self.read_barrier().await {
+            match self.driver.read_barrier().await {
                 Err(Error::NoLeader | Error::LeaderLost | Error::Timeout) => continue,
                 other => other?,
             }
             let cluster_version = version_compat::known_cluster_version(
-                self.shared.views().members.cluster_version(),
+                self.driver.views().members.cluster_version(),
             );
             if cluster_version
                 .is_some_and(|cluster_version| cluster_version > version_compat::MIN_MEMBER_VERSION)
@@ -265,7 +281,7 @@ impl Node {
                     "waiting for the members to agree on a cluster version; all must be running"
                 );
             }
-            if self.is_leader()
+            if Status::new(self.driver).is_leader()
                 && let Err(failure) = self.update_cluster_version().await
             {
                 tracing::warn!(error = failure.to_string(), "failed to update cluster version");
@@ -276,8 +292,8 @@ impl Node {
     }
 
     /// Returns the server versions of all members that answer, and whether all did.
-    async fn server_versions(&self) -> (Vec<Version>, bool) {
-        let cluster_version = self.shared.views().members.cluster_version();
+    async fn server_versions(self) -> (Vec<Version>, bool) {
+        let cluster_version = self.driver.views().members.cluster_version();
         let mut versions =
             vec![reported_version(self.context.v2_members.is_enabled, cluster_version)];
         let mut all = true;
@@ -305,8 +321,8 @@ impl Node {
 
     /// Requests the versions of all other members at the same time. The requests are missing if
     /// this member has no transport.
-    pub(crate) fn request_versions(&self) -> Vec<(Member, Option<PeerResponse<PeerVersion>>)> {
-        let members = self.shared.views().members.list().into_iter();
+    pub(crate) fn request_versions(self) -> Vec<(Member, Option<PeerResponse<PeerVersion>>)> {
+        let members = self.driver.views().members.list().into_iter();
         let others = members.filter(|member| member.id.0 != self.context.member_id);
         let transport = self.context.peers.get();
         let request = |member: Member| {

@@ -5,24 +5,27 @@ use std::time::Duration;
 use raft::NodeId;
 use state::MemberId;
 
+use super::Membership;
+use crate::Error;
 use crate::raft_loop::queue::Command;
-use crate::{Error, Node};
+use crate::status::Status;
 
 /// Time that the removal of a leader waits for the transfer of its leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Node {
+impl Membership<'_> {
     /// Transfers leadership to a voter. Returns when it leads.
-    pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
-        if !self.is_leader() {
+    pub async fn move_leader(self, to: u64) -> Result<(), Error> {
+        if !Status::new(self.driver).is_leader() {
             return Err(Error::NotLeader);
         }
-        let voter = self.shared.views().members.member(MemberId(to));
+        let voter = self.driver.views().members.member(MemberId(to));
         let voter = voter.filter(|member| !member.is_learner);
         let (Some(_), Some(id)) = (voter, NodeId::new(to)) else {
             return Err(Error::BadTransferee);
         };
-        let (local_id, started) = (MemberId(self.context.member_id).to_string(), self.now());
+        let (local_id, started) =
+            (MemberId(self.context.member_id).to_string(), self.context.now());
         let transferee = MemberId(to).to_string();
         tracing::info!(
             "local-member-id" = local_id,
@@ -31,7 +34,7 @@ impl Node {
             "leadership transfer starting"
         );
         let mut leaders = self.context.member_status.leaders();
-        self.shared.queue.push_command(Command::Transfer(id));
+        self.driver.queue.push_command(Command::Transfer(id));
         self.context.wake();
         let moved = leaders.wait_for(|leader| *leader == to);
         match tokio::time::timeout(self.context.limits.request_timeout, moved).await {
@@ -43,7 +46,7 @@ impl Node {
             "local-member-id" = local_id,
             "old-leader-member-id" = local_id,
             "new-leader-member-id" = transferee,
-            took = ?self.now().saturating_sub(started),
+            took = ?self.context.now().saturating_sub(started),
             "leadership transfer finished"
         );
         Ok(())
@@ -54,12 +57,13 @@ impl Node {
     ///
     /// Without it, the other members would wait for an election timeout. The last of two voters
     /// would wait forever if the removed leader stopped before it had sent the commit index.
-    pub(super) async fn transfer_leadership_from(&self, id: u64) {
+    pub(super) async fn transfer_leadership_from(self, id: u64) {
         let mut leaders = self.context.member_status.leaders();
         if *leaders.borrow() != id {
             return;
         }
-        let (local_id, is_learner) = (self.context.member_id, self.is_learner());
+        let (local_id, is_learner) =
+            (self.context.member_id, Status::new(self.driver).is_learner());
         let transferee = if id == local_id || is_learner {
             self.longest_connected_voter()
         } else {
@@ -70,7 +74,7 @@ impl Node {
         else {
             return;
         };
-        self.shared.queue.push_command(Command::Transfer(transferee));
+        self.driver.queue.push_command(Command::Transfer(transferee));
         self.context.wake();
         let moved = leaders.wait_for(|leader| *leader != id && *leader != 0);
         // The removal is correct without a transfer, too.
@@ -78,16 +82,16 @@ impl Node {
     }
 
     /// Returns the other voter that has been connected the longest.
-    pub(crate) fn longest_connected_voter(&self) -> Option<u64> {
+    pub(crate) fn longest_connected_voter(self) -> Option<u64> {
         let transport = self.context.peers.get()?;
-        let voters = self.shared.views().members.list();
+        let voters = self.driver.views().members.list();
         let voters = voters.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
         let connected = voters.filter_map(|it| Some((transport.active_for(it.id.0)?, it.id.0)));
         connected.max().map(|(_, id)| id)
     }
 
     /// Waits for a leader, and returns its id.
-    pub(crate) async fn wait_leader(&self) -> Result<u64, Error> {
+    pub(crate) async fn wait_leader(self) -> Result<u64, Error> {
         let mut leaders = self.context.member_status.leaders();
         let leader = leaders.wait_for(|leader| *leader != 0).await;
         leader.map(|leader| *leader).map_err(|_| Error::Stopped)

@@ -4,9 +4,10 @@ use std::convert::Infallible;
 
 use state::Member;
 
-use crate::Node;
+use super::Membership;
 use crate::membership::quorum;
 use crate::observability::lifecycle_log::MemberLog;
+use crate::status::Status;
 
 /// Connected and unreachable voters, as seen by this member.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -65,13 +66,13 @@ impl VoterConnectivity {
     }
 }
 
-impl Node {
+impl Membership<'_> {
     /// Warns when there was no leader for three election timeouts, once per loss of the leader.
     /// Never returns.
-    pub(crate) async fn warn_without_leader(&self) -> Infallible {
+    pub(crate) async fn warn_without_leader(self) -> Infallible {
         loop {
-            self.leaderless().await;
-            let members = self.shared.views().members.list();
+            Status::new(self.driver).leaderless().await;
+            let members = self.driver.views().members.list();
             let voters = members.iter().filter(|member| !member.is_learner);
             let transport = self.context.peers.get();
             let voters = VoterConnectivity::new(voters, |id| {

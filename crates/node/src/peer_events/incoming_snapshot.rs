@@ -11,16 +11,18 @@ use raft::{Body, Message};
 use state::State;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::PeerEvents;
 use crate::context::Context;
+use crate::driver::Driver;
 use crate::raft_loop::ReceivedSnapshot;
 use crate::raft_loop::queue::Command;
 use crate::storage::{blocking, member_list};
 use crate::wire::{self, Payload};
-use crate::{Error, Fatal, Node};
+use crate::{Error, Fatal};
 
 /// A snapshot whose db file is being received. Dropping it removes the file.
 pub struct IncomingSnapshot {
-    node: Node,
+    driver: Arc<Driver>,
     message: Message<Payload>,
     file: ReceivedFile,
     _permit: OwnedSemaphorePermit,
@@ -39,19 +41,16 @@ pub(crate) struct ReceivedFile {
     timer: Option<HistogramTimer>,
 }
 
-impl Node {
+impl PeerEvents<'_> {
     /// Starts to receive the db file of a `MsgSnap`. Fails while another one is being received.
-    pub async fn begin_snapshot(
-        &self,
-        message: raftpb::Message,
-    ) -> Result<IncomingSnapshot, Error> {
-        let permit = Arc::clone(&self.shared.snapshot_permit).try_acquire_owned();
+    pub async fn begin_snapshot(self, message: raftpb::Message) -> Result<IncomingSnapshot, Error> {
+        let permit = Arc::clone(&self.driver.snapshot_permit).try_acquire_owned();
         let permit = permit.map_err(|_| Error::TooManyRequests)?;
         let message = snapshot_message(message)?;
         let index = snapshot_index(&message);
-        let context = Arc::clone(&self.context);
+        let context = Arc::clone(&self.driver.context);
         let file = blocking(move || ReceivedFile::create(context, index)).await?;
-        Ok(IncomingSnapshot { node: self.clone(), message, file, _permit: permit })
+        Ok(IncomingSnapshot { driver: Arc::clone(self.driver), message, file, _permit: permit })
     }
 }
 
@@ -66,12 +65,12 @@ impl IncomingSnapshot {
     /// Checks the complete db file and installs it if it is newer than the current state. Returns
     /// when that is done.
     pub async fn finish(self) -> Result<(), Error> {
-        let Self { node, message, file, _permit } = self;
-        let cluster_id = node.context.cluster_id;
+        let Self { driver, message, file, _permit } = self;
+        let cluster_id = driver.context.cluster_id;
         let prepared = blocking(move || file.prepare(message, cluster_id)).await;
         let (prepared, done) = prepared?;
-        node.shared.queue.push_command(Command::Install(Box::new(prepared)));
-        node.context.wake();
+        driver.queue.push_command(Command::Install(Box::new(prepared)));
+        driver.context.wake();
         done.await.map_err(|_| Error::Stopped)
     }
 }

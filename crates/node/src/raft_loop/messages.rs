@@ -59,7 +59,7 @@ impl RaftLoop {
     }
 
     fn handle_message(&mut self, message: Message<Payload>) {
-        // Snapshots come with their db file, through `Node::begin_snapshot`.
+        // Snapshots come with their db file, through `PeerEvents::begin_snapshot`.
         if matches!(message.body, Body::Snapshot { .. }) {
             return;
         }

@@ -3,8 +3,8 @@
 //! It has no thread and no clock. Each step gets the input and the time from its caller: the raft
 //! thread, the thread of a request, or a simulation.
 //!
-//! Files in reading order: this one, `propose`, `log`, `apply`, `read_index`, `messages`,
-//! `failover`, `leases`, `install_snapshot`, `lost_log`, `v2`.
+//! Files in reading order: this one, `queue`, `propose`, `log`, `apply`, `read_index`, `messages`,
+//! `failover`, `leases`, `unrenewed_file`, `install_snapshot`, `lost_log`, `v2`.
 
 mod apply;
 mod failover;

@@ -79,16 +79,16 @@ async fn a_panic_fails_the_member_and_loses_no_write() {
         *clock.panics_on.lock().unwrap() = Some(thread.to_owned());
         let caller = std::thread::Builder::new().name(thread.to_owned());
         match thread {
-            "db" => assert_eq!(node.flush().await, Err(Error::Stopped)),
+            "db" => assert_eq!(node.maintenance().flush().await, Err(Error::Stopped)),
             "request" => {
-                let shared = Arc::clone(&node.shared);
-                let step = move || shared.step(&mut shared.raft_loop(), &mut Default::default());
+                let driver = Arc::clone(&node.driver);
+                let step = move || driver.step(&mut driver.raft_loop(), &mut Default::default());
                 caller.spawn(step).unwrap().join().expect("the caller does not panic");
             }
             "lock-holder" => {
-                let shared = Arc::clone(&node.shared);
+                let driver = Arc::clone(&node.driver);
                 let poison =
-                    move || drop((shared.raft_loop(), shared.context.environment.clock.now()));
+                    move || drop((driver.raft_loop(), driver.context.environment.clock.now()));
                 caller.spawn(poison).unwrap().join().unwrap_err();
             }
             _ => {}
@@ -98,7 +98,7 @@ async fn a_panic_fails_the_member_and_loses_no_write() {
         assert!(message == "planted" || thread == "lock-holder", "{message}");
         assert_eq!(put(&running).await, Err(Error::Stopped));
         assert_eq!(node.read_barrier().await, Err(Error::Stopped));
-        let step = node.shared.raft_loop().step(Duration::ZERO, &mut Default::default());
+        let step = node.driver.raft_loop().step(Duration::ZERO, &mut Default::default());
         assert!(matches!(step, Err(Fatal::Failed)), "{thread}");
         assert!(matches!(running.stop(), Err(Fatal::Panic(_))), "{thread}");
         assert_eq!(Arc::strong_count(&clock), 1, "{thread}");

@@ -3,16 +3,16 @@
 use proto::etcdserverpb::AlarmType;
 use state::MemberId;
 
-use crate::Node;
+use super::Status;
 use crate::status::{quota_bytes, signed};
 use crate::wire::version_compat::major_minor;
 
-impl Node {
+impl Status<'_> {
     /// Updates the gauges that are not updated on each change.
-    pub fn refresh_metrics(&self) {
+    pub fn refresh_metrics(self) {
         let metrics = &self.context.metrics;
         let member_status = &self.context.member_status;
-        let views = self.shared.views();
+        let views = self.driver.views();
         metrics.has_leader.set(i64::from(self.has_leader()));
         metrics.is_leader.set(i64::from(self.is_leader()));
         metrics.is_learner.set(i64::from(self.is_learner()));
@@ -37,14 +37,14 @@ impl Node {
         metrics.slow_watchers.set(signed(watch.slow_watchers));
         metrics.pending_events.set(signed(watch.pending_events));
         if self.context.v2_members.is_enabled {
-            metrics.v2().refresh(&self.v2_stats());
+            metrics.v2().refresh(&self.driver.v2_tree.stats());
         }
     }
 
     /// Updates the gauges whose labels change, and removes the previous ones.
-    fn refresh_labelled(&self) {
+    fn refresh_labelled(self) {
         let metrics = &self.context.metrics;
-        let (member_id, views) = (&self.context.member_id, self.shared.views());
+        let (member_id, views) = (&self.context.member_id, self.driver.views());
         let me = MemberId(*member_id).to_string();
         metrics.cluster_version.reset();
         if let Some(version) = views.members.cluster_version() {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{AppendStats, Node};
+use super::V2;
+use crate::AppendStats;
+use crate::membership::Membership;
 
 /// The state of a member and its communication since its start.
 #[derive(Debug, Clone, PartialEq)]
@@ -25,21 +27,21 @@ pub struct MemberStats {
     pub appends: AppendStats,
 }
 
-impl Node {
+impl V2<'_> {
     /// Returns the statistics of this member. Appends are only counted if it serves the v2 API.
-    pub fn member_stats(&self) -> MemberStats {
-        let (context, members) = (&self.context, self.members());
+    pub fn member_stats(self) -> MemberStats {
+        let (context, members) = (self.context, Membership::new(self.driver).list());
         let (leader, elected) = context.member_status.last_leader();
         let elected = elected.max(context.start_time.monotonic);
         let name = members.into_iter().find(|member| member.id == context.member_id);
         MemberStats {
             name: name.map(|member| member.name).unwrap_or_default(),
             id: context.member_id,
-            raft_state: self.shared.raft_loop().status().soft_state.role.to_string(),
+            raft_state: self.driver.raft_loop().status().soft_state.role.to_string(),
             started: context.start_time.unix,
             leader,
             leader_since: context.start_time.unix_at(elected),
-            leader_uptime: self.now().saturating_sub(elected),
+            leader_uptime: self.context.now().saturating_sub(elected),
             appends: context.peers.get().map(|it| it.append_stats()).unwrap_or_default(),
         }
     }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use state::Member;
 use tokio::time::Instant;
 
-use crate::Node;
+use super::V2;
 use crate::context::v2_members::{Warnings, v2_support};
+use crate::membership::cluster_version::Versions;
 
 /// Time between two checks of the other members.
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
@@ -14,28 +15,28 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Members that do not answer within this time are ignored.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Node {
+impl V2<'_> {
     /// Returns whether this member may propose v2 requests: it serves the v2 API, or has keys that
     /// may expire.
-    pub(crate) fn uses_v2(&self) -> bool {
-        self.context.v2_members.is_enabled || self.v2_reader().has_client_nodes()
+    pub(crate) fn is_used(self) -> bool {
+        self.context.v2_members.is_enabled || self.reader().has_client_nodes()
     }
 
-    /// Repeats [`Node::check_v2_support`] regularly, if it matters.
-    pub(crate) async fn watch_v2_support(&self) {
+    /// Repeats [`V2::check_support`] regularly, if it matters.
+    pub(crate) async fn watch_support(self) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.uses_v2() {
-                self.check_v2_support().await;
+            if self.is_used() {
+                self.check_support().await;
             }
         }
     }
 
     /// Asks the other members whether they support v2 requests, and warns of those that do not.
-    pub(crate) async fn check_v2_support(&self) {
+    pub(crate) async fn check_support(self) {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let mut answers = Vec::new();
-        for (member, request) in self.request_versions() {
+        for (member, request) in Versions::new(self.driver).request_versions() {
             let answer = match request {
                 Some(request) => tokio::time::timeout_at(deadline, request).await.ok(),
                 None => None,

@@ -74,7 +74,7 @@ fn puts_survive_restarts() {
                 range_end: Bytes::from_static(b"\0"),
                 ..Default::default()
             };
-            let read = running.node().range(&all).await.expect("the range succeeds");
+            let read = running.node().reads().range(&all).await.expect("the range succeeds");
             assert_eq!(read.count, number as i64 + 1);
         });
         running.stop().expect("the member stops cleanly");
@@ -159,13 +159,13 @@ fn auth_stays_enabled_after_a_restart_and_a_password_change_revokes_tokens() {
     let node = running.node().clone();
     runtime.block_on(async {
         running.publish().await.expect("a single member becomes leader");
-        assert!(!node.is_auth_enabled());
+        assert!(!node.auth().is_enabled());
         enable_auth(&running).await;
         let token = authenticate(&running, "abc").await;
-        let found = node.user_of_token(&token).await.expect("the token is valid");
-        assert_eq!((&*found.username, found.revision), ("root", node.auth().revision()));
+        let found = node.auth().user_of_token(&token).await.expect("the token is valid");
+        assert_eq!((&*found.username, found.revision), ("root", node.auth().store().revision()));
         for other in ["", "abc", "abc.1", "abc.1.1", ".1", "abc.-1"] {
-            assert_eq!(node.user_of_token(other).await, None, "{other}");
+            assert_eq!(node.auth().user_of_token(other).await, None, "{other}");
         }
         let change = AuthUserChangePasswordRequest { name: "root".into(), ..Default::default() };
         let header = RequestHeader { username: "root".into(), ..Default::default() };
@@ -175,16 +175,16 @@ fn auth_stays_enabled_after_a_restart_and_a_password_change_revokes_tokens() {
             ..Default::default()
         };
         node.propose(request).await.expect("root may change the password");
-        assert_eq!(node.user_of_token(&token).await, None, "the password was changed");
+        assert_eq!(node.auth().user_of_token(&token).await, None, "the password was changed");
         // With other types of tokens there are no letters. The index alone must not be accepted.
         let bare = authenticate(&running, "").await;
-        assert_eq!(node.user_of_token(&bare).await, None);
+        assert_eq!(node.auth().user_of_token(&bare).await, None);
     });
     drop(node);
     running.stop().expect("the member stops cleanly");
     let running = start(directory.path());
     runtime.block_on(running.publish()).expect("a single member becomes leader");
-    assert!(running.node().is_auth_enabled());
+    assert!(running.node().auth().is_enabled());
     running.stop().expect("the member stops cleanly");
 }
 
@@ -205,9 +205,9 @@ fn after_a_fatal_error_all_requests_are_refused() {
         assert_eq!(node.propose(invalid).await.map(drop), Err(Error::Stopped));
         assert_eq!(node.propose(put("b")).await.map(drop), Err(Error::Stopped));
         assert_eq!(node.read_barrier().await, Err(Error::Stopped));
-        assert_eq!(node.flush().await, Err(Error::Stopped));
-        assert_eq!(node.defragment().await, Err(Error::Stopped));
-        assert_eq!(node.db_snapshot().await.map(drop), Err(Error::Stopped));
+        assert_eq!(node.maintenance().flush().await, Err(Error::Stopped));
+        assert_eq!(node.maintenance().defragment().await, Err(Error::Stopped));
+        assert_eq!(node.maintenance().db_snapshot().await.map(drop), Err(Error::Stopped));
     });
     let failure = running.failure().borrow().clone().expect("the member has failed");
     assert!(failure.to_string().contains("downgrade target"), "{failure}");

@@ -54,16 +54,19 @@ fn elect_first_leader(members: &[Member]) {
     // The member ignores the message until it has applied the initial members, and in later terms.
     wait_until("a leader", || {
         send_request(candidate, "POST /raft", &headers, &timeout_now.encode_to_vec());
-        members.iter().all(|member| member.node().has_leader())
+        members.iter().all(|member| member.node().status().has_leader())
     });
 }
 
 fn leader_index(members: &[Member]) -> Option<usize> {
-    members.iter().position(|member| member.node().is_leader())
+    members.iter().position(|member| member.node().status().is_leader())
 }
 
 fn follower_index(members: &[Member]) -> usize {
-    members.iter().position(|member| !member.node().is_leader()).expect("one member is a follower")
+    members
+        .iter()
+        .position(|member| !member.node().status().is_leader())
+        .expect("one member is a follower")
 }
 
 #[test]
@@ -107,7 +110,7 @@ fn members_respond_to_requests_of_other_members() {
         assert_eq!((version.server.as_str(), version.cluster.as_str()), ("3.7.1", "3.7.0"));
         assert_eq!(version.v2_enabled, Some(false));
         let peer_hash = transport.hash_kv(leader_id, 2).await.expect("the leader responds");
-        let own_hash = leader.node().hash_kv(2).await.expect("the revision exists");
+        let own_hash = leader.node().maintenance().hash_kv(2).await.expect("the revision exists");
         assert_eq!((peer_hash.hash, peer_hash.current_revision), (own_hash, 2));
         let refused = PeerError::Refused("mvcc: required revision is a future revision".to_owned());
         assert_eq!(transport.hash_kv(leader_id, 9).await, Err(refused));
@@ -154,7 +157,7 @@ fn members_respond_to_requests_of_other_members() {
                 .await
                 .expect("the member responds");
         assert_eq!(cluster, leader.node().cluster_id());
-        assert_eq!(members_there, leader.node().members());
+        assert_eq!(members_there, leader.node().membership().list());
         let enabled =
             peer::cluster_info::fetch_downgrade_enabled(&dialer, &leader.url, TEST_TIMEOUT).await;
         assert_eq!(enabled, Ok(false));
@@ -176,16 +179,16 @@ fn a_cluster_with_the_v2_api_has_version_3_5_and_counts_appends() {
     let version = runtime().block_on(version).expect("the leader responds");
     assert_eq!((version.server.as_str(), version.cluster.as_str()), ("3.5.0", "3.5.0"));
     assert_eq!(version.v2_enabled, Some(true));
-    assert_eq!(leader.node().server_version(), "3.7.1", "clients see the real version");
+    assert_eq!(leader.node().versions().server(), "3.7.1", "clients see the real version");
 
-    let sent = || leader.node().member_stats().appends;
+    let sent = || leader.node().v2().member_stats().appends;
     wait_until("an acknowledged append", || {
         sent().followers.iter().any(|(_, follower)| follower.latency.is_some())
     });
     let (id, counts) = sent().followers[0];
     assert_eq!((sent().followers.len(), id), (1, follower_id));
     assert!(counts.successes > 0 && sent().sent.count >= counts.successes, "{counts:?}");
-    let stats = follower.node().member_stats();
+    let stats = follower.node().v2().member_stats();
     assert_eq!((stats.leader, stats.raft_state.as_str()), (leader_id, "StateFollower"));
     assert!(stats.appends.received.count > 0, "{stats:?}");
 }
@@ -228,7 +231,7 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     let (socket, url) = bind_free_port();
     let leader = leader_index(&members).expect("the cluster has a leader");
     let urls = [url.clone()];
-    let adding = members[leader].node().add_member(&urls, false);
+    let adding = members[leader].node().membership().add(&urls, false);
     let (added_member, all_members) = runtime().block_on(adding).expect("both members are running");
     let bootstrap = Bootstrap::Join {
         cluster_id: members[0].node().cluster_id(),
@@ -257,7 +260,9 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     let leader = leader_index(&members).expect("the cluster has a leader");
     let removed = follower_index(&members);
     let id = members[removed].node().member_id();
-    runtime().block_on(members[leader].node().remove_member(id)).expect("all members are running");
+    runtime()
+        .block_on(members[leader].node().membership().remove(id))
+        .expect("all members are running");
     let failure = members[removed].running().failure();
     wait_until("the member to stop", || failure.borrow().is_some());
     let reason = failure.borrow().clone();

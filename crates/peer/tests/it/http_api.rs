@@ -210,7 +210,7 @@ fn unknown_senders_are_refused_without_a_status_that_stops_them() {
         let has_version = response.header("x-server-version") == Some("3.7.1");
         assert_eq!(has_version, request.contains("stream"), "{request}");
     }
-    assert!(node.is_leader(), "the member is still the leader");
+    assert!(node.status().is_leader(), "the member is still the leader");
 }
 
 /// Returns the body of a snapshot request: the raft message and `body` in place of the db file.
@@ -277,7 +277,7 @@ fn incomplete_and_invalid_snapshots_leave_no_files() {
         assert_eq!(response.status, status, "{response:?}");
     }
     assert!(received_files(&member).is_empty());
-    assert!(member.has_key("k") && node.is_leader());
+    assert!(member.has_key("k") && node.status().is_leader());
 }
 
 #[test]

@@ -200,7 +200,8 @@ impl Member {
     /// Returns whether the member's local data has the key.
     pub(crate) fn has_key(&self, key: &str) -> bool {
         let range = RangeRequest { key: key.to_owned().into(), ..Default::default() };
-        let read = runtime().block_on(self.node().range(&range)).expect("the read succeeds");
+        let read =
+            runtime().block_on(self.node().reads().range(&range)).expect("the read succeeds");
         read.count == 1
     }
 }

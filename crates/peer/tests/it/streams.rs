@@ -72,7 +72,8 @@ impl FakeCluster {
         wait_until("a stream", || self.fakes[0].has_stream("message"));
         wait_until("the member to follow the leader", || {
             self.fakes[0].send_message(&self.heartbeat(0, term));
-            self.member.node().header().raft_term == term && self.member.node().has_leader()
+            self.member.node().header().raft_term == term
+                && self.member.node().status().has_leader()
         });
     }
 }
@@ -257,7 +258,9 @@ fn appends_in_the_compact_format_are_acknowledged() {
             }
         }
     }
-    wait_until("the committed entries", || cluster.member.node().status().raft_applied_index == 5);
+    wait_until("the committed entries", || {
+        cluster.member.node().status().response().raft_applied_index == 5
+    });
 }
 
 #[test]

@@ -13,7 +13,7 @@ use proto::raftpb;
 use raft::NodeId;
 
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
-use crate::driver::Shared;
+use crate::driver::Driver;
 use crate::driver::workers::{WorkerStates, Workers};
 use crate::peer_events::incoming_snapshot::{ReceivedFile, snapshot_message};
 use crate::raft_loop::queue::{Command, Input, Proposal};
@@ -99,17 +99,17 @@ impl Member {
         context.peers.set(Arc::clone(network) as _);
         let vacuum = Vacuum::new(if number == TESTED { MIN_FREE_BYTES } else { u64::MAX });
         let (handles, workers) = Workers::new(&context, &mut raft_loop, &options, vacuum);
-        let shared = Arc::new(Shared::new(Arc::clone(&context), raft_loop, handles));
-        Self { node: Node { context, shared }, workers, disk }
+        let driver = Arc::new(Driver::new(Arc::clone(&context), raft_loop, handles));
+        Self { node: Node { context, driver }, workers, disk }
     }
 
     pub(super) fn store(&self) -> Reader {
-        self.node.shared.views().reader.clone()
+        self.node.driver.views().reader.clone()
     }
 
     fn step_raft_loop(&self) {
-        let Node { context, shared } = &self.node;
-        shared.step(&mut shared.raft_loop(), &mut Input::default());
+        let Node { context, driver } = &self.node;
+        driver.step(&mut driver.raft_loop(), &mut Input::default());
         let failure = context.member_status.failure().borrow().clone();
         assert!(failure.is_none(), "{failure:?}");
     }
@@ -120,7 +120,7 @@ impl Member {
             job.run().unwrap();
         }
         if let Ok(Some(job)) = self.workers.snapshot_jobs.try_recv() {
-            self.node.shared.run_file_job(job);
+            self.node.driver.run_file_job(job);
         }
     }
 
@@ -132,12 +132,12 @@ impl Member {
 
     /// Installs a snapshot at once.
     fn install(&self, message: &SnapshotMessage, db: &DbSnapshot) {
-        let Node { context, shared } = &self.node;
+        let Node { context, driver } = &self.node;
         let mut file = ReceivedFile::create(Arc::clone(context), message.index()).unwrap();
         file.write(&db.bytes().unwrap()).unwrap();
         let message = snapshot_message(message.encode()).unwrap();
         let (received, _) = file.prepare(message, context.cluster_id).unwrap();
-        shared.queue.push_command(Command::Install(Box::new(received)));
+        driver.queue.push_command(Command::Install(Box::new(received)));
         self.step_raft_loop();
     }
 }
@@ -181,7 +181,9 @@ impl Cluster {
     }
 
     pub(super) fn report_snapshot(&self, to: u64, arrived: bool) {
-        self.members.iter().for_each(|member| member.node.report_snapshot(to, arrived));
+        self.members
+            .iter()
+            .for_each(|member| member.node.peer_events().report_snapshot(to, arrived));
     }
 
     /// Lets one heartbeat interval pass, and delivers all messages.
@@ -212,7 +214,7 @@ impl Cluster {
         for message in &messages {
             let [from, to] = [message.from(), message.to()].map(|id| self.number_of(id));
             if self.isolated != Some(from) && self.isolated != Some(to) {
-                self.members[to].node.deliver([message.clone()]).unwrap();
+                self.members[to].node.peer_events().deliver([message.clone()]).unwrap();
             }
         }
         !messages.is_empty()
@@ -233,7 +235,9 @@ impl Cluster {
     /// Returns the leader, after an election if necessary.
     pub(super) fn leader(&mut self) -> Node {
         for _ in 0..1000 {
-            if let Some(leader) = self.members.iter().find(|member| member.node.is_leader()) {
+            if let Some(leader) =
+                self.members.iter().find(|member| member.node.status().is_leader())
+            {
                 return leader.node.clone();
             }
             self.tick();
@@ -244,9 +248,9 @@ impl Cluster {
     pub(super) fn make_leader(&mut self, number: usize) {
         let id = NodeId::new(self.members[number].node.member_id()).unwrap();
         for _ in 0..100 {
-            self.leader().shared.queue.push_command(Command::Transfer(id));
+            self.leader().driver.queue.push_command(Command::Transfer(id));
             self.tick();
-            if self.members[number].node.is_leader() {
+            if self.members[number].node.status().is_leader() {
                 return;
             }
         }
@@ -255,9 +259,9 @@ impl Cluster {
 
     /// Applies a request on all members that are not behind. Returns the revision after it.
     pub(super) fn write(&mut self, request: InternalRaftRequest) -> i64 {
-        let Node { context, shared } = self.leader();
+        let Node { context, driver } = self.leader();
         let proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
-        assert!(shared.queue.push_proposal(proposal, usize::MAX));
+        assert!(driver.queue.push_proposal(proposal, usize::MAX));
         self.tick();
         let store = self.members[1].store();
         self.hashes.push(store.hash_kv(0).unwrap());
