@@ -212,7 +212,7 @@ impl Maintenance<'_> {
         self.driver.propose(request).await.map(drop)
     }
 
-    /// Calls [`Maintenance::check_corruption`] periodically while this member leads. Never returns; does
+    /// Calls [`Self::check_corruption`] periodically while this member leads. Never returns; does
     /// nothing without an interval.
     pub(crate) async fn monitor_hashes(self, interval: Option<Duration>) {
         let Some(interval) = interval else { return std::future::pending().await };
@@ -232,7 +232,7 @@ impl Maintenance<'_> {
         }
     }
 
-    /// Calls [`Maintenance::check_compaction_hashes`] periodically while this member leads. Never returns;
+    /// Calls [`Self::check_compaction_hashes`] periodically while this member leads. Never returns;
     /// does nothing without an interval.
     pub(crate) async fn monitor_compaction_hashes(self, interval: Option<Duration>) {
         let Some(interval) = interval else { return std::future::pending().await };
