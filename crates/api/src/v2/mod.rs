@@ -1,7 +1,7 @@
 //! The v2 API: plain HTTP below `/v2/`, for clients.
 //!
 //! ```text
-//!   answer --> keys ------> Node::propose_v2, v2_reader
+//!   answer --> keys ------> V2::propose, V2::reader
 //!         |       `-------> watch: the response body with the events
 //!         |--> auth ------> users, roles, and the switch that enables them
 //!         `--> members, machines, stats
