@@ -75,10 +75,7 @@ fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
                 "check --endpoints and the TLS flags, and the member's disk".to_owned()
             }
             None => "check --endpoints and the TLS flags".to_owned(),
-            Some(id) => {
-                let start = "start it, or check its client URL and its disk";
-                or_remove(cluster, start, "If its data is lost", id)
-            }
+            Some(id) => or_remove(cluster, remedies::START, "If its data is lost", id),
         };
         findings.push(Finding::error(text, remedy));
     }
@@ -97,7 +94,11 @@ fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
     let text = format!("{} has lost a part of its log, and does not vote", cluster.title(state));
     let remedy = match remedies::remove_command(cluster, id) {
         Some(remove) => format!("{remove}, then add it again with another data directory"),
-        None => "remove no member yet: repair the others, and repeat this command".to_owned(),
+        None => {
+            "remove no member until `etcdctl diagnose` finds that the others work and have the \
+                 same keys"
+                .to_owned()
+        }
     };
     Some(Finding::error(text, format!("{remedy}. A restart only hides the loss")))
 }

@@ -48,9 +48,15 @@ fn healthy() -> Vec<EndpointState> {
     (1..=3).map(state).collect()
 }
 
+/// Returns a cluster whose working members have the same keys.
+fn compared(endpoints: Vec<EndpointState>) -> Cluster {
+    let comparison = Some(Comparison::Equal { members: 2, revision: 20_000 });
+    Cluster { comparison, ..Cluster::new(endpoints, NOW) }
+}
+
 /// Returns the findings of a cluster, without those that are only good to know.
 fn problems(endpoints: Vec<EndpointState>) -> Vec<Finding> {
-    problems_of(&Cluster::new(endpoints, NOW))
+    problems_of(&compared(endpoints))
 }
 
 fn problems_of(cluster: &Cluster) -> Vec<Finding> {
@@ -95,7 +101,9 @@ fn names_a_member_that_does_not_answer() {
             "warning: 2 of 3 voting members answer, and all of them are needed. Remedy: start the \
              missing members before you stop another",
             "error: m2 (10.0.0.2:2379) does not answer: connection refused. Remedy: start it, or \
-             check its client URL and its disk. If its data is lost: etcdctl \
+             check its client URL and its disk. Copy its data directory first if another member \
+             was restored, rolled back or wiped meanwhile: the leader overwrites writes that only \
+             this member has. If its data is lost: etcdctl \
              --endpoints=http://10.0.0.1:2379 member remove 2",
         ]
     );
@@ -115,6 +123,7 @@ fn explains_why_a_cluster_is_not_available() {
         "the cluster is not available: 1 of 3 voting members answer, 2 are needed (there is no \
          leader)"
     );
+    assert!(findings.iter().all(|it| it.remedy.contains("first if another member was restored")));
     // Without any reply, there is no member list either.
     let endpoint = "localhost:1".to_owned();
     let findings = problems(vec![EndpointState { endpoint, ..EndpointState::default() }]);
@@ -236,7 +245,7 @@ fn removes_a_member(cluster: &Cluster) -> bool {
 #[test]
 fn each_fault_is_an_error_and_no_member_is_removed_beside_a_second_one() {
     for (at, (fault, text)) in FAULTS.into_iter().enumerate() {
-        let mut cluster = Cluster::new(healthy(), NOW);
+        let mut cluster = compared(healthy());
         fault(&mut cluster.endpoints[1]);
         let found = findings(&cluster);
         let is_expected = |it: &Finding| it.severity == Severity::Error && it.text.contains(text);
@@ -247,8 +256,15 @@ fn each_fault_is_an_error_and_no_member_is_removed_beside_a_second_one() {
             second(&mut cluster.endpoints[2]);
             assert!(!removes_a_member(&cluster), "{text}, {second_text}");
         }
-        let comparison = Some(Comparison::Different(String::new()));
-        assert!(!removes_a_member(&Cluster { comparison, ..cluster.clone() }), "{text}");
+        for comparison in [
+            None,
+            Some(Comparison::Different(String::new())),
+            Some(Comparison::Unknown(String::new())),
+            Some(Comparison::NotAllowed),
+            Some(Comparison::Unsupported),
+        ] {
+            assert!(!removes_a_member(&Cluster { comparison, ..cluster.clone() }), "{text}");
+        }
         let alarms = vec![AlarmMember { member_id: 3, alarm: 2 }];
         assert!(!removes_a_member(&Cluster { alarms, ..cluster.clone() }), "{text}");
         cluster.endpoints[0].members.pop();
