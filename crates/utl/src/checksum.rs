@@ -44,11 +44,12 @@ impl ChecksumVerifier {
     }
 }
 
-/// Checks the checksum of a snapshot. A db file, which has none, is accepted.
+/// Checks the checksum of a snapshot. A db file, which has none, is accepted with a warning.
 pub(crate) fn verify_file(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     let file = disk.open(path, Access::Read).map_err(Error::file("open", path))?;
     let len = file.len().map_err(Error::file("stat", path))?;
     if len.is_multiple_of(SECTOR_BYTES) {
+        tracing::warn!("the file has no checksum: `snapshot restore` needs --skip-hash-check");
         return Ok(());
     }
     let (mut verifier, mut chunk) = (ChecksumVerifier::default(), Vec::new());

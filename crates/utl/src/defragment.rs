@@ -2,7 +2,8 @@
 //!
 //! All records are copied to a new file, which then replaces the old one. So pages that deletions
 //! have left half empty become full again. If there is no space for a second file, or it cannot
-//! get the owner of the old one, the old one is shrunk in place, as a running member does.
+//! get the owner of the old one, the old one is shrunk in place, as a running member does. So is a
+//! file behind a symbolic link, which may be on another volume.
 
 use std::io;
 use std::ops::Bound;
@@ -37,20 +38,7 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
         "current-db-size-in-use" = human_bytes(in_use),
         "defragmenting"
     );
-    let temporary = path.with_file_name(TEMPORARY);
-    let (new_size, new_in_use) = match rewrite(opener, db, &path, &temporary) {
-        Ok(sizes) => sizes,
-        Err(error) => {
-            // It need not exist, and the next start of the member removes it as well.
-            let _ = env::remove_file(&*opener.disk, &temporary);
-            if !can_shrink_in_place(&error) {
-                return Err(error);
-            }
-            tracing::warn!(%error, "cannot replace the db file; shrinking it in place");
-            db.shrink().finish(PAGES_PER_STEP)?;
-            (db.size(), db.size_in_use())
-        }
-    };
+    let (new_size, new_in_use) = rewrite_or_shrink(opener, db, &path)?;
     tracing::info!(
         path = %path.display(),
         "current-db-size-bytes-diff" = difference(new_size, size),
@@ -63,6 +51,27 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
         "finished defragmenting directory"
     );
     Ok(())
+}
+
+/// Returns the new size of the file, and the size in use.
+fn rewrite_or_shrink(opener: &DbOpener, db: &bolt::Db, path: &Path) -> Result<(u64, u64), Error> {
+    if path.is_symlink() {
+        tracing::info!("the db file is a symbolic link; shrinking its target in place");
+    } else {
+        let temporary = path.with_file_name(TEMPORARY);
+        let error = match rewrite(opener, db, path, &temporary) {
+            Ok(sizes) => return Ok(sizes),
+            Err(error) => error,
+        };
+        // It need not exist, and the next start of the member removes it as well.
+        let _ = env::remove_file(&*opener.disk, &temporary);
+        if !can_shrink_in_place(&error) {
+            return Err(error);
+        }
+        tracing::warn!(%error, "cannot replace the db file; shrinking it in place");
+    }
+    db.shrink().finish(PAGES_PER_STEP)?;
+    Ok((db.size(), db.size_in_use()))
 }
 
 /// Replaces the file by a new one with the same records. Returns its size and the size in use.
@@ -204,5 +213,21 @@ mod tests {
         let after = snapshot_status(&opener, &path).expect("the db file is valid");
         assert!(after.total_size < 50_000, "{after:?}");
         assert_eq!((after.hash, after.total_keys), (0x123f_8c0c, 5));
+    }
+
+    #[test]
+    fn a_symbolic_link_stays_and_its_target_shrinks() {
+        let (mut fixture, dir) = (Fixture::new(), testkit::TempDir::new("defrag"));
+        fixture.snapshot = write_sparse_db(&fixture);
+        let (link, target) = (data_dir::db_path(dir.path()), dir.join("elsewhere"));
+        std::fs::write(&target, fixture.snapshot_bytes()).unwrap();
+        std::fs::create_dir_all(link.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        let opener = DbOpener { disk: Arc::new(env::RealDisk), lock_timeout: None };
+        defragment(&opener, dir.path()).unwrap();
+        assert_eq!(link.read_link().unwrap(), target);
+        let len = target.metadata().unwrap().len();
+        assert!(len < 100_000, "{len}");
+        assert_eq!(snapshot_status(&opener, &target).unwrap().hash, 0x123f_8c0c);
     }
 }

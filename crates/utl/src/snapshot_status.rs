@@ -2,6 +2,7 @@ use std::collections::HashSet;
 use std::ops::Bound;
 use std::path::Path;
 
+use env::Disk;
 use mvcc::{KvFields, RecordKey};
 use print::snapshot::SnapshotStatus;
 
@@ -15,10 +16,7 @@ const KEY_BUCKET: &[u8] = b"key";
 pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus, Error> {
     let image = opener.open_image(path)?;
     let tx = image.backend.snapshot();
-    let problems = tx.check();
-    if !problems.is_empty() {
-        return Err(Error::Damaged(problems));
-    }
+    check_pages(&tx)?;
     checksum::verify_file(&*opener.disk, path)?;
     let (mut hash, mut revision, mut live_keys) = (0, 0, HashSet::new());
     for name in tx.buckets()? {
@@ -49,6 +47,17 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
         total_size: tx.image_len(),
         version: version.map(|version| version.to_string()).unwrap_or_default(),
     })
+}
+
+/// Checks the pages of a snapshot that nobody writes to. It takes no lock, and checks neither the
+/// checksum nor the records, so the result does not depend on the version of etcd.
+pub fn check_snapshot_pages(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
+    check_pages(&bolt::Db::open_image(disk, path, bolt::Options::default())?)
+}
+
+fn check_pages(tx: &bolt::ReadTx) -> Result<(), Error> {
+    let problems = tx.check();
+    if problems.is_empty() { Ok(()) } else { Err(Error::Damaged(problems)) }
 }
 
 #[cfg(test)]
@@ -97,5 +106,18 @@ mod tests {
         let error = super::snapshot_status(&fixture.opener(), &empty);
         let error = error.expect_err("there is no db").to_string();
         assert!(error.contains("is not a db file"), "{error}");
+    }
+
+    #[test]
+    fn the_page_check_finds_damage_and_ignores_the_checksum() {
+        let fixture = Fixture::new();
+        let check_with_zeros_from = |start: usize| {
+            let mut bytes = fixture.snapshot_bytes();
+            bytes[start..].fill(0);
+            write_file(&fixture.disk, &fixture.snapshot, &bytes);
+            super::check_snapshot_pages(&fixture.disk, &fixture.snapshot)
+        };
+        check_with_zeros_from(fixture.db_len as usize).expect("the pages are valid");
+        assert!(matches!(check_with_zeros_from(2 * 4096), Err(crate::Error::Damaged(_))));
     }
 }

@@ -1,7 +1,8 @@
 //! `snapshot save`.
 //!
-//! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum.
-//! A command that fails leaves an older plain file as it was, whatever other commands do.
+//! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum,
+//! and with valid pages unless it is a stream. A command that fails leaves an older plain file as
+//! it was, whatever other commands do.
 
 mod part_file;
 mod target;
@@ -158,6 +159,7 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     log(context, "fetched snapshot", &fields)?;
 
     if let Some(part) = part {
+        let part = part.check_pages(endpoint).await?;
         // This blocks, so that neither a signal nor the deadline ends it half-way.
         part.publish()?;
     }

@@ -107,6 +107,17 @@ fn a_snapshot_that_arrives_damaged_does_not_replace_the_backup() {
 }
 
 #[test]
+fn status_warns_of_a_missing_checksum() {
+    let (dir, member) = start(&[]);
+    let run = |script| run_ok(&member, dir.path(), script).stderr;
+    run("ctl snapshot save s.db; head -c -32 s.db >db");
+    assert_eq!(run("utl snapshot status s.db"), "");
+    for script in ["utl snapshot status db", "ctl snapshot status db"] {
+        assert!(run(script).contains("needs --skip-hash-check"), "{script}");
+    }
+}
+
+#[test]
 fn save_warns_of_v2_keys() {
     let (dir, member) = start(&["--enable-v2"]);
     let warns = || run_ok(&member, dir.path(), "ctl snapshot save s.db").stderr.contains("v2 API");

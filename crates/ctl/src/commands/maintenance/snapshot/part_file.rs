@@ -10,12 +10,15 @@ use std::{fs, io};
 
 use cli::os_error_text;
 use env::{Access, Disk as _, File, Random, RealDisk};
+use tokio::task::spawn_blocking;
 
 use crate::Error;
 
 const INFIX: &str = ".tmp-";
 const SUFFIX: &str = ".part";
 const RANDOM_DIGITS: usize = 16;
+/// The longest part of a file name that the user chooses. Linux allows 255 bytes in all.
+const MAX_STEM_BYTES: usize = 255 - INFIX.len() - RANDOM_DIGITS - SUFFIX.len();
 
 /// The file for an incomplete snapshot. Dropping it deletes it.
 #[derive(Debug)]
@@ -40,9 +43,8 @@ impl PartFile {
         let mut random = Random::from_os()?;
         let mut retries = 0..3;
         loop {
-            let mut path = target.as_os_str().to_owned();
-            path.push(format!("{INFIX}{:0RANDOM_DIGITS$x}{SUFFIX}", random.next_u64()));
-            let path = PathBuf::from(path);
+            let name = format!("{}{:0RANDOM_DIGITS$x}{SUFFIX}", prefix(target), random.next_u64());
+            let path = target.with_file_name(name);
             let file = RealDisk.open(&path, Access::Create)?;
             let part = PartFile { path, file, target: target.to_owned() };
             // Until the file is locked, another command can take it for an abandoned one.
@@ -52,6 +54,41 @@ impl PartFile {
                 return Ok(part);
             }
         }
+    }
+
+    /// Returns this file if its pages are valid. Otherwise it is set aside, as it may be the last
+    /// copy. The checksum does not show such damage: the member computes it while it sends.
+    pub(super) async fn check_pages(self, endpoint: &str) -> Result<PartFile, Error> {
+        let path = self.path.clone();
+        let checked = spawn_blocking(move || utl::check_snapshot_pages(&RealDisk, &path));
+        let reason = match checked.await.map_err(io::Error::other)? {
+            Ok(()) => return Ok(self),
+            Err(utl::Error::Damaged(problems)) => {
+                problems.first().map(ToString::to_string).unwrap_or_default()
+            }
+            Err(error) => error.to_string(),
+        };
+        let target = self.target.display().to_string();
+        Err(Error::interrupted(format!(
+            "the snapshot of {endpoint} is damaged ({reason}): save one of another member. \
+             {target} is unchanged, and the download is kept as {} until the next damaged one",
+            self.set_aside(endpoint).display()
+        )))
+    }
+
+    /// Keeps this file, and returns its path. It is named after the endpoint, so that saves to
+    /// targets with a date in their name do not fill the disk.
+    fn set_aside(mut self, endpoint: &str) -> PathBuf {
+        let endpoint = endpoint.replace(|it: char| !it.is_alphanumeric() && it != '.', "-");
+        let kept = self.target.with_file_name(format!("{}.damaged", stem(&endpoint)));
+        // Without a path, dropping deletes nothing.
+        let part = std::mem::take(&mut self.path);
+        if RealDisk.rename(&part, &kept).is_err() {
+            return part;
+        }
+        // The damage is the error to report.
+        let _ = RealDisk.sync_dir(parent(&kept));
+        kept
     }
 
     /// Replaces the target durably by this file, which must be complete and synced.
@@ -96,10 +133,19 @@ impl Drop for PartFile {
     }
 }
 
+/// Returns the start of the names of the temporary files for this target.
+fn prefix(target: &Path) -> String {
+    format!("{}{INFIX}", stem(&target.file_name().unwrap_or_default().to_string_lossy()))
+}
+
+/// Shortens a name to [`MAX_STEM_BYTES`].
+fn stem(name: &str) -> &str {
+    &name[..name.floor_char_boundary(MAX_STEM_BYTES)]
+}
+
 /// Removes the temporary files for this target that no command has locked.
 fn remove_abandoned(target: &Path) {
-    let (dir, name) = (parent(target), target.file_name().unwrap_or_default());
-    let prefix = format!("{}{INFIX}", name.display());
+    let (dir, prefix) = (parent(target), prefix(target));
     for name in RealDisk.list(dir).unwrap_or_default() {
         let random = name.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(SUFFIX));
         let path = dir.join(&name);
@@ -180,5 +226,31 @@ mod tests {
         let path = dir.join("none/file.part").display().to_string();
         let text = format!("could not open {path} (open {path}: no such file or directory)");
         assert_eq!((error.code, error.text), (5, text));
+    }
+
+    #[tokio::test]
+    async fn the_last_damaged_download_of_each_endpoint_is_kept_beside_the_backup() {
+        let dir = TempDir::new("part");
+        fs::write(dir.join("1.db"), "good").unwrap();
+        for (name, host) in [("1.db", "a"), ("2.db", "a"), ("1.db", "b")] {
+            let part = written(&dir.join(name), name);
+            let error = part.check_pages(&format!("{host}:1")).await.expect_err("it is no db");
+            let kept = dir.join(&format!("{host}-1.damaged"));
+            assert!(error.code == 5 && error.text.contains(kept.to_str().unwrap()), "{error}");
+            assert_eq!(fs::read_to_string(kept).unwrap(), name);
+        }
+        assert_eq!(fs::read(dir.join("1.db")).unwrap(), b"good");
+        assert_eq!(RealDisk.list(dir.path()).unwrap(), ["1.db", "a-1.damaged", "b-1.damaged"]);
+    }
+
+    #[test]
+    fn a_target_may_have_the_longest_name() {
+        for name in ["a".repeat(255), "\u{20ac}".repeat(85)] {
+            let dir = TempDir::new("part");
+            let abandoned = written(&dir.join(&name), "").path.clone();
+            fs::write(abandoned, "half").unwrap();
+            written(&dir.join(&name), "new").publish().unwrap();
+            assert_eq!(RealDisk.list(dir.path()).unwrap(), [name]);
+        }
     }
 }
