@@ -23,7 +23,7 @@ pub mod environment;
 pub mod feature_gates;
 mod finding;
 pub mod help;
-mod old_settings;
+pub(crate) mod old_settings;
 mod removed;
 pub mod settings;
 mod table;

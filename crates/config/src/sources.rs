@@ -6,9 +6,9 @@ use std::ffi::{OsStr, OsString};
 use cli::os_error_text;
 use logging::{Level, Logger};
 
-use crate::member;
 use crate::options::environment::{self, Notice};
-use crate::options::{Finding, Settings, config_file};
+use crate::options::{Finding, Settings, config_file, old_settings};
+use crate::{log_options, member};
 
 /// Some tools that load variables from a file keep its quotes and carriage returns in the values.
 pub const QUOTED_VALUE: &str = "the value of a variable includes white space or quotes around it";
@@ -33,11 +33,13 @@ impl Sources {
         };
         if path.is_empty() {
             let (notices, conflicts) = environment::apply(&mut flags, variables);
+            old_settings::apply(&mut flags, problems);
             return Sources { settings: flags, notices, conflicts };
         }
         let mut settings = read_file(&path);
         settings.problems.splice(0..0, flags.problems);
         settings.path = Some(path);
+        old_settings::apply(&mut settings, problems);
         Sources { settings, notices: Vec::new(), conflicts: Vec::new() }
     }
 
@@ -81,6 +83,14 @@ impl Sources {
             }
         }
     }
+}
+
+/// Returns the errors in the options of the member and of its log.
+pub(crate) fn problems(settings: &Settings) -> Vec<String> {
+    let log = log_options::read(settings).map_err(|problem| problem.text);
+    let log = log.and_then(|config| logging::check_writable(&config));
+    let problems = member::check::check(settings).problems.into_iter();
+    problems.map(|problem| problem.text).chain(log.err()).collect()
 }
 
 fn read_file(path: &OsStr) -> Settings {

@@ -34,6 +34,7 @@ use env::Clock;
 pub use config::{JOURNAL, LogConfig};
 pub use level::Level;
 pub use line::{Format, LogLine};
+pub use output::check_writable;
 pub use rotation::{RotatingFile, Rotation};
 
 use line::LineHeader;

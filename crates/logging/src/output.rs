@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cli::{os_error_text, quoted};
 use env::Clock;
+use rustix::fs::{Access, access};
 
 use crate::LogConfig;
 use crate::config::JOURNAL;
@@ -98,9 +99,29 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Fails if an output could not be opened. It creates no file.
+pub fn check_writable(config: &LogConfig) -> Result<(), String> {
+    config.outputs.iter().try_for_each(|name| match name.to_str() {
+        Some("default" | "stderr" | "stdout") => Ok(()),
+        Some(JOURNAL) => Journal::open(journal::SOCKET).map(drop),
+        // A rotating file is opened with its first line.
+        _ if config.rotation.is_some() || is_writable(file_path(name)) => Ok(()),
+        _ => Err(format!("the log file {} cannot be written", quoted(name))),
+    })
+}
+
+fn is_writable(path: &Path) -> bool {
+    let existing = if path.exists() { path } else { &path.with_file_name(".") };
+    path.file_name().is_some() && !path.is_dir() && access(existing, Access::WRITE_OK).is_ok()
+}
+
+fn file_path(name: &OsStr) -> &Path {
+    Path::new(name.as_bytes().strip_prefix(b"file://").map_or(name, OsStr::from_bytes))
+}
+
 fn open_file(name: &OsStr) -> Result<File, String> {
-    let path = name.as_bytes().strip_prefix(b"file://").map_or(name, OsStr::from_bytes);
-    OpenOptions::new().append(true).create(true).open(Path::new(path)).map_err(|error| {
+    let path = file_path(name);
+    OpenOptions::new().append(true).create(true).open(path).map_err(|error| {
         let (name, path) = (quoted(name), path.display());
         format!("open sink {name}: open {path}: {}", os_error_text(&error))
     })

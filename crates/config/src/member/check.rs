@@ -70,6 +70,7 @@ enum Check {
 const CHECKS: &[Check] = &[
     Check::Warning(discovery_fallback),
     Check::Warning(old_logger),
+    Check::Warning(empty_compaction_mode),
     Check::Problem(&["listen-peer-urls"], |settings| bindable(settings, "listen-peer-urls")),
     Check::Problem(&["listen-client-urls"], |settings| bindable(settings, "listen-client-urls")),
     Check::Problem(&["listen-client-http-urls"], |settings| {
@@ -195,6 +196,14 @@ fn old_logger(settings: &Settings) -> Option<Warning> {
     })
 }
 
+fn empty_compaction_mode(settings: &Settings) -> Option<Warning> {
+    settings.text("auto-compaction-mode").is_empty().then(|| {
+        warning(
+            "--auto-compaction-mode is empty and counts as periodic; write periodic or revision",
+        )
+    })
+}
+
 fn bindable(settings: &Settings, name: &str) -> Option<String> {
     check_bindable(&settings.urls(name)).err().map(|error| error.to_string())
 }
@@ -297,8 +306,7 @@ fn advertise_missing(settings: &Settings) -> Option<String> {
 
 fn compaction_mode(settings: &Settings) -> Option<String> {
     match settings.text("auto-compaction-mode").as_str() {
-        "periodic" | "revision" => None,
-        "" => Some("undefined auto-compaction-mode".to_owned()),
+        "periodic" | "revision" | "" => None,
         other => Some(format!("unknown auto-compaction-mode {other:?}")),
     }
 }

@@ -85,7 +85,6 @@ fn every_problem_has_etcds_text() {
             "--election-timeout[50001ms] is too long, and should be set less than 50000ms",
         ),
         (&["--listen-client-urls=http://127.0.0.1:1"], ADVERTISE_MISSING),
-        (&["--auto-compaction-mode="], "undefined auto-compaction-mode"),
         (&["--auto-compaction-mode=x"], "unknown auto-compaction-mode \"x\""),
         (
             &["--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1000001"],

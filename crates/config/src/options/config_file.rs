@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use cli::{GoDuration, NOT_UTF8, quoted};
 use serde_json::{Map, Value as Json};
 
-use super::old_settings::{self, OldSetting};
+use super::old_settings::OldSetting;
 use super::removed::Replacement;
 use super::yaml::YamlDocument;
 use super::{
@@ -116,14 +116,13 @@ pub fn parse(text: &str) -> Settings {
     settings.old =
         document.locations.keys().filter_map(|key| old_setting(&document, key)).collect();
     settings.ignored = ignored_keys(&document, &settings.old);
-    old_settings::apply(&mut settings);
     apply_file_defaults(&mut settings);
     settings
 }
 
 /// Reads a key of an older version. With an invalid value it is unknown, as in etcd 3.7.
 fn old_setting(document: &YamlDocument, key: &str) -> Option<OldSetting> {
-    let (replacement, location) = (Replacement::of(key)?, document.locations.get(key)?);
+    let (replacement, location) = (Replacement::of_key(key)?, document.locations.get(key)?);
     let json = get_ignoring_case(&document.values, key)?;
     let given = match (replacement.kind()?, json.as_bool(), integer(json)) {
         (ValueKind::Bool, Some(on), _) => on.to_string(),

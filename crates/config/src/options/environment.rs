@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 
 use cli::quoted;
 
-use super::old_settings::{self, OldSetting};
+use super::old_settings::OldSetting;
 use super::removed::Replacement;
 use super::{Finding, OPTIONS, OptionRow, Settings, Source, advice};
 
@@ -68,7 +68,6 @@ pub fn apply(
             notices.push(Notice::Unknown { variable, advice: advice.filter(|_| row.is_none()) });
         }
     }
-    old_settings::apply(settings);
     (notices, conflicts)
 }
 

@@ -1,7 +1,8 @@
 //! Flags, variables and keys of older versions of etcd.
 //!
 //! Guarantee: an option of etcd 3.4 to 3.6 that has an exact successor sets it, one without effect
-//! is accepted, and each causes a warning. If the successor is set as well, its value counts.
+//! is accepted, and each causes a warning. If the successor is set as well, its value counts. A
+//! variable or key that would cause an error is ignored, because etcd 3.7 starts with it.
 
 use std::ffi::OsStr;
 
@@ -21,6 +22,8 @@ pub struct OldSetting {
     replacement: Replacement,
     value: Value,
     source: Source,
+    /// The error that it would cause, if it is ignored for that reason.
+    problem: Option<String>,
 }
 
 impl Replacement {
@@ -45,12 +48,26 @@ impl OldSetting {
     ) -> Result<OldSetting, String> {
         let kind = replacement.kind().ok_or("no exact successor")?;
         let value = kind.read_os(given, &kind.default_value(""))?;
-        Ok(OldSetting { name, applied_to: None, line: None, replacement, value, source })
+        Ok(OldSetting {
+            name,
+            applied_to: None,
+            line: None,
+            replacement,
+            value,
+            source,
+            problem: None,
+        })
     }
 
     /// Returns the name, the effect, and what to write instead.
     pub fn warning(&self, settings: &Settings) -> String {
         let line = self.line.map(|line| format!(" (line {line})")).unwrap_or_default();
+        if let Some(problem) = &self.problem {
+            return format!(
+                "{}{line} is ignored: {problem}; correct it or leave it out",
+                self.name
+            );
+        }
         let advice = self.replacement.advice(Some(&self.value.to_string()), self.source);
         let effect = match self.successor() {
             Some(_) if self.applied_to.is_some() => format!("is applied; {advice} instead"),
@@ -88,9 +105,28 @@ impl OldSetting {
 }
 
 /// Sets the successors of [`Settings::old`]. All other options must have been read.
-pub(super) fn apply(settings: &mut Settings) {
+/// `find_problems` returns the errors that would stop a start.
+pub(crate) fn apply(settings: &mut Settings, find_problems: fn(&Settings) -> Vec<String>) {
+    let problems_after = |mut trial: Settings| {
+        set_successors(&mut trial);
+        find_problems(&trial)
+    };
+    // Each is tried beside all others, since some are valid only together.
+    for at in 0..settings.old.len() {
+        if settings.old[at].source == Source::Flag {
+            continue;
+        }
+        let mut without = settings.clone();
+        without.old.remove(at);
+        let (all, others) = (problems_after(settings.clone()), problems_after(without));
+        settings.old[at].problem = all.into_iter().find(|problem| !others.contains(problem));
+    }
+    set_successors(settings);
+}
+
+fn set_successors(settings: &mut Settings) {
     let mut all = std::mem::take(&mut settings.old);
-    for old in &mut all {
+    for old in all.iter_mut().filter(|old| old.problem.is_none()) {
         let Some(row) = old.successor() else { continue };
         let Some(value) = old.new_value(settings, row) else { continue };
         let mut source = settings.source(row.name);

@@ -24,6 +24,14 @@ impl Replacement {
     pub(super) fn of(name: &str) -> Option<Replacement> {
         REMOVED_OPTIONS.iter().find(|(old, _)| *old == name).map(|(_, replacement)| *replacement)
     }
+
+    /// The same for a key of the config file, which may be gone although its flag exists.
+    pub(super) fn of_key(key: &str) -> Option<Replacement> {
+        match key {
+            "discovery-fallback" => Some(NoEffect(Text, NO_PROXY)),
+            _ => Self::of(key),
+        }
+    }
 }
 
 const NO_PROXY: &str = "leave it out: the proxy of the v2 API is gone; the one of the v3 API is `etcd grpc-proxy start`";
