@@ -26,6 +26,10 @@ pub(crate) fn resolve_aliases(mut arguments: Vec<OsString>) -> Vec<OsString> {
         _ => return arguments,
     };
     arguments.remove(1);
+    // These two have no help of their own.
+    if arguments.get(1).is_some_and(|topic| topic == "help" || topic == "version") {
+        arguments.remove(1);
+    }
     arguments.push(flag.into());
     arguments
 }
