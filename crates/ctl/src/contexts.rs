@@ -165,6 +165,20 @@ pub(crate) fn apply(context: &Context, flags: &mut Flags) -> Result<Option<Appli
     Ok(Some(AppliedContext { source, settings }))
 }
 
+/// Warns a command of the v2 API, which uses no context, of one that [`apply`] would use.
+pub(crate) fn warn_if_selected(context: &mut Context, has_cluster: bool) -> Result<(), Error> {
+    let name = match context.variable("ETCDCTL_CONTEXT") {
+        Some(name) => Some(name.display().to_string()),
+        None if has_cluster => None,
+        None => Contexts::read(context).ok().and_then(|contexts| contexts.current),
+    };
+    let Some(name) = name else { return Ok(()) };
+    context.write_error_line(format_args!(
+        "Warning: context {name} is ignored with ETCDCTL_API=2; --endpoints or ETCDCTL_ENDPOINTS \
+         selects the cluster"
+    ))
+}
+
 /// Returns whether a context may have a setting.
 pub(crate) fn is_setting(name: &str) -> bool {
     !NOT_STORED.contains(&name) && GLOBAL_FLAGS.iter().any(|flag| flag.name == name)

@@ -74,6 +74,20 @@ pub(crate) fn new_password(context: &Context, line: &[u8]) -> Result<String, Err
     Err(Error::bad_arguments(context.at_line(problem)))
 }
 
+/// Warns if the password in the argument `NAME:PASSWORD` is empty, as after `"root:$UNSET"`.
+pub(crate) fn warn_of_empty_password(
+    context: &mut Context,
+    name: &str,
+    password: &str,
+) -> Result<(), Error> {
+    if !password.is_empty() {
+        return Ok(());
+    }
+    context.write_error_line(format_args!(
+        "Warning: the password of {name} is empty; set one with `etcdctl user passwd {name}`"
+    ))
+}
+
 /// Fails if more lines follow a new password. Repetitions of it are confirmations.
 pub(crate) async fn check_password_end(context: &mut Context, password: &str) -> Result<(), Error> {
     if has_more_lines(context, |line| line == password.as_bytes()).await? {

@@ -1,6 +1,6 @@
 //! Lines of standard input: words and quoted texts, with Go's escapes.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
 
 /// A quoted text is not valid.
@@ -15,8 +15,19 @@ pub(crate) enum InvalidQuotes {
 }
 
 /// Splits a line into words. Text in single quotes is taken as it is; text in double quotes may
-/// have escapes. A quote within a word has no meaning.
-pub(crate) fn split_words(mut line: &[u8]) -> Result<Vec<OsString>, InvalidQuotes> {
+/// have escapes. A quote within a word has no meaning. A `;` directly after the last quote of a
+/// request is left out.
+pub(crate) fn split_words(line: &[u8]) -> Result<Vec<OsString>, InvalidQuotes> {
+    Ok(split(line)?.into_iter().map(|word| OsString::from_vec(word.text)).collect())
+}
+
+/// A word of a line, without its quotes and escapes.
+struct Word {
+    text: Vec<u8>,
+    is_quoted: bool,
+}
+
+fn split(mut line: &[u8]) -> Result<Vec<Word>, InvalidQuotes> {
     let mut words = Vec::new();
     while let Some((&first, rest)) = line.split_first() {
         let end = match first {
@@ -28,23 +39,41 @@ pub(crate) fn split_words(mut line: &[u8]) -> Result<Vec<OsString>, InvalidQuote
             Some(end) => {
                 let (content, after) = rest.split_at(end);
                 let is_double = first == b'"';
-                words.push(if is_double { unescape(content)? } else { content.to_vec() });
-                if after.get(1).is_some_and(|next| !is_space(*next)) {
-                    return Err(InvalidQuotes::TextAfterQuote);
+                let text = if is_double { unescape(content)? } else { content.to_vec() };
+                words.push(Word { text, is_quoted: true });
+                match after.get(1..).unwrap_or_default() {
+                    rest @ [b';', ..] if is_line_end(rest) => &[],
+                    [next, ..] if !is_space(*next) => return Err(InvalidQuotes::TextAfterQuote),
+                    rest => rest,
                 }
-                after.get(1..).unwrap_or_default()
             }
             None if is_space(first) => rest,
             None if first == b'"' || first == b'\'' => return Err(InvalidQuotes::NotClosed),
             None => {
                 let end = line.iter().position(|byte| is_space(*byte)).unwrap_or(line.len());
                 let (word, after) = line.split_at(end);
-                words.push(word.to_vec());
+                words.push(Word { text: word.to_vec(), is_quoted: false });
                 after
             }
         };
     }
-    Ok(words.into_iter().map(OsString::from_vec).collect())
+    Ok(words)
+}
+
+/// Returns whether the text after a closing quote is at most a `;` and a comment.
+pub(crate) fn is_line_end(rest: &[u8]) -> bool {
+    let rest = rest.trim_ascii_start().strip_prefix(b";").unwrap_or(rest);
+    matches!(rest.trim_ascii_start(), [] | [b'#'] | [b'#', b' ', ..])
+}
+
+/// Returns whether the line has the word `first` without quotes, directly before `second`.
+pub(crate) fn is_unquoted_before(line: &[u8], first: &OsStr, second: &OsStr) -> bool {
+    let words = split(line).unwrap_or_default();
+    words.iter().zip(words.iter().skip(1)).any(|(word, next)| {
+        !word.is_quoted
+            && word.text == first.as_encoded_bytes()
+            && next.text == second.as_encoded_bytes()
+    })
 }
 
 /// Fails if a request has more than the two arguments that it can use, other than a comment.
@@ -154,6 +183,10 @@ mod tests {
             ("  put\t'k 1'  \"v \\\"1\\\"\\n\" ", &["put", "k 1", "v \"1\"\n"]),
             ("put k '' \"\"", &["put", "k", "", ""]),
             ("put a\"b c'd", &["put", "a\"b", "c'd"]),
+            ("put k \"v\";", &["put", "k", "v"]),
+            ("del 'k'; # note", &["del", "k"]),
+            ("put 'k' ;", &["put", "k", ";"]),
+            ("put k v;", &["put", "k", "v;"]),
             ("", &[]),
         ] {
             let expected: Vec<OsString> = expected.iter().map(OsString::from).collect();

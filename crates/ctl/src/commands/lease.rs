@@ -110,7 +110,14 @@ async fn keep_alive(context: &mut Context) -> Result<(), Error> {
         return context.print(&reply).await;
     }
     let mut keep_alive = KeepAlive::new(context, client.with_call_timeout(None), id);
-    while let Some(reply) = keep_alive.next().await {
+    let not_renewed = |reason| {
+        Error::bad_connection(format!(
+            "lease {} was not renewed ({reason}); `etcdctl lease timetolive` shows whether it \
+             still exists",
+            id_text(id)
+        ))
+    };
+    while let Some(reply) = keep_alive.next().await.map_err(not_renewed)? {
         context.print(&reply).await?;
         context.flush()?;
     }

@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
 
 use super::words::exactly;
 use super::{AUTHENTICATION, Command};
-use crate::input::{check_password_end, new_password};
+use crate::input::{check_password_end, new_password, warn_of_empty_password};
 use crate::{Context, Error};
 
 /// `user`.
@@ -106,6 +106,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         if name.is_empty() {
             return Err(Error::bad_arguments("empty user name is not allowed"));
         }
+        warn_of_empty_password(context, name, password)?;
         (name.to_owned(), password.to_owned())
     } else {
         let password = read_new_password(context, &user).await?;

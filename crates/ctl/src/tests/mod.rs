@@ -5,6 +5,7 @@ mod help;
 mod make_mirror;
 mod other_commands;
 mod time_limits;
+mod warnings;
 
 use std::ffi::OsString;
 use std::io::{self, Write};

@@ -22,3 +22,10 @@ fn commands_fail_after_the_given_time() {
         }
     }
 }
+
+#[test]
+fn silence_is_not_the_end_of_a_lease() {
+    let (code, output, errors) = run(&["lease", "keep-alive", "5", "--dial-timeout=5ms"], &[], "");
+    assert_eq!((code, output.as_str()), (2, ""));
+    assert!(errors.contains("Error: lease 0000000000000005 was not renewed"), "{errors}");
+}

@@ -281,12 +281,13 @@ async fn read_endpoints(context: &mut Context) -> Result<Vec<String>, Error> {
     let domain = setting(context, "discovery-srv");
     let service = variable(context, "discovery-srv-name").to_string_lossy().into_owned();
     let accepts_insecure = accepts_insecure_discovery(context);
+    let given = ["endpoints", "endpoint", "peers"].map(|flag| setting(context, flag));
+    let given = given.iter().find(|list| !list.is_empty());
+    crate::contexts::warn_if_selected(context, given.is_some() || !domain.is_empty())?;
     let found = srv_endpoints::find(context, &domain, &service, accepts_insecure).await?;
     if !found.is_empty() {
         return Ok(found);
     }
-    let given = ["endpoints", "endpoint", "peers"].map(|flag| setting(context, flag));
-    let given = given.iter().find(|list| !list.is_empty());
     let list = given.map_or(DEFAULT_ENDPOINTS, String::as_str);
     let url = |endpoint: String| match endpoint.split_once(':') {
         Some(("unix" | "unixs", _)) => endpoint,

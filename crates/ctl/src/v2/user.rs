@@ -8,7 +8,7 @@ use super::client::Client;
 use super::member::words;
 use super::refused;
 use crate::commands::Command;
-use crate::input::{check_password_end, new_password};
+use crate::input::{check_password_end, new_password, warn_of_empty_password};
 use crate::{Context, Error};
 
 const ROLES: &[Flag] = &[flag("roles", FlagKind::List, "", "names of roles, separated by commas")];
@@ -96,6 +96,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         Some((name, password)) => (name.to_owned(), password.to_owned()),
         None => (argument, read_new_password(context).await?),
     };
+    warn_of_empty_password(context, &name, &password)?;
     let body = json!({ "user": name, "password": password });
     client.send_auth(context, "users", Method::PUT, &name, Some(body)).await?;
     context.write_line(format_args!("User {name} created"))

@@ -21,7 +21,7 @@ pub(super) struct KeepAlive {
     id: i64,
     stream: Option<Stream>,
     next_request: Instant,
-    /// The time at which the lease has ended, if no reply arrives before.
+    /// The time at which the lease may have ended, if no reply arrives before.
     end: Instant,
 }
 
@@ -35,24 +35,26 @@ impl KeepAlive {
         KeepAlive { client, id, stream: None, next_request: now, end: now + first_timeout }
     }
 
-    /// Waits until it is time to renew the lease, and returns the reply; `None` if the lease has
-    /// ended.
-    pub(super) async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
+    /// Waits until it is time to renew the lease, and returns the reply; `None` if a server says
+    /// that the lease has ended. Fails with the last error if no renewal is confirmed in time.
+    pub(super) async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, String> {
+        let mut reason = "no reply in time".to_owned();
         loop {
             let reply = timeout_at(self.end, async {
                 sleep_until(self.next_request).await;
                 exchange(&self.client, &mut self.stream, self.id).await
             });
-            match reply.await.ok()? {
+            match reply.await.map_err(|_| reason)? {
                 Ok(reply) => {
-                    let ttl = u64::try_from(reply.ttl).ok().filter(|ttl| *ttl > 0)?;
+                    let Ok(ttl @ 1..) = u64::try_from(reply.ttl) else { return Ok(None) };
                     let (now, ttl) = (Instant::now(), Duration::from_secs(ttl));
                     self.next_request = now + ttl / 3;
                     // A lease may last longer than the clock can count.
                     self.end = now.checked_add(ttl).unwrap_or(self.next_request);
-                    return Some(reply);
+                    return Ok(Some(reply));
                 }
-                Err(_) => {
+                Err(error) => {
+                    reason = error.to_string();
                     self.stream = None;
                     self.next_request = Instant::now() + RETRY_DELAY;
                 }

@@ -6,7 +6,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use super::invalid_line;
 use crate::Error;
 use crate::go_number::parse_int;
-use crate::quoted::take_quoted;
+use crate::quoted::{is_line_end, take_quoted};
 
 /// Parses `TARGET("KEY") OPERATOR "VALUE"`.
 pub(super) fn parse(line: &[u8]) -> Result<Compare, Error> {
@@ -23,7 +23,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Compare, Error> {
         let (key, operator) = (print::text::quote(&key), String::from_utf8_lossy(operator));
         return Err(malformed(&format!("; got {target}({key}) {operator} \"\"")));
     };
-    if !matches!(rest.trim_ascii_start(), [] | [b'#'] | [b'#', b' ', ..]) {
+    if !is_line_end(rest) {
         return Err(malformed(" (text follows the value; write one comparison per line)"));
     }
     let number = |radix| {

@@ -6,7 +6,7 @@ use proto::etcdserverpb::request_op::Request as Operation;
 
 use super::invalid_line;
 use crate::commands::{del, get, put};
-use crate::quoted::{check_argument_count, split_words};
+use crate::quoted::{check_argument_count, is_unquoted_before, split_words};
 use crate::{Context, Error};
 
 /// The requests in a transaction.
@@ -77,6 +77,14 @@ pub(super) async fn parse(context: &mut Context, line: &[u8]) -> Result<Option<R
             Operation::RequestDeleteRange(request)
         }
     };
-    check_argument_count(&arguments.words).map_err(Error::invalid_input)?;
+    match (kind, arguments.words.as_slice()) {
+        (_, [_, last, end]) if end == ";" && !is_unquoted_before(line, last, end) => {}
+        (Kind::Put, [_, value, end, ..]) if end == "#" && is_unquoted_before(line, value, end) => {
+            let problem =
+                "the text from # on is a comment and is not stored; put the value in quotes";
+            context.write_error_line(format!("Warning: {}", context.at_line(problem)))?;
+        }
+        (_, words) => check_argument_count(words).map_err(Error::invalid_input)?,
+    }
     Ok(Some(RequestOp { request: Some(operation) }))
 }
