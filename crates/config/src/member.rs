@@ -1,7 +1,7 @@
 //! The member's configuration: typed values derived from the options.
 //!
-//! [`check`](check::check) validates the settings in etcd's order; [`MemberConfig::new`] then converts
-//! them, replaces zeros that mean "default", and derives paths from the member's name.
+//! [`check`](check::check) validates the settings in etcd's order; [`MemberConfig::new`] then
+//! converts them, replaces zeros that mean "default", and derives paths from the member's name.
 
 pub mod auth;
 mod auto_compaction;
