@@ -1,10 +1,11 @@
 //! `cargo xtask codegen`: generates `crates/proto/src/generated/*.rs` from
-//! `crates/proto/proto/*/*.proto`: the messages, and tables for their conversion to JSON.
+//! `crates/proto/proto/*/*.proto`: the messages, the methods, and tables for conversion to JSON.
 //!
 //! The generated code is committed, so that a build needs neither protoc nor a build script.
 //! `--check` fails if it is outdated.
 
 mod json;
+mod rpc;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -87,6 +88,7 @@ fn generate(proto_dir: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let mut set =
         protox::compile(proto_files(proto_dir)?, [proto_dir]).context("compiling the protos")?;
     let tables = json::tables(&set)?;
+    let methods = rpc::methods(&set)?;
     for message in set.file.iter_mut().flat_map(|file| &mut file.message_type) {
         for field in &mut message.field {
             // prost would name the field `peerURLs` `peer_ur_ls`.
@@ -107,7 +109,7 @@ fn generate(proto_dir: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let modules = config.generate(files)?.into_iter();
     modules
         .map(|(module, code)| (module.to_file_name_or("none"), code))
-        .chain([("json.rs".to_owned(), tables)])
+        .chain([("json.rs".to_owned(), tables), ("rpc.rs".to_owned(), methods)])
         .map(|(name, code)| Ok((name, rustfmt(&format!("{FIRST_LINE}{code}"))?)))
         .collect()
 }

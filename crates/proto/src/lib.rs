@@ -22,6 +22,8 @@
 //! Rarely used request types in [`InternalRaftRequest`] are boxed, so that the common ones are
 //! cheap to move.
 //!
+//! [`rpc`] links the path of each gRPC method to the types of its request and its reply.
+//!
 //! [`json`] converts the messages of the client API to and from JSON, with generated tables.
 //!
 //! The crate has no behaviour: it neither validates nor executes requests.
@@ -53,6 +55,7 @@ pub mod mvccpb;
 pub mod opentelemetry;
 #[path = "generated/raftpb.rs"]
 pub mod raftpb;
+pub mod rpc;
 #[path = "generated/snappb.rs"]
 pub mod snappb;
 #[path = "generated/v3electionpb.rs"]
@@ -63,3 +66,4 @@ pub mod v3lockpb;
 pub mod walpb;
 
 pub use prost::{DecodeError, Message};
+pub use rpc::Rpc;
