@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::ClientTls;
-use proto::Message;
 use proto::etcdserverpb::{
     AuthenticateRequest, AuthenticateResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
 };
+use proto::{Rpc, rpc};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
@@ -85,7 +85,7 @@ impl Client {
     /// Reads a key with a linearizable read.
     pub async fn get(&mut self, key: impl Into<Bytes>) -> Result<RangeResponse, Error> {
         let request = RangeRequest { key: key.into(), ..RangeRequest::default() };
-        self.unary("/etcdserverpb.KV/Range", &request).await
+        self.unary(&request).await
     }
 
     /// Reads all keys with a prefix with a linearizable read.
@@ -93,7 +93,7 @@ impl Client {
         let key = prefix.into();
         let range_end = prefix_range_end(&key);
         let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-        self.unary("/etcdserverpb.KV/Range", &request).await
+        self.unary(&request).await
     }
 
     /// Writes a key.
@@ -103,7 +103,7 @@ impl Client {
         value: impl Into<Bytes>,
     ) -> Result<PutResponse, Error> {
         let request = PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() };
-        self.unary("/etcdserverpb.KV/Put", &request).await
+        self.unary(&request).await
     }
 
     /// Watches all keys with a prefix, starting at a revision. Each watch has its own connection.
@@ -127,7 +127,7 @@ impl Client {
         let Options { keepalive_time, keepalive_timeout, request_timeout, .. } = self.options;
         let ConnectionWithToken { mut connection, token } = self.connect().await?;
         let created = async {
-            let mut call = connection.call("/etcdserverpb.Watch/Watch", token.as_deref()).await?;
+            let mut call = connection.call(rpc::WATCH.path, token.as_deref()).await?;
             Watch::create(&mut call, key, range_end, start_revision).await?;
             Ok(call)
         };
@@ -139,13 +139,9 @@ impl Client {
 
     /// Makes a unary call. It is repeated with a new token if the server asks for one, and at the
     /// next endpoint if a learner refuses it.
-    pub async fn unary<Reply: Message + Default>(
-        &mut self,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Reply, Error> {
+    pub async fn unary<R: Rpc>(&mut self, request: &R) -> Result<R::Reply, Error> {
         for _ in 1..MAX_LOGIN_RETRIES + self.endpoints.len() {
-            match self.unary_once(path, request).await {
+            match self.unary_once(request).await {
                 Err(error) if self.options.user.is_some() && error.needs_new_token() => {
                     self.connection = None;
                 }
@@ -153,19 +149,15 @@ impl Client {
                 result => return result,
             }
         }
-        self.unary_once(path, request).await
+        self.unary_once(request).await
     }
 
-    async fn unary_once<Reply: Message + Default>(
-        &mut self,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Reply, Error> {
+    async fn unary_once<R: Rpc>(&mut self, request: &R) -> Result<R::Reply, Error> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().await?,
         };
-        let result = unary(&connection.connection, path, request, connection.token.as_deref());
+        let result = unary(&connection.connection, request, connection.token.as_deref());
         let result = timeout(self.options.request_timeout, result).await;
         let answer = result.unwrap_or(Err(Error::Timeout));
         match &answer {
@@ -212,7 +204,7 @@ impl Client {
     async fn authenticate(&self, connection: &Connection) -> Result<Option<String>, Error> {
         let Some(User { name, password }) = self.options.user.clone() else { return Ok(None) };
         let request = AuthenticateRequest { name, password };
-        let result = unary(connection, "/etcdserverpb.Auth/Authenticate", &request, None);
+        let result = unary(connection, &request, None);
         let result = timeout(self.options.request_timeout, result).await;
         match result.unwrap_or(Err(Error::Timeout)) {
             Ok(AuthenticateResponse { token, .. }) => Ok(Some(token)),
@@ -225,13 +217,12 @@ impl Client {
     }
 }
 
-async fn unary<Reply: Message + Default>(
+async fn unary<R: Rpc>(
     connection: &Connection,
-    path: &str,
-    request: &impl Message,
+    request: &R,
     token: Option<&str>,
-) -> Result<Reply, Error> {
-    let mut call = connection.call(path, token).await?;
+) -> Result<R::Reply, Error> {
+    let mut call = connection.call(R::PATH, token).await?;
     call.send(request, true)?;
     call.single_message().await
 }

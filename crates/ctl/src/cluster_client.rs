@@ -1,9 +1,11 @@
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Call, Channel, Error as CallError, Metadata, RetryPolicy, User};
-use proto::Message;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use proto::rpc::Method;
+use proto::{Message, Rpc};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -99,50 +101,44 @@ impl Client {
         Ok(Client { channel: self.channel.with_own_connections()?, ..self.clone() })
     }
 
-    /// Makes a call that changes nothing, and repeats it if a connection breaks. `path` is that of
-    /// the method, such as `/etcdserverpb.KV/Range`.
-    pub(crate) async fn read<Reply: Message + Default>(
-        &self,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Reply, CallError> {
-        self.call(path, request, RetryPolicy::Repeatable).await
+    /// Makes a call that changes nothing, and repeats it if a connection breaks.
+    pub(crate) async fn read<R: Rpc>(&self, request: &R) -> Result<R::Reply, CallError> {
+        self.call(request, RetryPolicy::Repeatable).await
     }
 
     /// Makes a call that may change something. It is not repeated once it was sent.
-    pub(crate) async fn write<Reply: Message + Default>(
-        &self,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Reply, CallError> {
-        self.call(path, request, RetryPolicy::NonRepeatable).await
+    pub(crate) async fn write<R: Rpc>(&self, request: &R) -> Result<R::Reply, CallError> {
+        self.call(request, RetryPolicy::NonRepeatable).await
     }
 
     /// Starts a call with several messages. Only its start is limited by the deadline.
-    pub(crate) async fn stream(&self, path: &str) -> Result<Stream, CallError> {
+    pub(crate) async fn stream<Request, Reply>(
+        &self,
+        method: Method<Request, Reply>,
+    ) -> Result<Stream<Request, Reply>, CallError> {
         self.limit(async {
             // The token of an earlier call may have expired, and a stream cannot be repeated.
             self.login.forget_token().await;
             let require_leader = self.requires_leader;
             let metadata = Metadata { require_leader, ..self.metadata().await? };
-            Ok(Stream { call: self.channel.stream(path, &metadata).await? })
+            let call = self.channel.stream(method.path, &metadata).await?;
+            Ok(Stream { call, messages: PhantomData })
         })
         .await
     }
 
-    async fn call<Reply: Message + Default>(
+    async fn call<R: Rpc>(
         &self,
-        path: &str,
-        request: &impl Message,
+        request: &R,
         retry_policy: RetryPolicy,
-    ) -> Result<Reply, CallError> {
+    ) -> Result<R::Reply, CallError> {
         let request = request.encode_to_vec();
         self.limit(async {
             let mut retries = 0;
             let reply = loop {
                 let require_leader = self.requires_leader;
                 let metadata = Metadata { require_leader, ..self.metadata().await? };
-                match self.channel.unary(path, &metadata, &request, retry_policy).await {
+                match self.channel.unary(R::PATH, &metadata, &request, retry_policy).await {
                     Err(error) if retries < MAX_LOGIN_RETRIES && self.login.can_resolve(&error) => {
                         retries += 1;
                         self.login.forget_token().await;
@@ -151,7 +147,7 @@ impl Client {
                     reply => break reply?,
                 }
             };
-            Reply::decode(reply).map_err(|error| CallError::Lost(error.to_string()))
+            R::Reply::decode(reply).map_err(|error| CallError::Lost(error.to_string()))
         })
         .await
     }
@@ -186,7 +182,7 @@ impl Client {
     async fn authenticate(&self, user: &User) -> Result<String, CallError> {
         let User { name, password } = user.clone();
         let request = AuthenticateRequest { name, password }.encode_to_vec();
-        let (path, metadata) = ("/etcdserverpb.Auth/Authenticate", Metadata::default());
+        let (path, metadata) = (AuthenticateRequest::PATH, Metadata::default());
         match self.channel.unary(path, &metadata, &request, RetryPolicy::Repeatable).await {
             Ok(reply) => AuthenticateResponse::decode(reply)
                 .map(|reply| reply.token)
@@ -210,26 +206,27 @@ fn metadata(token: &str) -> Result<Metadata, CallError> {
 
 /// A call with several messages. Dropping it cancels the call.
 #[derive(Debug)]
-pub(crate) struct Stream {
+pub(crate) struct Stream<Request, Reply> {
     call: Call,
+    messages: PhantomData<fn(Request) -> Reply>,
 }
 
-impl Stream {
+impl<Request: Message, Reply: Message + Default> Stream<Request, Reply> {
     /// Sends a message.
-    pub(crate) fn send(&mut self, message: &impl Message) -> Result<(), CallError> {
+    pub(crate) fn send(&mut self, message: &Request) -> Result<(), CallError> {
         self.call.send_bytes(&message.encode_to_vec(), false)
     }
 
     /// Sends the last message.
-    pub(crate) fn send_last(&mut self, message: &impl Message) -> Result<(), CallError> {
+    pub(crate) fn send_last(&mut self, message: &Request) -> Result<(), CallError> {
         self.call.send_bytes(&message.encode_to_vec(), true)
     }
 
     /// Receives the next message; `None` at the end. Dropping the future loses no message.
-    pub(crate) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, CallError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Reply>, CallError> {
         match self.call.next_bytes().await? {
             Some(message) => {
-                M::decode(message).map(Some).map_err(|error| CallError::Lost(error.to_string()))
+                Reply::decode(message).map(Some).map_err(|error| CallError::Lost(error.to_string()))
             }
             None => Ok(None),
         }

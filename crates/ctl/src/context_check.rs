@@ -4,7 +4,7 @@
 //! asking for it would send the context's password to the other cluster.
 
 use client::{endpoint_url, split_endpoints};
-use proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use proto::etcdserverpb::MemberListRequest;
 
 use crate::contexts::{AppliedContext, text_of};
 use crate::environment::variable_name;
@@ -64,8 +64,7 @@ async fn client_urls(
 ) -> Result<Vec<String>, Error> {
     let client = settings.client(endpoints)?.with_deadline(context.deadline());
     let request = MemberListRequest { linearizable: false };
-    let reply: MemberListResponse =
-        client.read("/etcdserverpb.Cluster/MemberList", &request).await?;
+    let reply = client.read(&request).await?;
     Ok(reply.members.into_iter().flat_map(|member| member.client_urls).collect())
 }
 

@@ -10,7 +10,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
 /// The key with the position. All copies are written by transactions that have its revision as a
@@ -71,7 +71,7 @@ impl PositionKey {
         let range = RangeRequest { key: self.key.clone(), ..Default::default() };
         let failure = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
         let request = TxnRequest { compare, success, failure };
-        let response: TxnResponse = client.unary("/etcdserverpb.KV/Txn", &request).await?;
+        let response = client.unary(&request).await?;
         if response.succeeded {
             let revision = response.header.map_or(0, |header| header.revision);
             if writes_position {

@@ -15,8 +15,8 @@ use client::Client;
 use proto::opentelemetry::any_value::Value;
 use proto::opentelemetry::span::SpanKind;
 use proto::opentelemetry::{
-    AnyValue, ExportTraceServiceRequest, ExportTraceServiceResponse, InstrumentationScope,
-    KeyValue, Resource, ResourceSpans, ScopeSpans, Span,
+    AnyValue, ExportTraceServiceRequest, InstrumentationScope, KeyValue, Resource, ResourceSpans,
+    ScopeSpans, Span,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -24,7 +24,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::config::{Config, TracingConfig};
 use crate::logging::Logger;
 
-const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 /// Largest number of spans in a batch.
 const BATCH_SPANS: usize = 512;
 /// Longest time that a span waits for its batch to fill.
@@ -196,7 +195,7 @@ impl ExportLoop {
     /// Returns whether the batch is finished: accepted or rejected by the collector.
     async fn try_export(&mut self) -> bool {
         let request = request(&self.resource, &self.batch);
-        let sent = self.client.unary::<ExportTraceServiceResponse>(EXPORT, &request).await;
+        let sent = self.client.unary(&request).await;
         self.lost += self.tracer.take_dropped();
         match sent {
             Ok(response) => {

@@ -40,7 +40,7 @@ async fn disarm(context: &mut Context) -> Result<(), Error> {
             member_id: alarm.member_id,
             alarm: alarm.alarm,
         };
-        let reply: AlarmResponse = client.read("/etcdserverpb.Maintenance/Alarm", &request).await?;
+        let reply = client.read(&request).await?;
         disarmed.alarms.extend(reply.alarms);
     }
     context.print(&disarmed).await
@@ -56,5 +56,5 @@ async fn list(context: &mut Context) -> Result<(), Error> {
 /// Asks for the alarms of all members.
 pub(super) async fn active_alarms(client: &Client) -> Result<AlarmResponse, client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-    client.read("/etcdserverpb.Maintenance/Alarm", &request).await
+    client.read(&request).await
 }

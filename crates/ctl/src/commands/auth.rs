@@ -2,9 +2,8 @@
 
 use client::Error as CallError;
 use proto::etcdserverpb::{
-    AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
-    AuthRoleAddRequest, AuthRoleAddResponse, AuthStatusRequest, AuthStatusResponse,
-    AuthUserGrantRoleRequest, AuthUserGrantRoleResponse,
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
+    AuthUserGrantRoleRequest,
 };
 
 use super::words::exactly;
@@ -49,32 +48,28 @@ async fn enable(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "auth enable command does not accept any arguments")?;
     let client = context.client().await?;
     loop {
-        let path = "/etcdserverpb.Auth/AuthEnable";
-        match client.write::<AuthEnableResponse>(path, &AuthEnableRequest {}).await {
+        match client.write(&AuthEnableRequest {}).await {
             Ok(_) => return context.write_line("Authentication Enabled"),
             Err(CallError::Status { message, .. }) if message == NO_ROOT_ROLE => {}
             Err(error) => return Err(error.into()),
         }
         let request = AuthRoleAddRequest { name: ROOT.to_owned() };
-        client.write::<AuthRoleAddResponse>("/etcdserverpb.Auth/RoleAdd", &request).await?;
+        client.write(&request).await?;
         let request = AuthUserGrantRoleRequest { user: ROOT.to_owned(), role: ROOT.to_owned() };
-        let path = "/etcdserverpb.Auth/UserGrantRole";
-        client.write::<AuthUserGrantRoleResponse>(path, &request).await?;
+        client.write(&request).await?;
     }
 }
 
 async fn disable(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "auth disable command does not accept any arguments")?;
     let client = context.client().await?;
-    let path = "/etcdserverpb.Auth/AuthDisable";
-    client.write::<AuthDisableResponse>(path, &AuthDisableRequest {}).await?;
+    client.write(&AuthDisableRequest {}).await?;
     context.write_line("Authentication Disabled")
 }
 
 async fn status(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "auth status command does not accept any arguments")?;
     let client = context.client().await?;
-    let reply: AuthStatusResponse =
-        client.write("/etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {}).await?;
+    let reply = client.write(&AuthStatusRequest {}).await?;
     context.print(&reply).await
 }

@@ -1,5 +1,5 @@
 use cli::{FlagKind, flag};
-use proto::etcdserverpb::{CompactionRequest, CompactionResponse};
+use proto::etcdserverpb::CompactionRequest;
 
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;
@@ -30,6 +30,6 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let physical = arguments.flags.bool("physical");
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical };
-    client.write::<CompactionResponse>("/etcdserverpb.KV/Compact", &request).await?;
+    client.write(&request).await?;
     context.write_line(format_args!("compacted revision {revision}"))
 }

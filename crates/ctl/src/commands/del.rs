@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cli::program::Arguments;
 use cli::{FlagKind, flag};
 use print::text::quote;
-use proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
+use proto::etcdserverpb::DeleteRangeRequest;
 use tokio::time::sleep;
 
 use super::{Command, KEY_VALUE};
@@ -38,7 +38,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let request = delete_request(&arguments)?;
     warn_before_range(context, &arguments).await?;
     let client = context.client().await?;
-    let reply: DeleteRangeResponse = client.write("/etcdserverpb.KV/DeleteRange", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&reply).await
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use bytes::Bytes;
 use cli::{FlagKind, flag};
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{RangeResponse, TxnRequest, TxnResponse};
+use proto::etcdserverpb::{RangeResponse, TxnRequest};
 
 use super::session::{Session, key_value, operation, wait_for_change};
 use super::signals::Signals;
@@ -67,7 +67,7 @@ async fn win(session: &Session, proposal: Bytes) -> Result<RangeResponse, Error>
         success: vec![session.put(proposal)],
         failure: vec![operation(Request::RequestRange(session.get()))],
     };
-    let reply: TxnResponse = session.client.write("/etcdserverpb.KV/Txn", &request).await?;
+    let reply = session.client.write(&request).await?;
     let revision = reply.header.unwrap_or_default().revision;
     let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
     session.wait_for_turn(created).await?.ok_or_else(|| Error::failed(EXPIRED))
@@ -88,7 +88,7 @@ async fn show_leaders(context: &mut Context, session: &Session) -> Result<(), Er
     let lost = |_: client::Error| Error::failed("elect: observer lost");
     let mut shown_revision = 0;
     loop {
-        let reply = session.client.read("/etcdserverpb.KV/Range", &session.get_owner()).await;
+        let reply = session.client.read(&session.get_owner()).await;
         let RangeResponse { header, kvs, .. } = reply.map_err(lost)?;
         let revision = header.unwrap_or_default().revision;
         let (key, range_end) = match kvs.into_iter().next() {

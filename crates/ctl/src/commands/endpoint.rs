@@ -5,8 +5,7 @@ use client::Error as CallError;
 use print::Format;
 use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
 use proto::etcdserverpb::{
-    AlarmType, HashKvRequest, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse,
-    StatusRequest,
+    AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -97,7 +96,7 @@ async fn health(context: &mut Context) -> Result<(), Error> {
 async fn check_health(client: Client, endpoint: String) -> EndpointHealth {
     let start = Instant::now();
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    let reply = client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+    let reply = client.read(&request).await;
     let took = GoDuration::from_std(start.elapsed()).to_string();
     let error = match reply {
         Ok(_) | Err(CallError::Status { code: PERMISSION_DENIED, .. }) => alarm_text(&client).await,
@@ -125,7 +124,7 @@ async fn status(context: &mut Context) -> Result<(), Error> {
     let (mut results, mut has_failed) = (Vec::new(), false);
     for endpoint in endpoints(context).await? {
         let client = context.client_for(&endpoint).await?;
-        match client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await {
+        match client.read(&StatusRequest {}).await {
             Ok(reply) => results.push(EndpointStatus { endpoint, reply }),
             Err(error) => {
                 has_failed = true;
@@ -144,7 +143,7 @@ async fn hash_kv(context: &mut Context) -> Result<(), Error> {
     let (mut results, mut last_error) = (Vec::new(), None);
     for endpoint in endpoints(context).await? {
         let client = context.client_for(&endpoint).await?;
-        match client.read("/etcdserverpb.Maintenance/HashKV", &request).await {
+        match client.read(&request).await {
             Ok(reply) => results.push(EndpointHashKv { endpoint, reply }),
             Err(error) => {
                 context.write_error_line(format_args!(
@@ -167,8 +166,8 @@ pub(super) async fn endpoints(context: &mut Context) -> Result<Vec<String>, Erro
     // Here, etcdctl has no exit code of its own for a failed login.
     let client = context.client().await.map_err(|error| Error::failed(error.text))?;
     let request = MemberListRequest { linearizable: true };
-    let reply = client.read("/etcdserverpb.Cluster/MemberList", &request).await;
-    let reply: MemberListResponse = reply.map_err(|error| {
+    let reply = client.read(&request).await;
+    let reply = reply.map_err(|error| {
         Error::failed(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
     Ok(reply.members.into_iter().flat_map(|member| member.client_urls).collect())

@@ -4,7 +4,8 @@ use cli::{FlagKind, Flags, did_you_mean, flag};
 use print::Format;
 use print::kv::Values;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
+use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use proto::rpc;
 use tokio::time::timeout_at;
 
 use super::{Command, KEY_VALUE};
@@ -59,8 +60,8 @@ pub(super) const COMMAND: Command = Command {
 async fn run(context: &mut Context) -> Result<(), Error> {
     let request = range_request(context.arguments())?;
     let client = context.client().await?;
-    let reply: RangeResponse = match context.flags().bool("stream") {
-        false => client.read("/etcdserverpb.KV/Range", &request).await?,
+    let reply = match context.flags().bool("stream") {
+        false => client.read(&request).await?,
         true => {
             let reply = timeout_at(context.deadline(), read_stream(&client, &request)).await;
             reply.unwrap_or(Err(client::Error::Timeout))?
@@ -84,10 +85,10 @@ async fn read_stream(
     client: &Client,
     request: &RangeRequest,
 ) -> Result<RangeResponse, client::Error> {
-    let mut stream = client.stream("/etcdserverpb.KV/RangeStream").await?;
+    let mut stream = client.stream(rpc::RANGE_STREAM).await?;
     stream.send_last(request)?;
     let mut reply = RangeResponse::default();
-    while let Some(part) = stream.next::<RangeStreamResponse>().await? {
+    while let Some(part) = stream.next().await? {
         append(&mut reply, part.range_response.unwrap_or_default());
     }
     Ok(reply)

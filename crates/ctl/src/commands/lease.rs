@@ -7,8 +7,7 @@ use client::Error as CallError;
 use print::Format;
 use print::lease::{LeaseRevoke, LeaseTimeToLive, id_text};
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse,
-    LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
 use self::keep_alive::KeepAlive;
@@ -66,11 +65,10 @@ async fn grant(context: &mut Context) -> Result<(), Error> {
     let request = LeaseGrantRequest { ttl, id: 0 };
     // It may be repeated: an unused lease ends by itself.
     let client = context.client().await?;
-    let reply: LeaseGrantResponse =
-        client
-            .read("/etcdserverpb.Lease/LeaseGrant", &request)
-            .await
-            .map_err(|error| Error::failed(format!("failed to grant lease ({error})")))?;
+    let reply = client
+        .read(&request)
+        .await
+        .map_err(|error| Error::failed(format!("failed to grant lease ({error})")))?;
     context.print(&reply).await
 }
 
@@ -79,7 +77,7 @@ async fn revoke(context: &mut Context) -> Result<(), Error> {
     let id = parse_id(&id)?;
     let client = context.client().await?;
     let reply = client
-        .read("/etcdserverpb.Lease/LeaseRevoke", &LeaseRevokeRequest { id })
+        .read(&LeaseRevokeRequest { id })
         .await
         .map_err(|error| Error::failed(format!("failed to revoke lease ({error})")))?;
     context.print(&LeaseRevoke { id, reply }).await
@@ -90,14 +88,14 @@ async fn time_to_live(context: &mut Context) -> Result<(), Error> {
     let client = context.client_with_given_timeout().await?;
     let keys = context.flags().bool("keys");
     let request = LeaseTimeToLiveRequest { id: parse_id(&id)?, keys };
-    let reply = client.read("/etcdserverpb.Lease/LeaseTimeToLive", &request).await;
+    let reply = client.read(&request).await;
     context.print(&LeaseTimeToLive { reply: reply.map_err(bad_connection)?, keys }).await
 }
 
 async fn list(context: &mut Context) -> Result<(), Error> {
     let client = context.client_with_given_timeout().await?;
-    let reply = client.read("/etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await;
-    let reply: LeaseLeasesResponse = reply.map_err(bad_connection)?;
+    let reply = client.read(&LeaseLeasesRequest {}).await;
+    let reply = reply.map_err(bad_connection)?;
     context.print(&reply).await
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cli::{Flag, FlagKind, flag, os_error_text};
 use print::text::quote;
+use proto::etcdserverpb::TxnRequest;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{RangeResponse, TxnRequest, TxnResponse};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
@@ -116,7 +116,7 @@ async fn acquire(session: &Session) -> Result<i64, Error> {
         success: vec![session.put(Bytes::new()), get_owner()],
         failure: vec![operation(Request::RequestRange(session.get())), get_owner()],
     };
-    let reply: TxnResponse = session.client.write("/etcdserverpb.KV/Txn", &request).await?;
+    let reply = session.client.write(&request).await?;
     let revision = reply.header.unwrap_or_default().revision;
     let created = key_value(&reply, 0).map_or(revision, |own| own.create_revision);
     let is_first = key_value(&reply, 1).is_none_or(|owner| owner.create_revision == created);
@@ -135,8 +135,7 @@ async fn hold(
     session: &Session,
     signals: &mut Signals,
 ) -> Result<(), Error> {
-    let reply: RangeResponse =
-        session.client.read("/etcdserverpb.KV/Range", &session.get()).await?;
+    let reply = session.client.read(&session.get()).await?;
     if reply.kvs.is_empty() {
         return Err(Error::failed("lock lost on init"));
     }

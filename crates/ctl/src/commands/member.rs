@@ -4,8 +4,8 @@ use cli::{FlagKind, flag};
 use net::Url;
 use print::cluster::{MemberAdd, MemberChange};
 use proto::etcdserverpb::{
-    MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
-    MemberRemoveRequest, MemberUpdateRequest,
+    MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
 };
 
 use super::get::is_serializable;
@@ -99,7 +99,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
     let (peer_urls, is_learner) = (peer_urls(context)?, context.flags().bool("learner"));
     let client = context.client().await?;
     let request = MemberAddRequest { peer_urls: split_urls(&peer_urls)?, is_learner };
-    let reply = client.write("/etcdserverpb.Cluster/MemberAdd", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&MemberAdd { name, peer_urls, reply }).await
 }
 
@@ -107,7 +107,7 @@ async fn remove(context: &mut Context) -> Result<(), Error> {
     let id = member_id(context)?;
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
-    let reply = client.write("/etcdserverpb.Cluster/MemberRemove", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&MemberChange::removed(id, reply)).await
 }
 
@@ -116,7 +116,7 @@ async fn update(context: &mut Context) -> Result<(), Error> {
     let peer_urls = peer_urls(context)?;
     let client = context.client().await?;
     let request = MemberUpdateRequest { id, peer_urls: split_urls(&peer_urls)? };
-    let reply = client.write("/etcdserverpb.Cluster/MemberUpdate", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&MemberChange::updated(id, reply)).await
 }
 
@@ -124,8 +124,7 @@ async fn list(context: &mut Context) -> Result<(), Error> {
     let linearizable = !is_serializable(context.flags().text("consistency"))?;
     let client = context.client().await?;
     let request = MemberListRequest { linearizable };
-    let reply: MemberListResponse =
-        client.read("/etcdserverpb.Cluster/MemberList", &request).await?;
+    let reply = client.read(&request).await?;
     context.print(&reply).await
 }
 
@@ -133,7 +132,7 @@ async fn promote(context: &mut Context) -> Result<(), Error> {
     let id = member_id(context)?;
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
-    let reply = client.write("/etcdserverpb.Cluster/MemberPromote", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&MemberChange::promoted(id, reply)).await
 }
 

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use cli::program::Arguments;
 use cli::{FlagKind, flag};
-use proto::etcdserverpb::{PutRequest, PutResponse};
+use proto::etcdserverpb::PutRequest;
 
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;
@@ -38,7 +38,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     };
     let request = put_request(&arguments, input)?;
     let client = context.client().await?;
-    let reply: PutResponse = client.write("/etcdserverpb.KV/Put", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&reply).await
 }
 

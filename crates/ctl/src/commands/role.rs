@@ -8,7 +8,7 @@ use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
-    AuthRoleListRequest, AuthRoleListResponse, AuthRoleRevokePermissionRequest,
+    AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
 use super::words::exactly;
@@ -95,7 +95,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "role add command requires role name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthRoleAddRequest { name };
-    let reply = client.write("/etcdserverpb.Auth/RoleAdd", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_added(&request.name, reply)).await
 }
 
@@ -104,7 +104,7 @@ async fn delete(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "role delete command requires role name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthRoleDeleteRequest { role };
-    let reply = client.write("/etcdserverpb.Auth/RoleDelete", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_deleted(&request.role, reply)).await
 }
 
@@ -113,15 +113,14 @@ async fn get(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "role get command requires role name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthRoleGetRequest { role: role.clone() };
-    let reply = client.read("/etcdserverpb.Auth/RoleGet", &request).await?;
+    let reply = client.read(&request).await?;
     context.print(&RoleGet { role, reply }).await
 }
 
 async fn list(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "role list command requires no arguments")?;
     let client = context.client_with_given_timeout().await?;
-    let reply: AuthRoleListResponse =
-        client.read("/etcdserverpb.Auth/RoleList", &AuthRoleListRequest {}).await?;
+    let reply = client.read(&AuthRoleListRequest {}).await?;
     context.print(&reply).await
 }
 
@@ -145,7 +144,7 @@ async fn grant_permission(context: &mut Context) -> Result<(), Error> {
     let client = context.client_with_given_timeout().await?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let reply = client.write("/etcdserverpb.Auth/RoleGrantPermission", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::permission_granted(&request.name, reply)).await
 }
 
@@ -160,7 +159,7 @@ async fn revoke_permission(context: &mut Context) -> Result<(), Error> {
     let (key, range_end) = permission_range(arguments, given_key.clone(), arguments.bytes(2))?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let reply = client.write("/etcdserverpb.Auth/RoleRevokePermission", &request).await?;
+    let reply = client.write(&request).await?;
     let AuthRoleRevokePermissionRequest { role, range_end, .. } = &request;
     context.print(&AuthChange::permission_revoked(role, &given_key, range_end, reply)).await
 }

@@ -17,11 +17,11 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
-    PutRequest, RangeRequest, RangeResponse, RequestOp, TxnResponse, WatchCreateRequest,
-    WatchRequest, WatchResponse,
+    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, TxnResponse, WatchCreateRequest, WatchRequest,
 };
 use proto::mvccpb::KeyValue;
+use proto::rpc;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -75,8 +75,7 @@ impl Session {
         let request = LeaseGrantRequest { ttl, id: 0 };
         let limited = client.clone().with_call_timeout(context.given_timeout());
         let sent = Instant::now();
-        let reply: LeaseGrantResponse =
-            limited.read("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+        let reply = limited.read(&request).await?;
         let lease = reply.id;
         let ttl = Duration::from_secs(reply.ttl.clamp(1, u32::MAX.into()).unsigned_abs());
         let (sender, expiry) = watch::channel(sent + ttl);
@@ -106,7 +105,7 @@ impl Session {
             if wait_for_change(&client, self.key.clone(), Bytes::new(), revision).await.is_err() {
                 sleep(HOLDER_RETRY_DELAY).await;
             }
-            match client.read::<RangeResponse>("/etcdserverpb.KV/Range", &self.get()).await {
+            match client.read(&self.get()).await {
                 Ok(reply) if reply.kvs.iter().any(|kv| kv.create_revision <= revision) => {
                     revision = reply.header.unwrap_or_default().revision;
                 }
@@ -160,8 +159,7 @@ impl Session {
     pub(super) async fn delete_key(&self, context: &Context) -> Result<bool, Error> {
         let client = self.client.clone().with_deadline(context.deadline());
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
-        let reply: DeleteRangeResponse =
-            client.write("/etcdserverpb.KV/DeleteRange", &request).await?;
+        let reply = client.write(&request).await?;
         Ok(reply.deleted > 0)
     }
 
@@ -193,7 +191,7 @@ impl Session {
         revision: i64,
     ) -> Result<Option<RangeResponse>, Error> {
         self.wait_for_older_keys(revision).await?;
-        let reply: RangeResponse = self.client.read("/etcdserverpb.KV/Range", &self.get()).await?;
+        let reply = self.client.read(&self.get()).await?;
         Ok((!reply.kvs.is_empty() && self.has_valid_lease().await).then_some(reply))
     }
 
@@ -203,7 +201,7 @@ impl Session {
         let request =
             RangeRequest { max_create_revision: revision - 1, ..self.one_key(SortOrder::Descend) };
         loop {
-            let reply: RangeResponse = self.client.read("/etcdserverpb.KV/Range", &request).await?;
+            let reply = self.client.read(&request).await?;
             let revision = reply.header.unwrap_or_default().revision;
             let Some(newest) = reply.kvs.into_iter().next() else { return Ok(()) };
             wait_for_change(&self.client, newest.key, Bytes::new(), revision).await?;
@@ -286,10 +284,10 @@ pub(super) async fn wait_for_change(
 
 /// Waits for the first event of a watch, or until its history is compacted.
 async fn watch_once(client: &Client, request: WatchCreateRequest) -> Result<(), CallError> {
-    let mut stream = client.stream("/etcdserverpb.Watch/Watch").await?;
+    let mut stream = client.stream(rpc::WATCH).await?;
     let request_union = Some(RequestUnion::CreateRequest(request));
     stream.send(&WatchRequest { request_union })?;
-    while let Some(response) = stream.next::<WatchResponse>().await? {
+    while let Some(response) = stream.next().await? {
         if response.canceled && response.compact_revision == 0 {
             let (code, message) = (FAILED_PRECONDITION, response.cancel_reason);
             return Err(CallError::Status { code, message });

@@ -5,8 +5,7 @@ use print::auth::{AuthChange, RoleGet, UserGet};
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
-    AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
-    AuthUserListResponse, AuthUserRevokeRoleRequest,
+    AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
 
 use super::words::exactly;
@@ -118,7 +117,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         options: Some(UserAddOptions { no_password }),
         ..AuthUserAddRequest::default()
     };
-    let reply = client.write("/etcdserverpb.Auth/UserAdd", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::user_added(&request.name, reply)).await
 }
 
@@ -127,7 +126,7 @@ async fn delete(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "user delete command requires user name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserDeleteRequest { name };
-    let reply = client.write("/etcdserverpb.Auth/UserDelete", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::user_deleted(&request.name, reply)).await
 }
 
@@ -136,7 +135,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "user get command requires user name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserGetRequest { name: user.clone() };
-    let reply: AuthUserGetResponse = client.read("/etcdserverpb.Auth/UserGet", &request).await?;
+    let reply = client.read(&request).await?;
     if !context.flags().bool("detail") {
         return context.print(&UserGet { user, reply }).await;
     }
@@ -145,7 +144,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
     for role in reply.roles {
         context.write_line("")?;
         let request = AuthRoleGetRequest { role: role.clone() };
-        let reply = client.read("/etcdserverpb.Auth/RoleGet", &request).await?;
+        let reply = client.read(&request).await?;
         context.print(&RoleGet { role, reply }).await?;
     }
     Ok(())
@@ -154,8 +153,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
 async fn list(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "user list command requires no arguments")?;
     let client = context.client_with_given_timeout().await?;
-    let reply: AuthUserListResponse =
-        client.read("/etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
+    let reply = client.read(&AuthUserListRequest {}).await?;
     context.print(&reply).await
 }
 
@@ -169,7 +167,7 @@ async fn change_password(context: &mut Context) -> Result<(), Error> {
         password,
         ..AuthUserChangePasswordRequest::default()
     };
-    let reply = client.write("/etcdserverpb.Auth/UserChangePassword", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::password_changed(reply)).await
 }
 
@@ -180,7 +178,7 @@ async fn grant_role(context: &mut Context) -> Result<(), Error> {
     )?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserGrantRoleRequest { user, role };
-    let reply = client.write("/etcdserverpb.Auth/UserGrantRole", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_granted(&request.user, &request.role, reply)).await
 }
 
@@ -191,7 +189,7 @@ async fn revoke_role(context: &mut Context) -> Result<(), Error> {
     )?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserRevokeRoleRequest { name, role };
-    let reply = client.write("/etcdserverpb.Auth/UserRevokeRole", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_revoked(&request.name, &request.role, reply)).await
 }
 

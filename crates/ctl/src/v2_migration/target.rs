@@ -16,8 +16,7 @@ use client::Client;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
-    DeleteRangeRequest, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, RangeResponse,
-    RequestOp, TxnRequest, TxnResponse,
+    DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
@@ -234,7 +233,7 @@ impl Target {
             let range_end = range_end.clone();
             let limit = KEYS_PER_PAGE;
             let request = RangeRequest { key, range_end, limit, keys_only, ..Default::default() };
-            let page: RangeResponse = self.client.unary("/etcdserverpb.KV/Range", &request).await?;
+            let page = self.client.unary(&request).await?;
             page.kvs.iter().for_each(&mut visit);
             match page.kvs.last() {
                 Some(last) if page.more => key = key_after(&last.key),
@@ -256,7 +255,7 @@ impl Target {
             Some(path) => key_after(&[self.prefix.as_bytes(), path].concat()),
         };
         let request = RangeRequest { key, range_end, limit, ..Default::default() };
-        let page: RangeResponse = self.client.unary("/etcdserverpb.KV/Range", &request).await?;
+        let page = self.client.unary(&request).await?;
         let prefix_len = self.prefix.len();
         Ok(page.kvs.into_iter().map(|kv| (kv.key.slice(prefix_len..), kv.value)).collect())
     }
@@ -270,7 +269,7 @@ impl Target {
             RequestOp { request: Some(Request::RequestRange(range)) }
         });
         let request = TxnRequest { success: success.collect(), ..Default::default() };
-        let response: TxnResponse = self.client.unary("/etcdserverpb.KV/Txn", &request).await?;
+        let response = self.client.unary(&request).await?;
         let mut kvs = response.responses.into_iter().map(|response| match response.response {
             Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
             _ => None,
@@ -318,8 +317,7 @@ impl Target {
     /// Creates a lease of this many seconds.
     pub(super) async fn grant_lease(&mut self, ttl: i64) -> Result<i64, Failure> {
         let request = LeaseGrantRequest { ttl, ..Default::default() };
-        let response: LeaseGrantResponse =
-            self.client.unary("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+        let response = self.client.unary(&request).await?;
         Ok(response.id)
     }
 
@@ -334,8 +332,7 @@ impl Target {
         let ends = starts.iter().skip(1).cloned().chain([end]).collect::<Vec<_>>();
         for (key, range_end) in starts.into_iter().zip(ends) {
             let request = DeleteRangeRequest { key, range_end, ..Default::default() };
-            let _: proto::etcdserverpb::DeleteRangeResponse =
-                self.client.unary("/etcdserverpb.KV/DeleteRange", &request).await?;
+            self.client.unary(&request).await?;
         }
         Ok(())
     }

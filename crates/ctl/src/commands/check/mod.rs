@@ -8,9 +8,7 @@ mod test_keys;
 use std::time::Duration;
 
 use cli::{Flag, FlagKind, Flags, flag};
-use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DefragmentRequest, DefragmentResponse,
-};
+use proto::etcdserverpb::{CompactionRequest, DefragmentRequest};
 use tokio::time::Instant;
 
 use super::{Command, UTILITY};
@@ -74,7 +72,7 @@ async fn free_space(context: &mut Context, client: &Client, revision: i64) -> Re
         write_now(context, format!("Compacting with revision {revision}"))?;
         let client = client.clone().with_deadline(Instant::now() + CLEANUP_TIMEOUT);
         let request = CompactionRequest { revision, physical: true };
-        client.write::<CompactionResponse>("/etcdserverpb.KV/Compact", &request).await?;
+        client.write(&request).await?;
         write_now(context, format!("Compacted with revision {revision}"))?;
     }
     if context.flags().bool("auto-defrag") {
@@ -82,8 +80,7 @@ async fn free_space(context: &mut Context, client: &Client, revision: i64) -> Re
             write_now(context, format!("Defragmenting {endpoint:?}"))?;
             let client = context.client_for(&endpoint).await?;
             let client = client.with_deadline(Instant::now() + CLEANUP_TIMEOUT);
-            let path = "/etcdserverpb.Maintenance/Defragment";
-            client.write::<DefragmentResponse>(path, &DefragmentRequest {}).await?;
+            client.write(&DefragmentRequest {}).await?;
             write_now(context, format!("Defragmented {endpoint:?}"))?;
         }
     }

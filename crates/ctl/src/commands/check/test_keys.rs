@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Error as CallError;
-use proto::etcdserverpb::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use tokio::time::Instant;
 
 use super::CLEANUP_TIMEOUT;
@@ -61,7 +59,7 @@ impl TestKeys {
             ..RangeRequest::default()
         };
         let limited = client.clone().with_deadline(context.deadline());
-        let reply: RangeResponse = limited.read("/etcdserverpb.KV/Range", &request).await?;
+        let reply = limited.read(&request).await?;
         if !reply.kvs.is_empty() {
             return Err(Error::invalid_input(format!(
                 "prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix \
@@ -120,8 +118,7 @@ async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallErro
         let (key, range_end) = (start_of(part), start_of(part + 1));
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         let client = client.clone().with_deadline(Instant::now() + CLEANUP_TIMEOUT);
-        let reply: DeleteRangeResponse =
-            client.write("/etcdserverpb.KV/DeleteRange", &request).await?;
+        let reply = client.write(&request).await?;
         revision = reply.header.unwrap_or_default().revision;
     }
     Ok(revision)
@@ -162,6 +159,6 @@ impl Writer {
         let connection = self.connections.get(client % self.connections.len());
         let connection = connection.ok_or(CallError::Timeout)?.clone();
         let connection = connection.with_deadline(Instant::now() + PUT_TIMEOUT);
-        connection.write::<PutResponse>("/etcdserverpb.KV/Put", &request).await.map(drop)
+        connection.write(&request).await.map(drop)
     }
 }

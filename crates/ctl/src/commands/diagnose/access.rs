@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use print::finding::Finding;
 use proto::etcdserverpb::{
-    AuthRoleListRequest, AuthRoleListResponse, AuthStatusRequest, AuthStatusResponse,
-    AuthUserGetRequest, AuthUserGetResponse, AuthUserListRequest, AuthUserListResponse,
+    AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
 };
 
 use super::Cluster;
@@ -27,22 +26,19 @@ pub(super) struct Access {
 
 /// Reads users and roles.
 pub(super) async fn examine(client: &Client) -> Option<Access> {
-    let status =
-        client.read::<AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {});
+    let status = client.read(&AuthStatusRequest {});
     let is_enabled = status.await.ok().map(|status| status.enabled);
-    let users =
-        client.read::<AuthUserListResponse>("/etcdserverpb.Auth/UserList", &AuthUserListRequest {});
+    let users = client.read(&AuthUserListRequest {});
     let Ok(users) = users.await else {
         return Some(Access { is_enabled, ..Access::default() });
     };
     let mut users_with_roles = Vec::new();
     for name in users.users.into_iter().take(MAX_USERS) {
         let request = AuthUserGetRequest { name: name.clone() };
-        let user = client.read::<AuthUserGetResponse>("/etcdserverpb.Auth/UserGet", &request);
+        let user = client.read(&request);
         users_with_roles.push((name, user.await.ok()?.roles));
     }
-    let roles =
-        client.read::<AuthRoleListResponse>("/etcdserverpb.Auth/RoleList", &AuthRoleListRequest {});
+    let roles = client.read(&AuthRoleListRequest {});
     let roles = roles.await.ok()?.roles;
     Some(Access { is_enabled, users: Some(users_with_roles), roles })
 }

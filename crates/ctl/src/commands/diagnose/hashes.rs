@@ -5,7 +5,7 @@
 
 use client::Error as CallError;
 use print::finding::Finding;
-use proto::etcdserverpb::{HashKvRequest, HashKvResponse, RangeRequest, RangeResponse};
+use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 
 use super::probe::{NOT_ALLOWED, ask_each, reason};
 use super::{Cluster, EndpointState, remedies};
@@ -79,7 +79,7 @@ pub(super) async fn examine(context: &Context, cluster: &Cluster) -> Option<Comp
 
 async fn current_revision(client: Client) -> Result<i64, CallError> {
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    let reply: RangeResponse = client.read("/etcdserverpb.KV/Range", &request).await?;
+    let reply = client.read(&request).await?;
     Ok(reply.header.unwrap_or_default().revision)
 }
 
@@ -91,10 +91,7 @@ async fn sample(client: Client, revision: i64, use_latest: bool) -> Result<Sampl
     let (key, range_end) = (key_range::NO_END, key_range::NO_END);
     let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };
     let request = HashKvRequest { revision: if use_latest { 0 } else { revision } };
-    let (all, reply) = tokio::try_join!(
-        client.read::<RangeResponse>("/etcdserverpb.KV/Range", &all),
-        client.read::<HashKvResponse>("/etcdserverpb.Maintenance/HashKV", &request),
-    )?;
+    let (all, reply) = tokio::try_join!(client.read(&all), client.read(&request),)?;
     let latest = reply.header.unwrap_or_default().revision;
     Ok(Sample {
         revision: if use_latest { latest.max(revision) } else { revision },

@@ -52,7 +52,7 @@ async fn read(
 ) -> Result<RangeResponse, CallError> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let request = RangeRequest { key, range_end, limit, serializable: true, ..Default::default() };
-    client.read("/etcdserverpb.KV/Range", &request).await
+    client.read(&request).await
 }
 
 /// Adds a prefix with its number of keys and the first ones of them.

@@ -8,8 +8,7 @@ use env::{Clock as _, RealClock};
 use http::Method;
 use net::CertificateInfo;
 use proto::etcdserverpb::{
-    LeaseLeasesRequest, LeaseLeasesResponse, Member, MemberListRequest, MemberListResponse,
-    RangeRequest, RangeResponse, StatusRequest, StatusResponse,
+    LeaseLeasesRequest, Member, MemberListRequest, RangeRequest, StatusRequest, StatusResponse,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -216,7 +215,7 @@ async fn wait_for_entry_after(client: &Client, index: u64) -> Result<(), CallErr
 }
 
 async fn read_status(client: &Client) -> Result<StatusResponse, CallError> {
-    client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await
+    client.read(&StatusRequest {}).await
 }
 
 /// Returns an endpoint with its client, whose calls fail `--command-timeout` from now.
@@ -228,8 +227,7 @@ async fn target(context: &mut Context, endpoint: &str) -> Result<(String, Client
 /// Adds the replies that are the same from all members.
 async fn add_shared_state(cluster: &mut Cluster, client: &Client, with_keys: bool) {
     let lease_request = LeaseLeasesRequest {};
-    let leases =
-        client.read::<LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases", &lease_request);
+    let leases = client.read(&lease_request);
     let keys = async { if with_keys { key_usage::examine(client).await } else { None } };
     let (leases, access, keys) = tokio::join!(leases, access::examine(client), keys);
     cluster.lease_count = leases.ok().map(|reply| reply.leases.len());
@@ -400,7 +398,7 @@ pub(super) fn reason(error: CallError) -> String {
 
 async fn read_members(client: &Client) -> Vec<Member> {
     let request = MemberListRequest { linearizable: false };
-    let reply = client.read::<MemberListResponse>("/etcdserverpb.Cluster/MemberList", &request);
+    let reply = client.read(&request);
     reply.await.map(|reply| reply.members).unwrap_or_default()
 }
 
@@ -408,7 +406,7 @@ async fn read_members(client: &Client) -> Vec<Member> {
 async fn measure_read(client: &Client) -> Result<Duration, String> {
     let start = Instant::now();
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    match client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await {
+    match client.read(&request).await {
         Ok(_) => Ok(start.elapsed()),
         Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => Ok(start.elapsed()),
         Err(error) => Err(reason(error)),

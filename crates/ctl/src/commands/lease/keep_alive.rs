@@ -2,11 +2,11 @@ use std::time::Duration;
 
 use client::Error as CallError;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{Client, Context, Stream};
 
-const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// The delay before a new attempt after a broken connection.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The gRPC status codes after which a new attempt may succeed.
@@ -19,7 +19,7 @@ const NOT_FOUND: u32 = 5;
 pub(super) struct KeepAlive {
     client: Client,
     id: i64,
-    stream: Option<Stream>,
+    stream: Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     next_request: Instant,
     /// The time at which the lease has ended, if no reply arrives before.
     end: Instant,
@@ -80,12 +80,12 @@ pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveRespo
 /// Sends a request, on a new stream if there is none, and returns the reply.
 pub(in crate::commands) async fn exchange(
     client: &Client,
-    stream: &mut Option<Stream>,
+    stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, CallError> {
     let stream = match stream {
         Some(stream) => stream,
-        None => stream.insert(client.stream(PATH).await?),
+        None => stream.insert(client.stream(rpc::LEASE_KEEP_ALIVE).await?),
     };
     stream.send(&LeaseKeepAliveRequest { id })?;
     let reply = stream.next().await?;

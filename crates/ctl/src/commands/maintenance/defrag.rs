@@ -1,5 +1,5 @@
 use cli::{FlagKind, GoDuration, flag};
-use proto::etcdserverpb::{DefragmentRequest, DefragmentResponse};
+use proto::etcdserverpb::DefragmentRequest;
 use tokio::time::Instant;
 
 use super::{Command, MAINTENANCE, files};
@@ -26,12 +26,7 @@ async fn defrag(context: &mut Context) -> Result<(), Error> {
     for endpoint in endpoints(context).await? {
         let client = context.client_for(&endpoint).await?;
         let start = Instant::now();
-        let reply = client
-            .write::<DefragmentResponse>(
-                "/etcdserverpb.Maintenance/Defragment",
-                &DefragmentRequest {},
-            )
-            .await;
+        let reply = client.write(&DefragmentRequest {}).await;
         let took = GoDuration::from_std(start.elapsed());
         match reply {
             Ok(_) => context.write_line(format_args!(

@@ -40,7 +40,7 @@ async fn downgrade(context: &mut Context, action: DowngradeAction) -> Result<(),
     };
     let client = context.client().await?;
     let request = DowngradeRequest { action: action.into(), version };
-    let reply = client.write("/etcdserverpb.Maintenance/Downgrade", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&Downgrade { action, reply }).await
 }
 

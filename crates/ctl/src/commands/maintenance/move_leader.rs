@@ -1,5 +1,5 @@
 use print::cluster::MoveLeader;
-use proto::etcdserverpb::{MoveLeaderRequest, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
 use super::{Command, MAINTENANCE};
 use crate::commands::words::exactly;
@@ -21,13 +21,12 @@ async fn move_leader(context: &mut Context) -> Result<(), Error> {
     let (endpoints, deadline) = (context.endpoints().await?, context.deadline());
     for endpoint in &endpoints {
         let client = context.client_for(endpoint).await?.with_deadline(deadline);
-        let status: StatusResponse =
-            client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await?;
+        let status = client.read(&StatusRequest {}).await?;
         if status.header.unwrap_or_default().member_id != status.leader {
             continue;
         }
         let request = MoveLeaderRequest { target_id };
-        let reply = client.read("/etcdserverpb.Maintenance/MoveLeader", &request).await?;
+        let reply = client.read(&request).await?;
         return context.print(&MoveLeader { from: status.leader, to: target_id, reply }).await;
     }
     let endpoints = endpoints.join(" ");

@@ -18,6 +18,7 @@ use print::human_bytes;
 use print::json::Object;
 use print::progress::{Progress, Unit};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use proto::rpc;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -126,9 +127,9 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     };
     let start = Instant::now();
     let failed = |error: client::Error| Error::interrupted(error.to_string());
-    let mut stream = client.stream("/etcdserverpb.Maintenance/Snapshot").await.map_err(failed)?;
+    let mut stream = client.stream(rpc::SNAPSHOT).await.map_err(failed)?;
     stream.send_last(&SnapshotRequest {}).map_err(failed)?;
-    let first = stream.next::<SnapshotResponse>().await.map_err(failed)?.unwrap_or_default();
+    let first = stream.next().await.map_err(failed)?.unwrap_or_default();
     log(context, "fetching snapshot", &[("endpoint", endpoint)])?;
 
     let version = first.version.clone();
@@ -207,7 +208,7 @@ enum CopyError {
 /// Writes a snapshot, and returns its size and checksum when everything is on the disk. A thread
 /// writes while the next messages arrive.
 async fn copy(
-    mut stream: Stream,
+    mut stream: Stream<SnapshotRequest, SnapshotResponse>,
     first: SnapshotResponse,
     mut output: Output,
 ) -> Result<(u64, ChecksumVerifier), CopyError> {

@@ -11,10 +11,7 @@ use std::time::Duration;
 
 use client::{Channel, ChannelOptions, Error as CallError, Options};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseTimeToLiveResponse,
-};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -149,8 +146,8 @@ impl Shared {
             let lease = read_lease(&self.source, id).await.map_err(Failure::Source)?;
             ttl = if lease.granted_ttl > 0 { lease.granted_ttl } else { ENDED_TTL };
             let target = self.target.clone().with_deadline(Instant::now() + REQUEST_TIMEOUT);
-            let (path, request) = ("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { ttl, id });
-            match target.write::<LeaseGrantResponse>(path, &request).await {
+            let request = LeaseGrantRequest { ttl, id };
+            match target.write(&request).await {
                 // Another mirror has just created it.
                 Ok(_) | Err(CallError::Status { code: FAILED_PRECONDITION, .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -164,8 +161,8 @@ impl Shared {
     /// Renews a lease of the target, and returns its time in seconds; 0 if it has ended.
     async fn renew(&self, id: i64, timeout: Duration) -> Result<i64, CallError> {
         let target = self.target.clone().with_deadline(Instant::now() + timeout);
-        let (path, request) = ("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id });
-        Ok(target.read::<LeaseKeepAliveResponse>(path, &request).await?.ttl)
+        let request = LeaseKeepAliveRequest { id };
+        Ok(target.read(&request).await?.ttl)
     }
 
     async fn keep_renewing(self: Arc<Self>) {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use client::{Client, Error as CallError, Options};
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -55,8 +55,7 @@ impl Session {
         self.renewal.abort();
         let Ok(mut client) = Client::new(self.options) else { return };
         let request = LeaseRevokeRequest { id: self.id };
-        let reply =
-            client.unary::<LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", &request);
+        let reply = client.unary(&request);
         // Otherwise the lease expires.
         let _ = timeout(END_TIMEOUT, reply).await;
     }
@@ -83,19 +82,18 @@ pub(super) async fn wait_for_end(client: &mut Client, name: &str) -> Result<(), 
 
 /// Creates a lease. With the ID 0, the server chooses one.
 async fn grant(client: &mut Client, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
-    client.unary("/etcdserverpb.Lease/LeaseGrant", &LeaseGrantRequest { ttl, id }).await
+    client.unary(&LeaseGrantRequest { ttl, id }).await
 }
 
 /// Renews a lease, and returns its time in seconds; 0 if it has ended.
 async fn renew(client: &mut Client, id: i64) -> Result<i64, CallError> {
     let request = LeaseKeepAliveRequest { id };
-    let reply: LeaseKeepAliveResponse =
-        client.unary("/etcdserverpb.Lease/LeaseKeepAlive", &request).await?;
+    let reply = client.unary(&request).await?;
     Ok(reply.ttl)
 }
 
 /// Returns the state of a lease; its `ttl` is negative if it has ended.
 async fn time_to_live(client: &mut Client, id: i64) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };
-    client.unary("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
+    client.unary(&request).await
 }

@@ -10,6 +10,7 @@ use proto::etcdserverpb::{
     StatusRequest, StatusResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
+use proto::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
@@ -59,7 +60,7 @@ impl Source {
     }
 
     /// Opens a watch stream at a voter that has a leader, for [`wait_for_disconnect`].
-    pub(super) async fn connect(&self) -> Result<Stream, Failure> {
+    pub(super) async fn connect(&self) -> Result<Stream<WatchRequest, WatchResponse>, Failure> {
         let deadline = Instant::now() + self.timeout;
         loop {
             match self.open_stream().await {
@@ -75,11 +76,11 @@ impl Source {
     }
 
     /// Opens a stream, and waits until the member has answered the request for a watcher.
-    async fn open_stream(&self) -> Result<Stream, CallError> {
-        let mut stream = self.client_with_deadline().stream("/etcdserverpb.Watch/Watch").await?;
+    async fn open_stream(&self) -> Result<Stream<WatchRequest, WatchResponse>, CallError> {
+        let mut stream = self.client_with_deadline().stream(rpc::WATCH).await?;
         let request = WatchCreateRequest { key: self.first_key.clone(), ..Default::default() };
         stream.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) })?;
-        let response = timeout(self.timeout, stream.next::<WatchResponse>()).await;
+        let response = timeout(self.timeout, stream.next()).await;
         response.unwrap_or(Err(CallError::Timeout))?;
         Ok(stream)
     }
@@ -89,7 +90,7 @@ impl Source {
         let client = self.client_with_deadline();
         let request =
             RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
-        let reply = client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+        let reply = client.read(&request).await;
         Ok(reply.map_err(Failure::Source)?.header.unwrap_or_default())
     }
 
@@ -106,8 +107,7 @@ impl Source {
 
     /// Returns the status of a member; `None` if the user may not read it.
     async fn read_status(&self) -> Result<Option<StatusResponse>, Failure> {
-        let path = "/etcdserverpb.Maintenance/Status";
-        match self.client.read(path, &StatusRequest::default()).await {
+        match self.client.read(&StatusRequest::default()).await {
             Err(error) if error.is_permanent() => Ok(None),
             result => result.map(Some).map_err(Failure::Source),
         }
@@ -136,7 +136,7 @@ impl Source {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        let reply = self.client.read("/etcdserverpb.KV/Range", &request).await;
+        let reply = self.client.read(&request).await;
         reply.map_err(|error| match error {
             CallError::Status { code: OUT_OF_RANGE, .. } => Failure::Compacted,
             error => Failure::Source(error),
@@ -164,11 +164,13 @@ impl Source {
 }
 
 /// Waits for the end of a stream. Until then, its member has not been restarted.
-pub(super) async fn wait_for_disconnect(mut stream: Stream) -> Failure {
+pub(super) async fn wait_for_disconnect(
+    mut stream: Stream<WatchRequest, WatchResponse>,
+) -> Failure {
     let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest::default()));
     let request = WatchRequest { request_union };
     let reason = loop {
-        match timeout(IDLE_INTERVAL, stream.next::<WatchResponse>()).await {
+        match timeout(IDLE_INTERVAL, stream.next()).await {
             Ok(Ok(Some(_))) => {}
             Ok(Ok(None)) => break "the server has ended the call".to_owned(),
             Ok(Err(CallError::Lost(reason))) => break reason,
@@ -197,7 +199,7 @@ pub(super) async fn read_lease(
     id: i64,
 ) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };
-    source.read("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
+    source.read(&request).await
 }
 
 #[cfg(test)]

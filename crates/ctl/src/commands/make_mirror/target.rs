@@ -4,9 +4,7 @@ use bytes::Bytes;
 use client::{Client, Error as CallError, Options};
 use proto::Message as _;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    PutResponse, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
-};
+use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use proto::mvccpb::KeyValue;
 
 use super::failure::Failure;
@@ -221,7 +219,7 @@ impl Target {
         let mut request = RangeRequest { key, range_end, ..Default::default() };
         while self.is_readable {
             request.limit = self.page_limit.0;
-            let page = self.client.unary::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+            let page = self.client.unary(&request).await;
             let page = match page {
                 // The response may have been too large.
                 Err(CallError::Lost(_) | CallError::Timeout) if request.limit > 1 => {
@@ -308,7 +306,7 @@ impl Target {
     async fn put_alone(&mut self, operation: &RequestOp, error: Failure) -> Result<i64, Failure> {
         let Some(Request::RequestPut(put)) = &operation.request else { return Err(error) };
         self.check_position().await?;
-        match self.client.unary::<PutResponse>("/etcdserverpb.KV/Put", put).await {
+        match self.client.unary(put).await {
             Ok(reply) => Ok(reply.header.map_or(0, |header| header.revision)),
             Err(error @ CallError::Status { code: INVALID_ARGUMENT | RESOURCE_EXHAUSTED, .. }) => {
                 Err(Failure::Refused(format!(
@@ -329,7 +327,7 @@ impl Target {
     ) -> Result<i64, Failure> {
         let Some(key) = &mut self.position_key else {
             let request = TxnRequest { success, ..Default::default() };
-            let reply = self.client.unary::<TxnResponse>("/etcdserverpb.KV/Txn", &request).await;
+            let reply = self.client.unary(&request).await;
             return Ok(reply.map_err(write_failure)?.header.map_or(0, |header| header.revision));
         };
         let result = key.commit(&mut self.client, Vec::new(), success, position).await;

@@ -4,7 +4,7 @@ mod compare;
 mod request;
 
 use cli::{FlagKind, flag};
-use proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
+use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
 use super::{Command, KEY_VALUE};
 use crate::input::{has_more_lines, name_line};
@@ -45,7 +45,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         return Err(Error::invalid_input(context.at_line(problem)));
     }
     let request = TxnRequest { compare, success, failure };
-    let reply: TxnResponse = client.write("/etcdserverpb.KV/Txn", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&reply).await
 }
 

@@ -3,6 +3,7 @@ use std::time::Duration;
 use client::Error as CallError;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use proto::rpc;
 use tokio::time::sleep;
 
 use crate::{Client, Stream};
@@ -21,7 +22,7 @@ pub(in crate::commands) struct Watcher {
     client: Client,
     /// The request, with the revision to continue at.
     request: WatchCreateRequest,
-    stream: Option<Stream>,
+    stream: Option<Stream<WatchRequest, WatchResponse>>,
     tries_other_members: bool,
 }
 
@@ -74,7 +75,7 @@ impl Watcher {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
-                let mut stream = self.client.stream("/etcdserverpb.Watch/Watch").await?;
+                let mut stream = self.client.stream(rpc::WATCH).await?;
                 let union = RequestUnion::CreateRequest(self.request.clone());
                 stream.send(&WatchRequest { request_union: Some(union) })?;
                 self.stream.insert(stream)
