@@ -8,10 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use env::{Clock, RealClock};
-use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, HashKvRequest, HashKvResponse, RangeRequest,
-    RangeResponse,
-};
+use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
+use proto::rpc;
 use tokio::task::LocalSet;
 
 use crate::compare::name_servers;
@@ -19,7 +17,7 @@ use crate::fill::fill;
 use crate::grpc::Connection;
 use crate::options::{BoundedOptions, Workload};
 use crate::process::Usage;
-use crate::requests::{COMPACT, HASH_KV, KEYS, RANGE, RequestGenerator};
+use crate::requests::{KEYS, RequestGenerator};
 use crate::server::{Server, ServerFeatures};
 
 const CONNECTIONS: usize = 10;
@@ -168,7 +166,7 @@ async fn run_puts(cluster: &ClusterView<'_>, options: &BoundedOptions) -> anyhow
     let slots: Vec<_> = (0..IN_FLIGHT)
         .zip(connections.iter().cycle())
         .map(|(slot, connection)| {
-            let mut put = connection.method(crate::requests::PUT)?;
+            let mut put = connection.method(rpc::PUT.path)?;
             let mut generator =
                 RequestGenerator::new(Workload::Put, KEYS, slot, options.value_size);
             let (acknowledged, failure) = (Rc::clone(&acknowledged), Rc::clone(&failure));
@@ -210,7 +208,7 @@ async fn run_puts(cluster: &ClusterView<'_>, options: &BoundedOptions) -> anyhow
 
 async fn revision(connection: &Connection) -> anyhow::Result<i64> {
     let request = RangeRequest { key: "none".into(), ..RangeRequest::default() };
-    let response: RangeResponse = connection.method(RANGE)?.unary(&request).await?;
+    let response = connection.unary(&request).await?;
     Ok(response.header.context("the response has no header")?.revision)
 }
 
@@ -218,7 +216,7 @@ async fn compact(connection: &Connection) -> anyhow::Result<()> {
     let revision = revision(connection).await? - REVISIONS_TO_KEEP;
     if revision > 0 {
         let request = CompactionRequest { revision, physical: false };
-        connection.method(COMPACT)?.unary::<CompactionResponse>(&request).await?;
+        connection.unary(&request).await?;
     }
     Ok(())
 }
@@ -234,7 +232,7 @@ async fn wait_for_equal_hashes(cluster: &ClusterView<'_>) -> anyhow::Result<Hash
     for connection in &connections {
         let hash = loop {
             // A member that has not caught up returns the error "future revision".
-            match connection.method(HASH_KV)?.unary::<HashKvResponse>(&request).await {
+            match connection.unary(&request).await {
                 Ok(hash) => break hash,
                 Err(error) if cluster.clock.now() > deadline => return Err(error),
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
-    PutRequest, PutResponse, RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest,
-};
+use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
+use proto::rpc;
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, LocalSet};
 
@@ -24,7 +23,7 @@ use crate::event_counter::EventCounter;
 use crate::grpc::{Body, Connection, frame};
 use crate::options::{CatchUpCase, CatchUpOptions};
 use crate::process::{Usage, lower_priority};
-use crate::requests::{PUT, RANGE, WATCH, value};
+use crate::requests::value;
 use crate::server::{Server, ServerFeatures};
 
 /// The number of concurrent puts while the history is written.
@@ -154,7 +153,7 @@ async fn write_keys(
     }
     let mut tasks = JoinSet::new();
     for task in 0..CONCURRENT_PUTS {
-        let mut put = connections[task % CONNECTIONS].method(PUT)?;
+        let mut put = connections[task % CONNECTIONS].method(rpc::PUT.path)?;
         let value = value.clone();
         tasks.spawn_local(async move {
             for number in (task..count).step_by(CONCURRENT_PUTS) {
@@ -168,7 +167,7 @@ async fn write_keys(
         done??;
     }
     let request = RangeRequest { key: client_key(0), ..RangeRequest::default() };
-    let response: RangeResponse = connections[0].method(RANGE)?.unary(&request).await?;
+    let response = connections[0].unary(&request).await?;
     Ok(response.header.context("the response has no header")?.revision)
 }
 
@@ -258,7 +257,7 @@ async fn watch(
 ) -> anyhow::Result<()> {
     let connection = Connection::open(endpoint).await?;
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let (mut sender, response) = connection.method(WATCH)?.open().await?;
+    let (mut sender, response) = connection.method(rpc::WATCH.path)?.open().await?;
     sender.send_data(frame(&create), false)?;
     let mut body = Body::from_response(response).await?;
     let (mut counter, mut remaining) = (EventCounter::default(), events);
@@ -292,9 +291,10 @@ fn run_other_client(
         (Histogram::new_with_max(longest, 3)?, Histogram::new_with_max(longest, 3)?);
     LocalSet::new().block_on(&runtime, async {
         let connection = Connection::open(endpoint).await?;
-        let (mut put, mut get) = (connection.method(PUT)?, connection.method(RANGE)?);
+        let (mut put, mut get) =
+            (connection.method(rpc::PUT.path)?, connection.method(rpc::RANGE.path)?);
         let key = Bytes::from_static(OTHER_KEY);
-        put.unary::<PutResponse>(&PutRequest { key: key.clone(), ..PutRequest::default() }).await?;
+        put.unary(&PutRequest { key: key.clone(), ..PutRequest::default() }).await?;
         ready.send(())?;
         let clock = RealClock::new();
         let mut due = clock.now();
@@ -311,11 +311,11 @@ fn run_other_client(
             let latencies = if number % 2 == 0 {
                 let value = value(number, 16);
                 let request = PutRequest { key: key.clone(), value, ..PutRequest::default() };
-                put.unary::<PutResponse>(&request).await?;
+                put.unary(&request).await?;
                 &mut puts
             } else {
                 let request = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-                get.unary::<RangeResponse>(&request).await?;
+                get.unary(&request).await?;
                 &mut gets
             };
             latencies.saturating_record(u64::try_from((clock.now() - due).as_micros())?);

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use env::{Clock, RealClock};
-use proto::etcdserverpb::{PutRequest, PutResponse};
+use proto::etcdserverpb::PutRequest;
+use proto::rpc;
 use rustix::process::Signal;
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
@@ -15,7 +16,7 @@ use tokio::task::LocalSet;
 use crate::compare::name_servers;
 use crate::grpc::Connection;
 use crate::options::{FailoverOptions, LeaderFailure};
-use crate::requests::{PUT, key, value};
+use crate::requests::{key, value};
 use crate::server::{Server, ServerFeatures};
 
 /// The interval at which a write is sent to each remaining member, without waiting for earlier
@@ -94,11 +95,11 @@ async fn wait_for_write(
     let mut attempts = tokio::task::JoinSet::new();
     while clock.now() < started + TIMEOUT {
         for connection in connections {
-            let mut put = connection.method(PUT)?;
+            let mut put = connection.method(rpc::PUT.path)?;
             let (first, written, clock) = (first.clone(), written.clone(), clock.clone());
             attempts.spawn_local(async move {
                 let request = PutRequest { key: key(0), value: value(0, 16), ..Default::default() };
-                if put.unary::<PutResponse>(&request).await.is_ok() {
+                if put.unary(&request).await.is_ok() {
                     first.borrow_mut().get_or_insert(clock.now());
                     written.notify_one();
                 }

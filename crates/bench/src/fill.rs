@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
-    TxnRequest, TxnResponse,
-};
+use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::rpc;
 
 use crate::grpc::Connection;
-use crate::requests::{LEASE_GRANT, RANGE, TXN, key, value};
+use crate::requests::{key, value};
 
 /// The maximum size of a transaction. Servers allow 128 operations and 1.5 MiB.
 const MAX_OPERATIONS: u64 = 128;
@@ -27,7 +25,7 @@ pub(crate) async fn fill(
     let batch = (MAX_BYTES / (value_size as u64 + 64)).clamp(1, MAX_OPERATIONS);
     let mut tasks = tokio::task::JoinSet::new();
     for (first_batch, connection) in connections.iter().enumerate() {
-        let mut txn = connection.method(TXN)?;
+        let mut txn = connection.method(rpc::TXN.path)?;
         let (first_batch, step) = (first_batch as u64 * batch, connections.len() as u64 * batch);
         tasks.spawn_local(async move {
             for first in (first_batch..keys).step_by(usize::try_from(step)?) {
@@ -39,7 +37,7 @@ pub(crate) async fn fill(
                     })),
                 });
                 let request = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
-                txn.unary::<TxnResponse>(&request).await?;
+                txn.unary(&request).await?;
             }
             anyhow::Ok(())
         });
@@ -51,7 +49,7 @@ pub(crate) async fn fill(
     // A member that responds to this linearizable read has all the keys.
     for connection in connections {
         let request = RangeRequest { key: key(0), ..RangeRequest::default() };
-        let response: RangeResponse = connection.method(RANGE)?.unary(&request).await?;
+        let response = connection.unary(&request).await?;
         revision = response.header.context("the response has no header")?.revision;
     }
     Ok(revision)
@@ -69,9 +67,9 @@ pub(crate) async fn grant_leases(
     let mut remaining = 0..count;
     loop {
         for _ in remaining.by_ref().take(CONCURRENT_GRANTS - tasks.len()) {
-            let mut method = connection.method(LEASE_GRANT)?;
+            let mut method = connection.method(rpc::LEASE_GRANT.path)?;
             let request = LeaseGrantRequest { ttl, id: 0 };
-            tasks.spawn_local(async move { method.unary::<LeaseGrantResponse>(&request).await });
+            tasks.spawn_local(async move { method.unary(&request).await });
         }
         let Some(done) = tasks.join_next().await else { return Ok(()) };
         granted(done?.context("grant a lease")?.id);

@@ -8,7 +8,7 @@ use h2::RecvStream;
 use h2::client::{ResponseFuture, SendRequest};
 use http::{Method, Request, Uri};
 use net::{ClientTls, Scheme, Stream, TlsInfo, parse_urls};
-use proto::Message;
+use proto::{Message, Rpc};
 
 /// Flow control windows of a stream and a connection, large enough never to limit a load.
 const STREAM_WINDOW: u32 = 1 << 24;
@@ -44,6 +44,11 @@ impl Connection {
     /// Sends this token with all later calls.
     pub(crate) fn set_token(&mut self, token: &str) {
         self.token = Some(token.to_owned());
+    }
+
+    /// Makes a single unary call.
+    pub(crate) async fn unary<R: Rpc>(&self, request: &R) -> anyhow::Result<R::Reply> {
+        self.method(R::PATH)?.unary(request).await
     }
 
     /// Returns a method that can be called repeatedly.
@@ -100,10 +105,7 @@ impl GrpcMethod {
     }
 
     /// Makes a unary call and decodes the response.
-    pub(crate) async fn unary<M: Message + Default>(
-        &mut self,
-        message: &impl Message,
-    ) -> anyhow::Result<M> {
+    pub(crate) async fn unary<R: Rpc>(&mut self, message: &R) -> anyhow::Result<R::Reply> {
         let mut body = self.send(frame(message)).await?;
         let response = body.message().await?.context("the response has no message")?;
         while body.next().await?.is_some() {}

@@ -14,9 +14,9 @@ use anyhow::Context;
 use bytes::Bytes;
 use env::{Clock, RealClock};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use proto::rpc;
 
 use crate::grpc::{Body, Connection, frame};
-use crate::requests::LEASE_KEEPALIVE;
 
 const SEND_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -82,7 +82,7 @@ async fn run_stream(
     clock: &RealClock,
 ) -> anyhow::Result<()> {
     let connection = Connection::open(endpoint).await?;
-    let (mut sender, response) = connection.method(LEASE_KEEPALIVE)?.open().await?;
+    let (mut sender, response) = connection.method(rpc::LEASE_KEEP_ALIVE.path)?.open().await?;
     let sending = async {
         loop {
             let due = held.borrow().due(clock.now());

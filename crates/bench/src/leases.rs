@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use env::{Clock, RealClock};
-use proto::etcdserverpb::{
-    LeaseLeasesRequest, LeaseLeasesResponse, MoveLeaderRequest, MoveLeaderResponse,
-};
+use proto::etcdserverpb::{LeaseLeasesRequest, MoveLeaderRequest};
 use rustix::process::Signal;
 use tokio::task::LocalSet;
 
@@ -18,7 +16,6 @@ use crate::fill::grant_leases;
 use crate::grpc::Connection;
 use crate::lease_client::{HeldLeases, keep_alive};
 use crate::options::{LeaderChange, LeasesOptions, Target};
-use crate::requests::{LEASE_LEASES, MOVE_LEADER};
 use crate::server::Server;
 
 /// The result of one leader change.
@@ -111,15 +108,14 @@ async fn change_leader(
         LeaderChange::Transfer => {
             let header = server.status(transferee).await?.header;
             let target_id = header.context("the response has no header")?.member_id;
-            let mut method =
-                Connection::open(server.endpoint(leader)).await?.method(MOVE_LEADER)?;
-            method.unary::<MoveLeaderResponse>(&MoveLeaderRequest { target_id }).await.map(drop)
+            let connection = Connection::open(server.endpoint(leader)).await?;
+            connection.unary(&MoveLeaderRequest { target_id }).await.map(drop)
         }
     }
 }
 
 async fn list_leases(endpoint: &str) -> anyhow::Result<BTreeSet<i64>> {
-    let mut method = Connection::open(endpoint).await?.method(LEASE_LEASES)?;
-    let response: LeaseLeasesResponse = method.unary(&LeaseLeasesRequest {}).await?;
+    let connection = Connection::open(endpoint).await?;
+    let response = connection.unary(&LeaseLeasesRequest {}).await?;
     Ok(response.leases.iter().map(|lease| lease.id).collect())
 }

@@ -7,13 +7,14 @@ use anyhow::Context;
 use bytes::Bytes;
 use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
+use proto::rpc;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::Interval;
 
 use crate::grpc::{Connection, GrpcMethod};
 use crate::load::MAX_LATENCY_NS;
 use crate::options::Workload;
-use crate::requests::{PUT, RequestGenerator};
+use crate::requests::RequestGenerator;
 
 const WARM_UP: Duration = Duration::from_secs(1);
 /// A busy server rejects puts. They are sent again after this time, for at most `RETRY_TIMEOUT`.
@@ -71,7 +72,7 @@ struct Sender {
 impl Sender {
     async fn connect(endpoint: &str, load: &PacedLoad) -> anyhow::Result<Sender> {
         Ok(Sender {
-            put: Connection::open(endpoint).await?.method(PUT)?,
+            put: Connection::open(endpoint).await?.method(rpc::PUT.path)?,
             clock: RealClock::new(),
             interval: tokio::time::interval(Duration::from_secs(1) / load.rate),
             generator: RequestGenerator::new(Workload::Put, load.keys, 0, load.value_size),

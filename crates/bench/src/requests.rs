@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op;
 use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::rpc;
 
 use crate::grpc::frame;
 use crate::options::Workload;
@@ -13,20 +14,6 @@ pub(crate) const KEYS: u64 = 10_000;
 pub(crate) const MANY_KEYS: u64 = 300_000;
 /// The number of keys in a range response.
 pub(crate) const PAGE_SIZE: u64 = 1_000;
-
-pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
-pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
-pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
-pub(crate) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-pub(crate) const COMPACT: &str = "/etcdserverpb.KV/Compact";
-pub(crate) const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
-pub(crate) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
-pub(crate) const DEFRAGMENT: &str = "/etcdserverpb.Maintenance/Defragment";
-pub(crate) const MOVE_LEADER: &str = "/etcdserverpb.Maintenance/MoveLeader";
-pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
-pub(crate) const LEASE_GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
-pub(crate) const LEASE_LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
-pub(crate) const LEASE_KEEPALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
 /// The reason why [`RequestGenerator`] has no requests of the v2 API.
 const V2_REQUESTS: &str = "the module v2 has the requests of the v2 API";
@@ -91,13 +78,13 @@ impl RequestGenerator {
     /// Returns the path of the gRPC method.
     pub(crate) fn path(&self) -> &'static str {
         match self.workload {
-            Workload::Put | Workload::PutOne | Workload::Watch => PUT,
-            Workload::Txn => TXN,
-            Workload::LeaseKeepalive | Workload::LeaseStream => LEASE_KEEPALIVE,
+            Workload::Put | Workload::PutOne | Workload::Watch => rpc::PUT.path,
+            Workload::Txn => rpc::TXN.path,
+            Workload::LeaseKeepalive | Workload::LeaseStream => rpc::LEASE_KEEP_ALIVE.path,
             Workload::Get
             | Workload::GetSerializable
             | Workload::Range
-            | Workload::RangeLimited => RANGE,
+            | Workload::RangeLimited => rpc::RANGE.path,
             Workload::V2(_) => unreachable!("{V2_REQUESTS}"),
         }
     }

@@ -7,13 +7,12 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use proto::etcdserverpb::{RangeRequest, RangeResponse, StatusRequest, StatusResponse};
+use proto::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::LocalSet;
 
 use crate::grpc::Connection;
 use crate::relay::{Relay, Route};
-use crate::requests::{RANGE, STATUS};
 
 /// A start with many keys can take minutes.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
@@ -124,7 +123,7 @@ impl Server {
     }
 
     pub(crate) async fn status(&self, at: usize) -> anyhow::Result<StatusResponse> {
-        Connection::open(self.endpoint(at)).await?.method(STATUS)?.unary(&StatusRequest {}).await
+        Connection::open(self.endpoint(at)).await?.unary(&StatusRequest {}).await
     }
 
     /// Returns the index of the leader, if all members agree on one.
@@ -277,7 +276,7 @@ async fn wait_for_read(child: &mut Child, endpoint: &str) -> anyhow::Result<()> 
 async fn linearizable_read(endpoint: &str) -> anyhow::Result<()> {
     let connection = Connection::open(endpoint).await?;
     let request = RangeRequest { key: "/".into(), ..RangeRequest::default() };
-    connection.method(RANGE)?.unary::<RangeResponse>(&request).await?;
+    connection.unary(&request).await?;
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use hdrhistogram::Histogram;
 use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, RangeRequest, SnapshotRequest, WatchCreateRequest,
 };
+use proto::rpc;
 use tokio::task::LocalSet;
 
 use crate::catch_up::{start_watchers, wait_until};
@@ -18,7 +19,7 @@ use crate::grpc::{Connection, frame};
 use crate::options::SteadyOptions;
 use crate::paced::PacedLoad;
 use crate::process::lower_priority;
-use crate::requests::{COMPACT, DEFRAGMENT, RANGE, SNAPSHOT, key};
+use crate::requests::key;
 use crate::server::{Server, ServerFeatures};
 use crate::table::{format_number, median};
 
@@ -168,15 +169,18 @@ impl FilledMember<'_> {
             Activity::Listing => {
                 // This range has all keys.
                 let (key, range_end) = (b"\0"[..].into(), b"\0"[..].into());
-                (RANGE, frame(&RangeRequest { key, range_end, ..RangeRequest::default() }))
+                (
+                    rpc::RANGE.path,
+                    frame(&RangeRequest { key, range_end, ..RangeRequest::default() }),
+                )
             }
-            Activity::Snapshot => (SNAPSHOT, frame(&SnapshotRequest {})),
+            Activity::Snapshot => (rpc::SNAPSHOT.path, frame(&SnapshotRequest {})),
             Activity::Compaction => {
                 // The response to a physical compaction is sent after its end.
                 let request = CompactionRequest { revision: self.last_revision, physical: true };
-                (COMPACT, frame(&request))
+                (rpc::COMPACT.path, frame(&request))
             }
-            Activity::Defragmentation => (DEFRAGMENT, frame(&DefragmentRequest {})),
+            Activity::Defragmentation => (rpc::DEFRAGMENT.path, frame(&DefragmentRequest {})),
         };
         connection.method(method)?.call(request).await?;
         Ok(())

@@ -9,16 +9,17 @@ use anyhow::{Context, bail};
 use bytes::{Bytes, BytesMut};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse, WatchCreateRequest,
-    WatchRequest, WatchResponse,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, WatchCreateRequest, WatchRequest,
+    WatchResponse,
 };
+use proto::rpc;
 use tokio::sync::Notify;
 
 use crate::fill::grant_leases;
 use crate::grpc::{Body, Connection, frame};
 use crate::load::Recorder;
 use crate::options::LoadOptions;
-use crate::requests::{LEASE_KEEPALIVE, PUT, WATCH, value};
+use crate::requests::value;
 
 /// The watched key.
 const WATCHED_KEY: &[u8] = b"/bench/watched";
@@ -43,7 +44,7 @@ pub(crate) async fn watch(
     let create = WatchCreateRequest { key: Bytes::from_static(WATCHED_KEY), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     for (_, connection) in (0..options.in_flight).zip(connections.iter().cycle()) {
-        let (mut sender, response) = connection.method(WATCH)?.open().await?;
+        let (mut sender, response) = connection.method(rpc::WATCH.path)?.open().await?;
         sender.send_data(frame(&create), false)?;
         let mut body = Body::from_response(response).await?;
         let created: WatchResponse = body.message().await?.context("the stream ended")?;
@@ -67,7 +68,7 @@ pub(crate) async fn watch(
             Ok(())
         });
     }
-    let mut put = connections[0].method(PUT)?;
+    let mut put = connections[0].method(rpc::PUT.path)?;
     let (streams, padding) = (options.in_flight, value(0, options.value_size.saturating_sub(8)));
     recorder.spawn(async move |recorder| {
         loop {
@@ -77,7 +78,7 @@ pub(crate) async fn watch(
             value.extend_from_slice(&padding);
             let key = Bytes::from_static(WATCHED_KEY);
             let request = PutRequest { key, value: value.freeze(), ..PutRequest::default() };
-            put.unary::<PutResponse>(&request).await?;
+            put.unary(&request).await?;
             while round.missing_events.get() > 0 {
                 round.all_received.notified().await;
             }
@@ -106,7 +107,7 @@ pub(crate) async fn lease_keepalive(
     grant_leases(&connections[0], options.in_flight, LEASE_TTL, |id| leases.push(id)).await?;
     for (stream, connection) in (0..streams).zip(connections.iter().cycle()) {
         let ids: Vec<_> = leases.iter().copied().skip(stream).step_by(streams).collect();
-        let (mut sender, response) = connection.method(LEASE_KEEPALIVE)?.open().await?;
+        let (mut sender, response) = connection.method(rpc::LEASE_KEEP_ALIVE.path)?.open().await?;
         recorder.spawn(async move |recorder| {
             let mut in_flight = HashMap::new();
             for id in ids {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use proto::Rpc;
 use testkit::TempDir;
 use tokio::runtime::Runtime;
 
@@ -21,7 +22,6 @@ use crate::grpc::{GrpcClient, Status, reply_within};
 use crate::hosts::Hosts;
 use crate::links::Links;
 use crate::member::{Launch, Member, peer_scheme};
-use crate::rpc::Rpc;
 use crate::server::Server;
 use crate::service_user::ServiceUser;
 use crate::slots::ClusterSlot;

@@ -100,16 +100,7 @@ impl GrpcClient {
         self.sender.clone().ready().await.is_ok()
     }
 
-    /// Makes a unary call.
-    pub async fn unary<Reply: Message + Default>(
-        &self,
-        path: &str,
-        request: &impl Message,
-    ) -> Result<Reply, Status> {
-        self.unary_bytes(path, &request.encode_to_vec()).await
-    }
-
-    /// Like [`GrpcClient::unary`], with a request of any bytes.
+    /// Makes a unary call with a request of any bytes.
     pub async fn unary_bytes<Reply: Message + Default>(
         &self,
         path: &str,

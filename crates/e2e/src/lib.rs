@@ -79,7 +79,7 @@ pub use hosts::{Hosts, rerun_in_namespaces};
 pub use member::{Member, member_flags};
 pub use proxy::Proxy;
 pub use requests::{NormalizedReply, Request, RequestGenerator, RequestMix};
-pub use rpc::{Client, Rpc, all_keys, streams};
+pub use rpc::{Client, all_keys};
 pub use seeds::{round_seeds, rounds, seed};
 pub use server::{Server, xtask};
 pub use service_user::ServiceUser;

@@ -8,7 +8,6 @@ use std::any::Any;
 use std::fmt::Debug;
 
 use env::Random;
-use proto::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleDeleteRequest,
@@ -21,9 +20,9 @@ use proto::etcdserverpb::{
     MemberListRequest, PutRequest, RangeRequest, RangeResponse, RangeStreamResponse, StatusRequest,
     TxnRequest,
 };
+use proto::{Message as _, Rpc, rpc};
 
 use crate::grpc::{GrpcClient, Status};
-use crate::rpc::{Rpc, streams};
 
 /// A reply or status as text that must be equal for two servers with the same history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,9 +56,9 @@ macro_rules! requests {
             pub fn encode(&self) -> (&'static str, Vec<u8>) {
                 match self {
                     $(Self::$name(request) => (<$type as Rpc>::PATH, request.encode_to_vec()),)*
-                    Self::RangeStream(request) => (streams::RANGE_STREAM, request.encode_to_vec()),
+                    Self::RangeStream(request) => (rpc::RANGE_STREAM.path, request.encode_to_vec()),
                     Self::KeepAlive(request) => {
-                        (streams::LEASE_KEEP_ALIVE, request.encode_to_vec())
+                        (rpc::LEASE_KEEP_ALIVE.path, request.encode_to_vec())
                     }
                 }
             }
@@ -283,7 +282,7 @@ impl RequestGenerator {
 async fn range_stream(grpc: &GrpcClient, request: &RangeRequest) -> NormalizedReply {
     let joined = async {
         let mut joined = RangeResponse::default();
-        let mut call = grpc.open(streams::RANGE_STREAM).await?;
+        let mut call = grpc.open(rpc::RANGE_STREAM.path).await?;
         call.send_last(request)?;
         while let Some(reply) = call.next::<RangeStreamResponse>().await? {
             let part = reply.range_response.unwrap_or_default();
@@ -299,7 +298,7 @@ async fn range_stream(grpc: &GrpcClient, request: &RangeRequest) -> NormalizedRe
 
 async fn keep_alive(grpc: &GrpcClient, request: &LeaseKeepAliveRequest) -> NormalizedReply {
     let reply = async {
-        let mut call = grpc.open(streams::LEASE_KEEP_ALIVE).await?;
+        let mut call = grpc.open(rpc::LEASE_KEEP_ALIVE.path).await?;
         call.send(request)?;
         let reply = call.next::<LeaseKeepAliveResponse>().await?;
         call.close()?;

@@ -7,20 +7,18 @@ use std::time::Duration;
 use api::{Caller, Status};
 use bytes::Bytes;
 use client::{Channel, Error, Metadata, RetryPolicy};
-use proto::Message as _;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, Member,
     MemberListResponse, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
 };
+use proto::{Message as _, rpc};
 use tokio::time::sleep;
 
-use crate::kv::RANGE;
 use crate::namespace::Namespace;
 use crate::proxy::Proxy;
 use crate::status::{self, encode, metadata};
 
-const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 /// The delay before the proxy registers again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -41,7 +39,12 @@ pub(crate) async fn member_list(
     let address = &proxy.options.advertise_client_url;
     if address.is_empty() {
         let metadata = metadata(&caller);
-        let call = proxy.channel.unary(MEMBER_LIST, &metadata, &request, RetryPolicy::Repeatable);
+        let call = proxy.channel.unary(
+            rpc::MEMBER_LIST.path,
+            &metadata,
+            &request,
+            RetryPolicy::Repeatable,
+        );
         return call.await.map_err(status::from_client_error);
     }
     let mut members = match &proxy.options.registration {
@@ -67,8 +70,10 @@ async fn registered_proxies(proxy: &Proxy, caller: &Caller, prefix: &str) -> Vec
     proxy.namespace.add_prefix(&mut key, &mut range_end);
     let request = RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() };
     let request = request.encode_to_vec();
-    let result =
-        proxy.channel.unary(RANGE, &metadata(caller), &request, RetryPolicy::Repeatable).await;
+    let result = proxy
+        .channel
+        .unary(rpc::RANGE.path, &metadata(caller), &request, RetryPolicy::Repeatable)
+        .await;
     let reply = result.ok().and_then(|reply| RangeResponse::decode(reply).ok()).unwrap_or_default();
     reply.kvs.iter().filter_map(|kv| decode_registration(&kv.value)).collect()
 }
@@ -123,8 +128,7 @@ async fn register_once(
     };
     let Registration { prefix, ttl } = registration;
     let grant = LeaseGrantRequest { ttl: *ttl, ..LeaseGrantRequest::default() };
-    let granted =
-        call("/etcdserverpb.Lease/LeaseGrant", grant.encode_to_vec(), RetryPolicy::NonRepeatable);
+    let granted = call(rpc::LEASE_GRANT.path, grant.encode_to_vec(), RetryPolicy::NonRepeatable);
     let lease = LeaseGrantResponse::decode(granted.await?).map_err(decode_error)?.id;
     let put = PutRequest {
         key: namespace.key(format!("{prefix}/{address}").as_bytes()),
@@ -134,7 +138,7 @@ async fn register_once(
     };
     let op = RequestOp { request: Some(Request::RequestPut(put)) };
     let txn = TxnRequest { success: vec![op], ..TxnRequest::default() };
-    call("/etcdserverpb.KV/Txn", txn.encode_to_vec(), RetryPolicy::NonRepeatable).await?;
+    call(rpc::TXN.path, txn.encode_to_vec(), RetryPolicy::NonRepeatable).await?;
     tracing::info!(addr = address, "lease-ttl" = ttl, "registered session with lease");
     let mut misses = 0;
     let interval = Duration::from_millis(u64::try_from(*ttl).unwrap_or(1).saturating_mul(1000) / 3);
@@ -152,7 +156,7 @@ async fn register_once(
 
 async fn renew(channel: &Channel, no_credentials: &Metadata, lease: i64) -> Result<i64, Error> {
     let request = LeaseKeepAliveRequest { id: lease };
-    let mut call = channel.stream("/etcdserverpb.Lease/LeaseKeepAlive", no_credentials).await?;
+    let mut call = channel.stream(rpc::LEASE_KEEP_ALIVE.path, no_credentials).await?;
     call.send_bytes(&request.encode_to_vec(), true)?;
     let reply = call.single_message_bytes().await?;
     Ok(LeaseKeepAliveResponse::decode(reply).map_err(decode_error)?.ttl)
@@ -166,8 +170,9 @@ fn decode_error(error: proto::DecodeError) -> Error {
 pub(crate) async fn sync_endpoints(channel: Channel, interval: Duration) {
     loop {
         sleep(interval).await;
-        let result =
-            channel.unary(MEMBER_LIST, &Metadata::default(), &[], RetryPolicy::Repeatable).await;
+        let result = channel
+            .unary(rpc::MEMBER_LIST.path, &Metadata::default(), &[], RetryPolicy::Repeatable)
+            .await;
         let Ok(reply) = result else { continue };
         let Ok(list) = MemberListResponse::decode(reply) else { continue };
         let members = list.members.iter().filter(|member| !member.is_learner);

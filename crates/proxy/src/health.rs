@@ -6,14 +6,12 @@ use api::{text_response, typed_response};
 use bytes::Bytes;
 use client::{Error, Metadata, RetryPolicy};
 use http::{Response, StatusCode};
-use proto::Message as _;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest};
+use proto::{Message as _, rpc};
 use tokio::time::timeout;
 
-use crate::kv::RANGE;
 use crate::proxy::Proxy;
-use crate::watch::WATCH;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,7 +48,11 @@ async fn check_read(proxy: &Proxy) -> Result<(), Error> {
     let key = proxy.namespace.key(b"a");
     let request = RangeRequest { key, ..RangeRequest::default() }.encode_to_vec();
     let no_credentials = Metadata::default();
-    match proxy.channel.unary(RANGE, &no_credentials, &request, RetryPolicy::Repeatable).await {
+    match proxy
+        .channel
+        .unary(rpc::RANGE.path, &no_credentials, &request, RetryPolicy::Repeatable)
+        .await
+    {
         // A member that denies permission is healthy.
         Err(Error::Status { message, .. }) if message == "etcdserver: permission denied" => Ok(()),
         other => other.map(drop),
@@ -61,7 +63,7 @@ async fn check_watch(proxy: &Proxy) -> Result<(), Error> {
     let key = proxy.namespace.key(b"a");
     let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let mut call = proxy.channel.stream(WATCH, &Metadata::default()).await?;
+    let mut call = proxy.channel.stream(rpc::WATCH.path, &Metadata::default()).await?;
     call.send_bytes(&request.encode_to_vec(), false)?;
     call.next_bytes().await.map(drop)
 }

@@ -5,23 +5,17 @@ use std::sync::Arc;
 use api::{Caller, Code, Replies, Requests, Status};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use client::RetryPolicy;
-use proto::Message as _;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
+use proto::{Message as _, rpc};
 use tokio::time::sleep;
 
 use crate::cache::{CacheKey, KeyRange, Lookup};
 use crate::proxy::Proxy;
 use crate::status::{self, decode, decode_reply, encode, metadata};
-
-pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
-const PUT: &str = "/etcdserverpb.KV/Put";
-const DELETE_RANGE: &str = "/etcdserverpb.KV/DeleteRange";
-const TXN: &str = "/etcdserverpb.KV/Txn";
-const COMPACT: &str = "/etcdserverpb.KV/Compact";
 
 fn empty_key() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: key is not provided")
@@ -107,10 +101,10 @@ pub(crate) async fn range(
     let revision = range.revision;
     let keys = KeyRange { key: range.key.clone(), range_end: range.range_end.clone() };
     let reply = if proxy.namespace.is_empty() {
-        proxy.read_in_order(&caller, RANGE, &request).await?
+        proxy.read_in_order(&caller, rpc::RANGE.path, &request).await?
     } else {
         proxy.namespace.add_prefix(&mut range.key, &mut range.range_end);
-        let reply = proxy.read_in_order(&caller, RANGE, &range.encode_to_vec()).await?;
+        let reply = proxy.read_in_order(&caller, rpc::RANGE.path, &range.encode_to_vec()).await?;
         let mut reply: RangeResponse = decode_reply(reply)?;
         proxy.namespace.strip_range_reply(&mut reply);
         encode(&reply)
@@ -143,11 +137,14 @@ pub(crate) async fn put(
     let keys = KeyRange { key: put.key.clone(), range_end: Bytes::new() };
     let _invalidation = proxy.cache.invalidate(vec![keys]);
     if proxy.namespace.is_empty() {
-        return proxy.call_member(&caller, PUT, &request, RetryPolicy::NonRepeatable).await;
+        return proxy
+            .call_member(&caller, rpc::PUT.path, &request, RetryPolicy::NonRepeatable)
+            .await;
     }
     put.key = proxy.namespace.key(&put.key);
-    let reply =
-        proxy.call_member(&caller, PUT, &put.encode_to_vec(), RetryPolicy::NonRepeatable).await?;
+    let reply = proxy
+        .call_member(&caller, rpc::PUT.path, &put.encode_to_vec(), RetryPolicy::NonRepeatable)
+        .await?;
     let mut reply: PutResponse = decode_reply(reply)?;
     proxy.namespace.strip_put_reply(&mut reply);
     Ok(encode(&reply))
@@ -164,12 +161,17 @@ pub(crate) async fn delete_range(
     let _invalidation = proxy.cache.invalidate(vec![keys]);
     if proxy.namespace.is_empty() {
         return proxy
-            .call_member(&caller, DELETE_RANGE, &request, RetryPolicy::NonRepeatable)
+            .call_member(&caller, rpc::DELETE_RANGE.path, &request, RetryPolicy::NonRepeatable)
             .await;
     }
     proxy.namespace.add_prefix(&mut delete.key, &mut delete.range_end);
     let reply = proxy
-        .call_member(&caller, DELETE_RANGE, &delete.encode_to_vec(), RetryPolicy::NonRepeatable)
+        .call_member(
+            &caller,
+            rpc::DELETE_RANGE.path,
+            &delete.encode_to_vec(),
+            RetryPolicy::NonRepeatable,
+        )
         .await?;
     let mut reply: DeleteRangeResponse = decode_reply(reply)?;
     proxy.namespace.strip_delete_reply(&mut reply);
@@ -199,8 +201,10 @@ pub(crate) async fn txn(
         }
     };
     let reply = match is_read_only {
-        true => proxy.read_in_order(&caller, TXN, &request).await?,
-        false => proxy.call_member(&caller, TXN, &request, RetryPolicy::NonRepeatable).await?,
+        true => proxy.read_in_order(&caller, rpc::TXN.path, &request).await?,
+        false => {
+            proxy.call_member(&caller, rpc::TXN.path, &request, RetryPolicy::NonRepeatable).await?
+        }
     };
     if proxy.namespace.is_empty() {
         return Ok(reply);
@@ -241,7 +245,8 @@ pub(crate) async fn compact(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let CompactionRequest { revision, .. } = decode(&request)?;
-    let reply = proxy.call_member(&caller, COMPACT, &request, RetryPolicy::NonRepeatable).await?;
+    let reply =
+        proxy.call_member(&caller, rpc::COMPACT.path, &request, RetryPolicy::NonRepeatable).await?;
     proxy.cache.compact(revision);
     Ok(reply)
 }

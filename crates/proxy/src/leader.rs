@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use api::{Code, Status};
 use client::{Channel, Error, Metadata};
+use proto::rpc;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-
-use crate::watch::WATCH;
 
 pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 /// If a stream stays open for this long, the member has a leader.
@@ -24,7 +23,7 @@ pub(crate) fn no_leader() -> Status {
 pub(crate) async fn watch_leader(channel: Channel, leader_lost: watch::Sender<bool>) {
     let metadata = Metadata { require_leader: true, ..Metadata::default() };
     loop {
-        let result = match channel.stream(WATCH, &metadata).await {
+        let result = match channel.stream(rpc::WATCH.path, &metadata).await {
             Err(error) => error,
             Ok(mut call) => {
                 let first = timeout(LEADER_CONFIRMED_AFTER, call.next_bytes()).await;

@@ -9,13 +9,12 @@ use api::{Caller, Replies, Requests, Status};
 use bytes::Bytes;
 use client::{Call, Error, Metadata, RetryPolicy};
 use proto::etcdserverpb::LeaseTimeToLiveResponse;
+use proto::rpc;
 use tokio::time::sleep;
 
 use crate::proxy::Proxy;
 use crate::status::{self, decode_reply, encode, metadata};
 
-const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-const TIME_TO_LIVE: &str = "/etcdserverpb.Lease/LeaseTimeToLive";
 /// The maximum number of unanswered keepalives. No further requests are read until some are
 /// answered.
 const MAX_UNANSWERED: usize = 1024;
@@ -29,7 +28,12 @@ pub(crate) async fn time_to_live(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let metadata = metadata(&caller);
-    let call = proxy.channel.unary(TIME_TO_LIVE, &metadata, &request, RetryPolicy::Repeatable);
+    let call = proxy.channel.unary(
+        rpc::LEASE_TIME_TO_LIVE.path,
+        &metadata,
+        &request,
+        RetryPolicy::Repeatable,
+    );
     let reply = call.await.map_err(status::from_client_error)?;
     if proxy.namespace.is_empty() {
         return Ok(reply);
@@ -104,7 +108,7 @@ async fn reopen(
 ) -> Result<Call, Status> {
     let mut attempt = 0;
     loop {
-        match proxy.channel.stream(KEEP_ALIVE, metadata).await {
+        match proxy.channel.stream(rpc::LEASE_KEEP_ALIVE.path, metadata).await {
             Ok(mut call) => {
                 for request in unanswered {
                     // Errors are handled as in `keep_alive`.

@@ -7,11 +7,10 @@ use std::time::Duration;
 use api::{Code, Status};
 use bytes::Bytes;
 use client::{Channel, Metadata, RetryPolicy};
-use proto::Message as _;
 use proto::etcdserverpb::{CompactionResponse, RangeRequest};
+use proto::{Message as _, rpc};
 use tokio::time::sleep;
 
-use crate::kv::RANGE;
 use crate::namespace::Namespace;
 
 /// The number of attempts per member, as in etcd's client.
@@ -65,7 +64,7 @@ impl SerializableOrdering {
         let request = request.encode_to_vec();
         loop {
             match channel
-                .unary(RANGE, &Metadata::default(), &request, RetryPolicy::Repeatable)
+                .unary(rpc::RANGE.path, &Metadata::default(), &request, RetryPolicy::Repeatable)
                 .await
             {
                 Ok(reply) => {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use client::{Channel, ChannelOptions, Error, RetryPolicy};
 use http::{Response, StatusCode};
 use net::ClientTls;
+use proto::rpc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -185,10 +186,10 @@ impl Host for Proxy {
 
 /// A unary call that is forwarded unchanged.
 macro_rules! forward {
-    ($repeat:ident, $service:literal, $method:literal) => {
-        ($service, $method, {
+    ($repeat:ident, $method:ident) => {
+        (rpc::$method.service, rpc::$method.name, {
             Kind::Unary(|proxy, caller, request| {
-                let path = concat!("/", $service, "/", $method);
+                let path = rpc::$method.path;
                 let reply = forward::unary(proxy, caller, path, request, RetryPolicy::$repeat);
                 Box::pin(async { reply.await.map(Into::into) })
             })
@@ -197,10 +198,10 @@ macro_rules! forward {
 }
 /// Like [`forward`], for a call that changes users or permissions.
 macro_rules! auth_change {
-    ($method:literal) => {
-        ("etcdserverpb.Auth", $method, {
+    ($method:ident) => {
+        (rpc::$method.service, rpc::$method.name, {
             Kind::Unary(|proxy, caller, request| {
-                let path = concat!("/etcdserverpb.Auth/", $method);
+                let path = rpc::$method.path;
                 let reply = forward::auth_change(proxy, caller, path, request);
                 Box::pin(async { reply.await.map(Into::into) })
             })
@@ -209,8 +210,8 @@ macro_rules! auth_change {
 }
 /// A call that the proxy handles itself.
 macro_rules! handle {
-    ($kind:ident, $service:literal, $method:literal, $handler:path) => {
-        ($service, $method, handle!($kind, $handler))
+    ($kind:ident, $method:ident, $handler:path) => {
+        (rpc::$method.service, rpc::$method.name, handle!($kind, $handler))
     };
     (Unary, $handler:path) => {
         Kind::Unary(|proxy, caller, request| {
@@ -226,10 +227,10 @@ macro_rules! handle {
 }
 /// A call with a stream of responses that is forwarded unchanged.
 macro_rules! forward_stream {
-    ($service:literal, $method:literal) => {
-        ($service, $method, {
+    ($method:ident) => {
+        (rpc::$method.service, rpc::$method.name, {
             Kind::ServerStream(|proxy, caller, requests, replies| {
-                let path = concat!("/", $service, "/", $method);
+                let path = rpc::$method.path;
                 Box::pin(forward::server_stream(proxy, caller, path, requests, replies))
             })
         })
@@ -238,54 +239,54 @@ macro_rules! forward_stream {
 
 fn rpc_table() -> Vec<(&'static str, &'static str, Kind<Proxy>)> {
     vec![
-        handle!(Unary, "etcdserverpb.KV", "Range", kv::range),
-        handle!(ServerStream, "etcdserverpb.KV", "RangeStream", kv::range_stream),
-        handle!(Unary, "etcdserverpb.KV", "Put", kv::put),
-        handle!(Unary, "etcdserverpb.KV", "DeleteRange", kv::delete_range),
-        handle!(Unary, "etcdserverpb.KV", "Txn", kv::txn),
-        handle!(Unary, "etcdserverpb.KV", "Compact", kv::compact),
-        handle!(Bidi, "etcdserverpb.Watch", "Watch", crate::watch::watch),
-        forward!(NonRepeatable, "etcdserverpb.Lease", "LeaseGrant"),
-        forward!(NonRepeatable, "etcdserverpb.Lease", "LeaseRevoke"),
-        handle!(Bidi, "etcdserverpb.Lease", "LeaseKeepAlive", lease::keep_alive),
-        handle!(Unary, "etcdserverpb.Lease", "LeaseTimeToLive", lease::time_to_live),
-        forward!(Repeatable, "etcdserverpb.Lease", "LeaseLeases"),
-        forward!(NonRepeatable, "etcdserverpb.Cluster", "MemberAdd"),
-        forward!(NonRepeatable, "etcdserverpb.Cluster", "MemberRemove"),
-        forward!(NonRepeatable, "etcdserverpb.Cluster", "MemberUpdate"),
-        handle!(Unary, "etcdserverpb.Cluster", "MemberList", cluster::member_list),
-        forward!(NonRepeatable, "etcdserverpb.Cluster", "MemberPromote"),
-        forward!(NonRepeatable, "etcdserverpb.Maintenance", "Alarm"),
-        forward!(Repeatable, "etcdserverpb.Maintenance", "Status"),
-        forward!(NonRepeatable, "etcdserverpb.Maintenance", "Defragment"),
-        forward!(Repeatable, "etcdserverpb.Maintenance", "Hash"),
-        forward!(Repeatable, "etcdserverpb.Maintenance", "HashKV"),
-        forward_stream!("etcdserverpb.Maintenance", "Snapshot"),
-        forward!(NonRepeatable, "etcdserverpb.Maintenance", "MoveLeader"),
-        forward!(NonRepeatable, "etcdserverpb.Maintenance", "Downgrade"),
-        auth_change!("AuthEnable"),
-        auth_change!("AuthDisable"),
-        forward!(Repeatable, "etcdserverpb.Auth", "AuthStatus"),
-        forward!(Repeatable, "etcdserverpb.Auth", "Authenticate"),
-        auth_change!("UserAdd"),
-        forward!(Repeatable, "etcdserverpb.Auth", "UserGet"),
-        forward!(Repeatable, "etcdserverpb.Auth", "UserList"),
-        auth_change!("UserDelete"),
-        auth_change!("UserChangePassword"),
-        auth_change!("UserGrantRole"),
-        auth_change!("UserRevokeRole"),
-        auth_change!("RoleAdd"),
-        forward!(Repeatable, "etcdserverpb.Auth", "RoleGet"),
-        forward!(Repeatable, "etcdserverpb.Auth", "RoleList"),
-        auth_change!("RoleDelete"),
-        auth_change!("RoleGrantPermission"),
-        auth_change!("RoleRevokePermission"),
-        forward!(NonRepeatable, "v3lockpb.Lock", "Lock"),
-        forward!(NonRepeatable, "v3lockpb.Lock", "Unlock"),
-        forward!(NonRepeatable, "v3electionpb.Election", "Campaign"),
-        forward!(NonRepeatable, "v3electionpb.Election", "Proclaim"),
-        forward!(Repeatable, "v3electionpb.Election", "Leader"),
-        forward_stream!("v3electionpb.Election", "Observe"),
-        forward!(NonRepeatable, "v3electionpb.Election", "Resign"),
+        handle!(Unary, RANGE, kv::range),
+        handle!(ServerStream, RANGE_STREAM, kv::range_stream),
+        handle!(Unary, PUT, kv::put),
+        handle!(Unary, DELETE_RANGE, kv::delete_range),
+        handle!(Unary, TXN, kv::txn),
+        handle!(Unary, COMPACT, kv::compact),
+        handle!(Bidi, WATCH, crate::watch::watch),
+        forward!(NonRepeatable, LEASE_GRANT),
+        forward!(NonRepeatable, LEASE_REVOKE),
+        handle!(Bidi, LEASE_KEEP_ALIVE, lease::keep_alive),
+        handle!(Unary, LEASE_TIME_TO_LIVE, lease::time_to_live),
+        forward!(Repeatable, LEASE_LEASES),
+        forward!(NonRepeatable, MEMBER_ADD),
+        forward!(NonRepeatable, MEMBER_REMOVE),
+        forward!(NonRepeatable, MEMBER_UPDATE),
+        handle!(Unary, MEMBER_LIST, cluster::member_list),
+        forward!(NonRepeatable, MEMBER_PROMOTE),
+        forward!(NonRepeatable, ALARM),
+        forward!(Repeatable, STATUS),
+        forward!(NonRepeatable, DEFRAGMENT),
+        forward!(Repeatable, HASH),
+        forward!(Repeatable, HASH_KV),
+        forward_stream!(SNAPSHOT),
+        forward!(NonRepeatable, MOVE_LEADER),
+        forward!(NonRepeatable, DOWNGRADE),
+        auth_change!(AUTH_ENABLE),
+        auth_change!(AUTH_DISABLE),
+        forward!(Repeatable, AUTH_STATUS),
+        forward!(Repeatable, AUTHENTICATE),
+        auth_change!(USER_ADD),
+        forward!(Repeatable, USER_GET),
+        forward!(Repeatable, USER_LIST),
+        auth_change!(USER_DELETE),
+        auth_change!(USER_CHANGE_PASSWORD),
+        auth_change!(USER_GRANT_ROLE),
+        auth_change!(USER_REVOKE_ROLE),
+        auth_change!(ROLE_ADD),
+        forward!(Repeatable, ROLE_GET),
+        forward!(Repeatable, ROLE_LIST),
+        auth_change!(ROLE_DELETE),
+        auth_change!(ROLE_GRANT_PERMISSION),
+        auth_change!(ROLE_REVOKE_PERMISSION),
+        forward!(NonRepeatable, LOCK),
+        forward!(NonRepeatable, UNLOCK),
+        forward!(NonRepeatable, CAMPAIGN),
+        forward!(NonRepeatable, PROCLAIM),
+        forward!(Repeatable, LEADER),
+        forward_stream!(OBSERVE),
+        forward!(NonRepeatable, RESIGN),
     ]
 }

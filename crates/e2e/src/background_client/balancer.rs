@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use proto::Rpc;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::grpc::{GrpcClient, Status, reply_within};
-use crate::rpc::Rpc;
 
 /// Time between two attempts of a call.
 pub(super) const BACKOFF: Duration = Duration::from_millis(25);

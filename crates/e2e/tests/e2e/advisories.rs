@@ -14,7 +14,8 @@ mod watch;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use e2e::{Client, Member, Proxy, Rpc, Server, TempDir};
+use e2e::{Client, Member, Proxy, Server, TempDir};
+use proto::Rpc;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::request_op::Request as Op;

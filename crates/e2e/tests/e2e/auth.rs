@@ -61,7 +61,7 @@ const DENIED: &str = "etcdserver: permission denied";
 const INVALID: &str = "etcdserver: invalid auth token";
 
 /// Makes a call with this token.
-fn call_as<R: e2e::Rpc>(client: &Client, token: &str, request: &R) -> Result<R::Reply, Status> {
+fn call_as<R: proto::Rpc>(client: &Client, token: &str, request: &R) -> Result<R::Reply, Status> {
     client.block_on(async |grpc| grpc.clone().with_token(token).call(request).await)
 }
 

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{GrpcClient, Member, Rpc, Server, TempDir};
+use e2e::{GrpcClient, Member, Server, TempDir};
+use proto::Rpc;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op,
 };

@@ -1,6 +1,6 @@
 //! The election service gives the same answers in pintle and in etcd.
 
-use e2e::{Call, Client, Member, Rpc as _, Server, TempDir, streams, wait_until};
+use e2e::{Call, Client, Member, Server, TempDir, wait_until};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest,
 };
@@ -8,6 +8,7 @@ use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ResignRequest,
 };
+use proto::{Rpc as _, rpc};
 
 use crate::comparison::{Session, compare_servers, with_timeout};
 use crate::lock::{grant, record_keys_when};
@@ -50,7 +51,7 @@ async fn record_elected(session: &mut Session, call: &mut Call) -> Option<Leader
 }
 
 async fn observe(session: &Session) -> Call {
-    let mut call = with_timeout("a stream", session.grpc.open(streams::OBSERVE)).await.unwrap();
+    let mut call = with_timeout("a stream", session.grpc.open(rpc::OBSERVE.path)).await.unwrap();
     call.send_last(&leader_request()).unwrap();
     call
 }

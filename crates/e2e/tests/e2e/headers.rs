@@ -7,10 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use e2e::{GrpcClient, Member, Server, TempDir, streams};
+use e2e::{GrpcClient, Member, Server, TempDir};
 use proto::etcdserverpb::{
     HashKvRequest, PutRequest, RangeRequest, RangeResponse, RangeStreamResponse,
 };
+use proto::rpc;
 use tokio::runtime::Runtime;
 
 const KEY: &[u8] = b"k";
@@ -74,7 +75,7 @@ async fn read(address: SocketAddr, reads: u64) {
             RangeRequest { key: KEY.into(), serializable, limit: 5, ..RangeRequest::default() };
         assert_revision_matches(grpc.call(&request).await.unwrap(), "Range");
         if number % 10 == 0 {
-            let mut call = grpc.open(streams::RANGE_STREAM).await.unwrap();
+            let mut call = grpc.open(rpc::RANGE_STREAM.path).await.unwrap();
             call.send_last(&request).unwrap();
             let reply = call.next::<RangeStreamResponse>().await.unwrap().unwrap();
             call.finish().await.unwrap();

@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use e2e::{Call, streams};
+use e2e::Call;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
     RequestOp, TxnRequest, request_op,
 };
 use proto::mvccpb::event::EventType;
+use proto::rpc;
 use tokio::task::JoinSet;
 
 use crate::comparison::{Session, compare_servers, sleep_ms, with_timeout};
@@ -57,7 +58,7 @@ struct KeepAlive(Call);
 
 impl KeepAlive {
     async fn open(session: &Session) -> Self {
-        Self(with_timeout("a stream", session.grpc.open(streams::LEASE_KEEP_ALIVE)).await.unwrap())
+        Self(with_timeout("a stream", session.grpc.open(rpc::LEASE_KEEP_ALIVE.path)).await.unwrap())
     }
 
     async fn renew(&mut self, id: i64) -> LeaseKeepAliveResponse {

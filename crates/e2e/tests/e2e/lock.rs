@@ -1,7 +1,8 @@
 //! The lock service gives the same answers in pintle and in etcd.
 
 use bytes::Bytes;
-use e2e::{Call, Rpc as _, all_keys};
+use e2e::{Call, all_keys};
+use proto::Rpc as _;
 use proto::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, RangeRequest,

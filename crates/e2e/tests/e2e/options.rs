@@ -4,9 +4,7 @@ use e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir, all_keys};
 use proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashRequest, PutRequest,
 };
-use proto::health::{
-    HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
-};
+use proto::health::{HealthCheckRequest, HealthListRequest};
 
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::timing::TIMEOUT;
@@ -65,13 +63,9 @@ fn the_health_service_reports_defragmentation_with_the_feature_gate() {
             .collect();
         assert_eq!(changes, [true, false, true], "{}", server.name);
         client.block_on(async |grpc: &GrpcClient| {
-            let check: HealthCheckResponse = grpc
-                .unary("/grpc.health.v1.Health/Check", &HealthCheckRequest::default())
-                .await
-                .unwrap();
+            let check = grpc.call(&HealthCheckRequest::default()).await.unwrap();
             assert_eq!(check.status, SERVING);
-            let list: HealthListResponse =
-                grpc.unary("/grpc.health.v1.Health/List", &HealthListRequest {}).await.unwrap();
+            let list = grpc.call(&HealthListRequest {}).await.unwrap();
             let statuses: Vec<_> =
                 list.statuses.iter().map(|(name, it)| (name.as_str(), it.status)).collect();
             assert_eq!(statuses, [("", SERVING)], "{}", server.name);

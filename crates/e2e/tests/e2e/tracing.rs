@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Client, GrpcClient, Member, Server, SpanCollector, TempDir, streams};
-use proto::Message;
+use e2e::{Client, GrpcClient, Member, Server, SpanCollector, TempDir};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
@@ -12,6 +11,7 @@ use proto::etcdserverpb::{
 };
 use proto::opentelemetry::any_value::Value;
 use proto::opentelemetry::{KeyValue, ResourceSpans, Span};
+use proto::{Message, rpc};
 
 use crate::timing::TIMEOUT;
 
@@ -53,30 +53,27 @@ async fn make_all_calls(grpc: &GrpcClient) {
     let put = |lease| PutRequest { key: "k".into(), lease, ..PutRequest::default() };
     let range = RangeRequest { key: "k".into(), limit: 7, ..RangeRequest::default() };
     let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: false };
-    assert!(traced.call("/etcdserverpb.KV/Put", &put(0)).await);
-    assert!(!traced.call("/etcdserverpb.KV/Put", &put(99)).await, "no such lease");
-    assert!(!traced.call("/etcdserverpb.KV/Put", &PutRequest::default()).await, "no key");
-    assert!(traced.call("/etcdserverpb.KV/Range", &range).await);
-    assert!(traced.call(streams::RANGE_STREAM, &range).await);
-    assert!(traced.call("/etcdserverpb.KV/DeleteRange", &delete).await);
-    assert!(traced.call("/etcdserverpb.KV/Txn", &TxnRequest::default()).await);
+    assert!(traced.call(rpc::PUT.path, &put(0)).await);
+    assert!(!traced.call(rpc::PUT.path, &put(99)).await, "no such lease");
+    assert!(!traced.call(rpc::PUT.path, &PutRequest::default()).await, "no key");
+    assert!(traced.call(rpc::RANGE.path, &range).await);
+    assert!(traced.call(rpc::RANGE_STREAM.path, &range).await);
+    assert!(traced.call(rpc::DELETE_RANGE.path, &delete).await);
+    assert!(traced.call(rpc::TXN.path, &TxnRequest::default()).await);
     let compaction = CompactionRequest { revision: 2, physical: true };
-    assert!(traced.call("/etcdserverpb.KV/Compact", &compaction).await);
+    assert!(traced.call(rpc::COMPACT.path, &compaction).await);
     let grant = LeaseGrantRequest { id: 5, ttl: 100 };
-    assert!(traced.call("/etcdserverpb.Lease/LeaseGrant", &grant).await);
-    let mut alive = traced.open(streams::LEASE_KEEP_ALIVE).await;
+    assert!(traced.call(rpc::LEASE_GRANT.path, &grant).await);
+    let mut alive = traced.open(rpc::LEASE_KEEP_ALIVE.path).await;
     alive.send_last(&LeaseKeepAliveRequest { id: 5 }).unwrap();
     alive.next::<LeaseKeepAliveResponse>().await.unwrap().unwrap();
     alive.finish().await.unwrap();
     let revoke = LeaseRevokeRequest { id: 5 };
-    assert!(traced.call("/etcdserverpb.Lease/LeaseRevoke", &revoke).await);
+    assert!(traced.call(rpc::LEASE_REVOKE.path, &revoke).await);
     watch(&mut traced).await;
     // One call with the sampled flag off, and one without a trace: both produce no span.
     let mut silent = grpc
-        .open_with(
-            "/etcdserverpb.KV/Put",
-            &[("traceparent", &traceparent(99).replace("-01", "-00"))],
-        )
+        .open_with(rpc::PUT.path, &[("traceparent", &traceparent(99).replace("-01", "-00"))])
         .await
         .unwrap();
     silent.send_last(&put(0)).unwrap();
@@ -85,7 +82,7 @@ async fn make_all_calls(grpc: &GrpcClient) {
 }
 
 async fn watch(traced: &mut Traced<'_>) {
-    let mut watch = traced.open(streams::WATCH).await;
+    let mut watch = traced.open(rpc::WATCH.path).await;
     let create = WatchCreateRequest { key: "w".into(), prev_kv: true, ..Default::default() };
     let union = RequestUnion::CreateRequest(create);
     watch.send(&WatchRequest { request_union: Some(union) }).unwrap();

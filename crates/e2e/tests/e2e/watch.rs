@@ -16,12 +16,13 @@ mod watch_ids;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use e2e::{Call, GrpcClient, Status, streams};
+use e2e::{Call, GrpcClient, Status};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use proto::mvccpb::Event;
+use proto::rpc;
 
 use crate::comparison::{Session, with_timeout};
 
@@ -37,7 +38,7 @@ pub(crate) struct WatchStream {
 
 impl WatchStream {
     pub(crate) async fn open(grpc: &GrpcClient) -> Self {
-        let call = with_timeout("a watch stream", grpc.open(streams::WATCH)).await.unwrap();
+        let call = with_timeout("a watch stream", grpc.open(rpc::WATCH.path)).await.unwrap();
         Self { call, buffered: VecDeque::new() }
     }
 

@@ -7,17 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Call, Channel, Error, Metadata};
 use http::HeaderValue;
-use proto::Message as _;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
+use proto::{Message as _, rpc};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use super::WATCH;
 use super::response_queue::ResponseQueue;
 use crate::metrics;
 use crate::namespace::Namespace;
@@ -419,7 +418,7 @@ impl BroadcastTask {
         create: &mut WatchCreateRequest,
         metadata: &Metadata,
     ) -> Result<BroadcastState, Error> {
-        let mut call = self.broadcasts.channel.stream(WATCH, metadata).await?;
+        let mut call = self.broadcasts.channel.stream(rpc::WATCH.path, metadata).await?;
         send(&mut call, RequestUnion::CreateRequest(create.clone()))?;
         // A progress request that the previous member did not answer must be sent again.
         let mut progress_requested = self.broadcasts.is_progress_requested(&self.keys, self.id);

@@ -17,6 +17,3 @@ mod stream;
 
 pub(crate) use broadcast::Broadcasts;
 pub(crate) use stream::watch;
-
-/// The gRPC path of `Watch`.
-pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";

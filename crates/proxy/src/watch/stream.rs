@@ -6,16 +6,15 @@ use std::sync::Arc;
 use api::{Caller, Code, Replies, Requests, Status};
 use bytes::Bytes;
 use client::{Metadata, RetryPolicy};
-use proto::Message as _;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use proto::{Message as _, rpc};
 
 use super::broadcast::{WatchedRange, Watcher};
 use super::response_queue::ResponseQueue;
-use crate::kv::RANGE;
 use crate::proxy::Proxy;
 use crate::status::{self, decode_reply, metadata};
 
@@ -219,8 +218,12 @@ impl WatchStream {
             ..RangeRequest::default()
         };
         let request = request.encode_to_vec();
-        let call =
-            self.proxy.channel.unary(RANGE, &self.metadata, &request, RetryPolicy::Repeatable);
+        let call = self.proxy.channel.unary(
+            rpc::RANGE.path,
+            &self.metadata,
+            &request,
+            RetryPolicy::Repeatable,
+        );
         let reply: RangeResponse = decode_reply(call.await.map_err(status::from_client_error)?)?;
         self.header = reply.header;
         Ok(reply.header.map_or(0, |header| header.revision))

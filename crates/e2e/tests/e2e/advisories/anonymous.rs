@@ -1,8 +1,6 @@
 //! CVE-2026-33413 (GHSA-q8m4-xhhv-38mg): members, alarms, leases and compaction were open to
 //! callers without a user, or without the permission.
 
-use e2e::{Rpc, streams};
-use proto::Message as _;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
@@ -15,6 +13,7 @@ use proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
 use proto::v3lockpb::{LockRequest, UnlockRequest};
+use proto::{Message as _, Rpc, rpc};
 
 use super::{
     ANONYMOUS, AuthMember, DENIED, ENTRY_POINTS, EntryPoint, INVALID_TOKEN, NO_USER, get, put,
@@ -70,7 +69,7 @@ fn calls_about_key_z() -> Vec<Call> {
         call(&LeaseRevokeRequest { id: 2 }),
         call(&LeaseTimeToLiveRequest { id: 2, keys: true }),
         call(&LeaseLeasesRequest {}),
-        (streams::LEASE_KEEP_ALIVE, LeaseKeepAliveRequest { id: 2 }.encode_to_vec()),
+        (rpc::LEASE_KEEP_ALIVE.path, LeaseKeepAliveRequest { id: 2 }.encode_to_vec()),
         call(&LockRequest { name: "z".into(), lease: 0 }),
         call(&LockRequest { name: "a".into(), lease: 2 }),
         call(&UnlockRequest { key: "z".into() }),

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use e2e::{Client, streams};
-use proto::Message as _;
+use e2e::Client;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -16,6 +15,7 @@ use proto::etcdserverpb::{
 };
 use proto::json;
 use proto::v3electionpb::{LeaderRequest, LeaderResponse};
+use proto::{Message as _, rpc};
 
 use super::{ANONYMOUS, AuthMember, DENIED, ENTRY_POINTS, EntryPoint, INVALID_TOKEN, NO_USER, put};
 use crate::gateway::generator;
@@ -83,7 +83,7 @@ fn watch<'a>(
     create: WatchCreateRequest,
 ) -> ResponseStream<'a> {
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    ResponseStream::open(server, entry_point, user, streams::WATCH, &request.encode_to_vec())
+    ResponseStream::open(server, entry_point, user, rpc::WATCH.path, &request.encode_to_vec())
 }
 
 fn observe<'a>(
@@ -93,7 +93,7 @@ fn observe<'a>(
     name: &'static str,
 ) -> ResponseStream<'a> {
     let request = LeaderRequest { name: name.into() };
-    ResponseStream::open(server, entry_point, user, streams::OBSERVE, &request.encode_to_vec())
+    ResponseStream::open(server, entry_point, user, rpc::OBSERVE.path, &request.encode_to_vec())
 }
 
 /// GHSA-xg4h-6gfc-h4m8

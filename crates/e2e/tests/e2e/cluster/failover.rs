@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server, Status, streams};
+use e2e::{Cluster, GrpcClient, Server, Status};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::rpc;
 
 use super::MAX_GAP;
 
@@ -71,7 +72,7 @@ fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
     let address = cluster.member(at).address();
     cluster.runtime().block_on(async {
         let grpc = GrpcClient::connect(address).await.unwrap();
-        let mut call = grpc.open_with(streams::WATCH, &[("hasleader", "true")]).await?;
+        let mut call = grpc.open_with(rpc::WATCH.path, &[("hasleader", "true")]).await?;
         let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
         let request = Some(RequestUnion::CreateRequest(create));
         call.send(&WatchRequest { request_union: request })?;

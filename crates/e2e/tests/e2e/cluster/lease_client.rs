@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use e2e::{GrpcClient, Rpc, Status, now, reply_within};
+use e2e::{GrpcClient, Status, now, reply_within};
 use env::Random;
+use proto::Rpc;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use sim::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request};
 

@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Cluster, GrpcClient, Rpc, Status};
+use e2e::{Cluster, GrpcClient, Status};
 use env::Random;
+use proto::Rpc;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, compare,
     request_op,

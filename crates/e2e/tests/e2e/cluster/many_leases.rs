@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use e2e::{Call, Cluster, GrpcClient, Server, Status, reply_within, streams};
+use e2e::{Call, Cluster, GrpcClient, Server, Status, reply_within};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
 };
+use proto::rpc;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The indexes of the members. The client uses the first one.
@@ -86,7 +87,7 @@ impl Leases {
     fn send_renewals(&self, cluster: &Cluster) -> Call {
         cluster.runtime().block_on(async {
             let grpc = GrpcClient::connect(cluster.member(NEAR).address()).await.unwrap();
-            let mut call = grpc.open(streams::LEASE_KEEP_ALIVE).await.unwrap();
+            let mut call = grpc.open(rpc::LEASE_KEEP_ALIVE.path).await.unwrap();
             self.ids.clone().for_each(|id| call.send(&LeaseKeepAliveRequest { id }).unwrap());
             call
         })

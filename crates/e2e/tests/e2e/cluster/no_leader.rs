@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Cluster, GrpcClient, Rpc, Server, Status, streams};
-use proto::Message;
+use e2e::{Cluster, GrpcClient, Server, Status};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{
@@ -22,6 +21,7 @@ use proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
 use proto::v3lockpb::{LockRequest, UnlockRequest};
+use proto::{Message, Rpc, rpc};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -172,11 +172,11 @@ async fn call(
     let mut call = grpc.open_with(path, timeout.as_slice()).await?;
     call.send_frame(0, message)?;
     // Closing the stream would cancel a renewal before its reply.
-    if path != streams::LEASE_KEEP_ALIVE {
+    if path != rpc::LEASE_KEEP_ALIVE.path {
         call.close()?;
     }
     while call.next_bytes().await?.is_some() {
-        if path == streams::LEASE_KEEP_ALIVE {
+        if path == rpc::LEASE_KEEP_ALIVE.path {
             return Ok(());
         }
     }
@@ -242,13 +242,13 @@ fn kv_calls() -> Vec<TestCall> {
         test_call("", &TxnRequest::default()),
         test_call("", &CompactionRequest { revision: 1, physical: false }),
         test_call("in the future", &CompactionRequest { revision: 1000, physical: true }),
-        stream(streams::RANGE_STREAM, &range),
+        stream(rpc::RANGE_STREAM.path, &range),
         test_call("", &LeaseGrantRequest { ttl: 60, id: 0 }),
         test_call("", &LeaseRevokeRequest { id: LEASE }),
         test_call("", &LeaseTimeToLiveRequest { id: LEASE, keys: true }),
         test_call("of none", &LeaseTimeToLiveRequest { id: 1, keys: false }),
         test_call("", &LeaseLeasesRequest {}),
-        stream(streams::LEASE_KEEP_ALIVE, &renewal),
+        stream(rpc::LEASE_KEEP_ALIVE.path, &renewal),
     ]
 }
 
@@ -296,7 +296,7 @@ fn maintenance_calls([own, other]: [u64; 2]) -> Vec<TestCall> {
         test_call("enable", &downgrade(DowngradeAction::Enable, "3.6.0")),
         test_call("enable nonsense", &downgrade(DowngradeAction::Enable, "x")),
         test_call("cancel", &downgrade(DowngradeAction::Cancel, "")),
-        stream(streams::SNAPSHOT, &SnapshotRequest {}),
+        stream(rpc::SNAPSHOT.path, &SnapshotRequest {}),
     ]
 }
 
@@ -331,6 +331,6 @@ fn lock_calls() -> Vec<TestCall> {
         test_call("", &ProclaimRequest { leader: leader(), value: "v".into() }),
         test_call("", &ResignRequest { leader: leader() }),
         test_call("", &LeaderRequest { name: name.clone() }),
-        stream(streams::OBSERVE, &LeaderRequest { name }),
+        stream(rpc::OBSERVE.path, &LeaderRequest { name }),
     ]
 }

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Call, GrpcClient, Status, streams};
+use e2e::{Call, GrpcClient, Status};
 use env::Random;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use proto::mvccpb::event::EventType;
+use proto::rpc;
 use sim::{SeenEvent, WatchRecord, Watcher};
 
 use super::load::{SharedState, now_nanos};
@@ -69,7 +70,7 @@ impl WatchClient {
     async fn watch_member(&mut self, address: SocketAddr) -> Result<(), Status> {
         let connecting = tokio::time::timeout(TIMEOUT, GrpcClient::connect(address)).await;
         let Some(grpc) = connecting.ok().and_then(Result::ok) else { return Ok(()) };
-        let mut call = grpc.open(streams::WATCH).await?;
+        let mut call = grpc.open(rpc::WATCH.path).await?;
         let all_keys = Bytes::from_static(&[0]);
         let start_revision = self.next;
         let create = WatchCreateRequest {

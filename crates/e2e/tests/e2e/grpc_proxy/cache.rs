@@ -1,6 +1,7 @@
 //! The proxy caches serializable reads, separately for each user.
 
-use e2e::{Client, Member, Proxy, Rpc, Server, TempDir};
+use e2e::{Client, Member, Proxy, Server, TempDir};
+use proto::Rpc;
 use proto::authpb::{Permission, UserAddOptions, permission};
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,

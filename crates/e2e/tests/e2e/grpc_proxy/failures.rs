@@ -3,10 +3,11 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 
-use e2e::{Client, Cluster, GrpcClient, Proxy, Server, streams};
+use e2e::{Client, Cluster, GrpcClient, Proxy, Server};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchCreateRequest,
 };
+use proto::rpc;
 
 use super::{get, put, start_with_proxy};
 use crate::timing::{STABLE_LEADER, TIMEOUT};
@@ -38,7 +39,7 @@ fn watches_and_lease_renewals_survive_the_loss_of_any_member() {
         let mut stream = WatchStream::open(grpc).await;
         let all = WatchCreateRequest { start_revision: 1, ..on_range("k", "l") };
         let watch_id = stream.create(all).await.watch_id;
-        (stream, watch_id, grpc.open(streams::LEASE_KEEP_ALIVE).await.unwrap())
+        (stream, watch_id, grpc.open(rpc::LEASE_KEEP_ALIVE.path).await.unwrap())
     });
     let mut number = 0;
     for killed in [0, 1, 2] {

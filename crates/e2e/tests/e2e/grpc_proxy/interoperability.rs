@@ -1,11 +1,12 @@
 //! Proxies of pintle in front of etcd, of etcd in front of pintle, and several at the same time.
 
-use e2e::{Client, Member, Proxy, Server, TempDir, streams};
+use e2e::{Client, Member, Proxy, Server, TempDir};
 use proto::etcdserverpb::{
     HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseTimeToLiveRequest, MemberListRequest, PutRequest, SnapshotRequest, SnapshotResponse,
     StatusRequest, TxnRequest, WatchCreateRequest,
 };
+use proto::rpc;
 
 use super::{get, put, put_with, read_serializable};
 use crate::comparison::put_op;
@@ -26,7 +27,7 @@ fn exercise_api(client: &Client, lease: i64) {
         client.call(&HashKvRequest::default()).unwrap().header.unwrap().member_id
     });
     client.block_on(async |grpc| {
-        let mut renewals = grpc.open(streams::LEASE_KEEP_ALIVE).await.unwrap();
+        let mut renewals = grpc.open(rpc::LEASE_KEEP_ALIVE.path).await.unwrap();
         // Only one renewal: etcd's proxy answers a second one after a third of the TTL.
         renewals.send(&LeaseKeepAliveRequest { id: lease }).unwrap();
         let reply: LeaseKeepAliveResponse = renewals.next().await.unwrap().unwrap();
@@ -37,7 +38,7 @@ fn exercise_api(client: &Client, lease: i64) {
         let last = put_with(grpc, "w", "v").await;
         let events = stream.events_until(watch_id, last).await;
         assert_eq!(events.last().map(revision), Some(last));
-        let mut snapshot = grpc.open(streams::SNAPSHOT).await.unwrap();
+        let mut snapshot = grpc.open(rpc::SNAPSHOT.path).await.unwrap();
         snapshot.send_last(&SnapshotRequest {}).unwrap();
         let mut bytes = 0;
         while let Some(part) = snapshot.next::<SnapshotResponse>().await.unwrap() {
