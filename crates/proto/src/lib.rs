@@ -44,6 +44,7 @@ mod generated_json;
 #[path = "generated/grpc.health.v1.rs"]
 pub mod health;
 pub mod json;
+mod key_range;
 #[path = "generated/leasepb.rs"]
 pub mod leasepb;
 #[path = "generated/membershippb.rs"]
@@ -65,5 +66,6 @@ pub mod v3lockpb;
 #[path = "generated/walpb.rs"]
 pub mod walpb;
 
+pub use key_range::prefix_end;
 pub use prost::{DecodeError, Message};
 pub use rpc::Rpc;

@@ -21,14 +21,13 @@ use proto::etcdserverpb::{
     RequestOp, TxnResponse, WatchCreateRequest, WatchRequest,
 };
 use proto::mvccpb::KeyValue;
-use proto::rpc;
+use proto::{prefix_end, rpc};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::lease::keep_alive;
 use super::signals::Signals;
-use crate::key_range::prefix_end;
 use crate::{Client, Context, Error};
 
 /// The delay before a broken watch starts again.
