@@ -17,7 +17,7 @@
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `cluster_client`, `connection_problems`, `streams`, `key_range`, `go_number`, `input`, `quoted`,
+//! `cluster_client`, `connection_problems`, `streams`, `go_number`, `input`, `quoted`,
 //! `event_process`.
 
 mod cluster_client;
@@ -32,7 +32,6 @@ mod event_process;
 mod global_flags;
 mod go_number;
 mod input;
-mod key_range;
 mod position_key;
 mod program;
 mod quoted;

@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 
+/// A range end without an upper bound, and the lowest key.
+pub const NO_END: Bytes = Bytes::from_static(&[0]);
+
 /// Returns the `range_end` for all keys with a prefix. A single zero byte means no upper bound.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
@@ -11,7 +14,30 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
             return end.into();
         }
     }
-    Bytes::from_static(&[0])
+    NO_END
+}
+
+/// Returns key and range end for the keys with a prefix. An empty prefix means all keys.
+pub fn with_prefix(key: Bytes) -> (Bytes, Bytes) {
+    match key.is_empty() {
+        true => (NO_END, NO_END),
+        false => {
+            let end = prefix_end(&key);
+            (key, end)
+        }
+    }
+}
+
+/// Returns key and range end for a key and all later ones. An empty key means all keys.
+pub fn from_key(key: Bytes) -> (Bytes, Bytes) {
+    (if key.is_empty() { NO_END } else { key }, NO_END)
+}
+
+/// Returns the first possible key after this one.
+pub fn key_after(key: &[u8]) -> Bytes {
+    let mut next = key.to_vec();
+    next.push(0);
+    next.into()
 }
 
 #[cfg(test)]
@@ -26,5 +52,13 @@ mod tests {
         assert_eq!(prefix_end(b"a\xff\xff"), "b");
         assert_eq!(prefix_end(b"\xff\xff"), "\0");
         assert_eq!(prefix_end(b""), "\0");
+    }
+
+    #[test]
+    fn an_empty_key_selects_all_keys() {
+        assert_eq!(with_prefix(Bytes::new()), (NO_END, NO_END));
+        assert_eq!(with_prefix("a".into()), ("a".into(), "b".into()));
+        assert_eq!(from_key("a".into()), ("a".into(), NO_END));
+        assert_eq!(from_key(Bytes::new()), (NO_END, NO_END));
     }
 }

@@ -44,7 +44,7 @@ mod generated_json;
 #[path = "generated/grpc.health.v1.rs"]
 pub mod health;
 pub mod json;
-mod key_range;
+pub mod key_range;
 #[path = "generated/leasepb.rs"]
 pub mod leasepb;
 #[path = "generated/membershippb.rs"]

@@ -5,10 +5,11 @@ use cli::program::Arguments;
 use cli::{FlagKind, flag};
 use print::text::quote;
 use proto::etcdserverpb::DeleteRangeRequest;
+use proto::key_range;
 use tokio::time::sleep;
 
 use super::{Command, KEY_VALUE};
-use crate::{Context, Error, key_range};
+use crate::{Context, Error};
 
 /// The time to interrupt a deletion between two keys without `--range`.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -5,11 +5,11 @@ use print::Format;
 use print::kv::Values;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::rpc;
+use proto::{key_range, rpc};
 use tokio::time::timeout_at;
 
 use super::{Command, KEY_VALUE};
-use crate::{Client, Context, Error, key_range};
+use crate::{Client, Context, Error};
 
 /// `get`.
 pub(super) const COMMAND: Command = Command {

@@ -10,11 +10,11 @@ use proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
+use proto::key_range::NO_END;
 use proto::prefix_end;
 
 use super::words::exactly;
 use super::{AUTHENTICATION, Command};
-use crate::key_range::NO_END;
 use crate::{Context, Error};
 
 /// `role`.

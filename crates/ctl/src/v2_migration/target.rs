@@ -18,11 +18,11 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use proto::key_range::key_after;
 use proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
-use crate::key_range::key_after;
 use crate::position_key::{Commit, PositionKey, delete, has_revision, put};
 
 /// The version of the position. Version 0 lacks `version`, `diverged` and `processes`.

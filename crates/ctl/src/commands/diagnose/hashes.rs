@@ -6,10 +6,11 @@
 use client::Error as CallError;
 use print::finding::Finding;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use proto::key_range;
 
 use super::probe::{NOT_ALLOWED, ask_each, reason};
 use super::{Cluster, EndpointState, remedies};
-use crate::{Client, Context, key_range};
+use crate::{Client, Context};
 
 /// A compaction can spoil an attempt.
 const ATTEMPTS: usize = 5;

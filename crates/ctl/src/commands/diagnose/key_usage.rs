@@ -8,8 +8,9 @@ use bytes::Bytes;
 use client::Error as CallError;
 use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use proto::key_range;
 
-use crate::{Client, key_range};
+use crate::Client;
 
 /// The number of prefixes that are examined.
 const MAX_PREFIXES: usize = 200;

@@ -10,13 +10,13 @@ use proto::etcdserverpb::{
     StatusRequest, StatusResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
+use proto::key_range::with_prefix;
 use proto::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
 use super::position::LogPosition;
 use crate::commands::watch::watcher::Watcher;
-use crate::key_range::with_prefix;
 use crate::source_processes::SourceProcesses;
 use crate::{Client, Context, Error, Stream};
 

@@ -5,6 +5,7 @@ use client::{Client, Error as CallError, Options};
 use proto::Message as _;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use proto::key_range::{NO_END, from_key, key_after};
 use proto::mvccpb::KeyValue;
 use proto::prefix_end;
 
@@ -12,7 +13,6 @@ use super::failure::Failure;
 use super::position::Position;
 use super::revisions::{GapWatch, Revisions};
 use super::session::wait_for_end;
-use crate::key_range::{NO_END, from_key, key_after};
 use crate::position_key::{Commit, PositionKey, has_revision};
 
 /// The start of the names of all position keys. They are not copied.

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use cli::program::Arguments;
 use print::text::quote;
 use proto::etcdserverpb::WatchCreateRequest;
+use proto::key_range;
 
-use crate::{Context, Error, key_range};
+use crate::{Context, Error};
 
 /// The key and range end from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`; empty if unset.
 #[derive(Debug, Default)]

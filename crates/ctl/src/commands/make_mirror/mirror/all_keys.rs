@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proto::etcdserverpb::{RequestOp, ResponseHeader};
+use proto::key_range::key_after;
 
 use super::super::comparison::{Comparison, Pair};
 use super::super::failure::Failure;
 use super::super::target::{PageLimit, is_position, split};
 use super::Mirror;
-use crate::key_range::key_after;
 use crate::position_key::{delete, put};
 
 /// Upper limit of the operations in a transaction, if it has several. etcd's limit is 1.5 MiB.
