@@ -8,7 +8,10 @@
 //!
 //! [`Client`] makes one call at a time and has methods for typed requests. [`Channel`] makes any
 //! number of concurrent calls with encoded messages, over one connection per endpoint; proxies use
-//! it. [`V2Client`] makes requests to the v2 API.
+//! it. [`ClusterClient`] adds typed requests, authentication and deadlines to a channel, and
+//! [`Watcher`] a watch that outlasts its connection. [`V2Client`] makes requests to the v2 API.
+//!
+//! The type of a request determines its method and the type of its reply ([`proto::Rpc`]).
 //!
 //! Invariants:
 //!
@@ -21,12 +24,13 @@
 //!
 //! This crate does not depend on the files of a member or on who is the leader.
 //!
-//! Files in reading order: `client`, `watch`, `channel`, `endpoint`, `connection`, `call`, `error`;
-//! `v2`.
+//! Files in reading order: `client`, `watch`, `channel`, `cluster_client`, `watcher`, `endpoint`,
+//! `connection`, `call`, `error`; `v2`.
 
 mod call;
 mod channel;
 mod client;
+mod cluster_client;
 mod connection;
 mod endpoint;
 mod error;
@@ -34,12 +38,15 @@ mod error;
 mod tests;
 mod v2;
 mod watch;
+mod watcher;
 
 pub use call::Call;
 pub use channel::{Channel, ChannelOptions, RetryPolicy};
 pub use client::{Client, Options, Tls, User};
+pub use cluster_client::{ClusterClient, Stream};
 pub use connection::{Metadata, connect};
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;
 pub use v2::{V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
 pub use watch::Watch;
+pub use watcher::{Watcher, cancel_reason};

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use cli::Flags;
 use cli::program::Arguments;
-use client::{Tls, User};
+use client::{ClusterClient, Tls, User};
 use print::{Printable, Style};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio::time::Instant;
 
 use crate::settings::Settings;
 use crate::streams::HiddenInput;
-use crate::{Client, Error, Streams, context_check, contexts, environment};
+use crate::{Error, Streams, context_check, contexts, environment};
 
 /// The exit code after SIGINT.
 const INTERRUPTED: u8 = 130;
@@ -71,31 +71,31 @@ impl Context {
     }
 
     /// Returns a client for all endpoints. Its calls fail `--command-timeout` from now.
-    pub(crate) async fn client(&mut self) -> Result<Client, Error> {
+    pub(crate) async fn client(&mut self) -> Result<ClusterClient, Error> {
         let client = self.client_without_timeout().await?;
         Ok(client.with_deadline(self.deadline()))
     }
 
     /// Returns a client for all endpoints. Each call fails after [`Context::given_timeout`], so
     /// the time for reading input does not count.
-    pub(crate) async fn client_with_given_timeout(&mut self) -> Result<Client, Error> {
+    pub(crate) async fn client_with_given_timeout(&mut self) -> Result<ClusterClient, Error> {
         let client = self.client_without_timeout().await?;
         Ok(client.with_call_timeout(self.given_timeout()))
     }
 
     /// Returns a client for all endpoints, whose calls take any time.
-    pub(crate) async fn client_without_timeout(&mut self) -> Result<Client, Error> {
+    pub(crate) async fn client_without_timeout(&mut self) -> Result<ClusterClient, Error> {
         let settings = self.settings().await?;
         let client = settings.client(&settings.endpoints)?;
-        client.log_in(settings.dial_timeout()).await?;
+        client.log_in(settings.dial_timeout()).await.map_err(Error::login_failed)?;
         Ok(client)
     }
 
     /// Returns a client for one endpoint. Its calls fail `--command-timeout` from now.
-    pub(crate) async fn client_for(&mut self, endpoint: &str) -> Result<Client, Error> {
+    pub(crate) async fn client_for(&mut self, endpoint: &str) -> Result<ClusterClient, Error> {
         let settings = self.settings().await?;
         let client = settings.client(&[endpoint.to_owned()])?;
-        client.log_in(settings.dial_timeout()).await?;
+        client.log_in(settings.dial_timeout()).await.map_err(Error::login_failed)?;
         Ok(client.with_deadline(self.deadline()))
     }
 
@@ -104,7 +104,7 @@ impl Context {
     pub(crate) async fn new_client_for(
         &mut self,
         endpoint: &str,
-    ) -> Result<(Client, Duration), Error> {
+    ) -> Result<(ClusterClient, Duration), Error> {
         let settings = self.settings().await?;
         Ok((settings.client(&[endpoint.to_owned()])?, settings.dial_timeout()))
     }

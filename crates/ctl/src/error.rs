@@ -34,6 +34,11 @@ impl Error {
         Error::with_code(2, text)
     }
 
+    /// The authentication failed: 2 for all commands, as with etcdctl.
+    pub(crate) fn login_failed(error: client::Error) -> Error {
+        Error::bad_connection(Error::from(error).text)
+    }
+
     /// Invalid input for a transaction or an interactive watch: 3.
     pub(crate) fn invalid_input(text: impl Into<String>) -> Error {
         Error::with_code(3, text)

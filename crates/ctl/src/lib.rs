@@ -3,7 +3,7 @@
 //! ```text
 //!  arguments --cli::Program::parse--> command and its Arguments
 //!                                          |
-//!                          run(&mut Context) --Client--> cluster
+//!                          run(&mut Context) --ClusterClient--> cluster
 //!                                          |
 //!                          print::Printable --Style--> standard output
 //! ```
@@ -17,10 +17,9 @@
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `cluster_client`, `connection_problems`, `streams`, `go_number`, `input`, `quoted`,
+//! `connection_problems`, `streams`, `go_number`, `input`, `quoted`,
 //! `event_process`.
 
-mod cluster_client;
 mod commands;
 mod connection_problems;
 mod context;
@@ -48,6 +47,5 @@ pub use program::{run, run_with};
 pub use streams::Streams;
 pub use v2_migration::start as start_v2_migration;
 
-use cluster_client::{Client, Stream};
 use context::Context;
 use error::Error;

@@ -1,11 +1,11 @@
 use std::time::Duration;
 
 use cli::Flags;
-use client::{Channel, ChannelOptions, Tls, User, split_endpoints};
+use client::{Channel, ChannelOptions, ClusterClient, Tls, User, split_endpoints};
 use net::{ClientTls, TlsInfo};
 use print::{Decode, Format, Style};
 
-use crate::{Client, Context, Error, srv_endpoints};
+use crate::{Context, Error, srv_endpoints};
 
 /// The size limits of messages without `--max-request-bytes` and `--max-recv-bytes`.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
@@ -71,11 +71,12 @@ impl Settings {
     }
 
     /// Creates a client for some endpoints.
-    pub(crate) fn client(&self, endpoints: &[String]) -> Result<Client, Error> {
+    pub(crate) fn client(&self, endpoints: &[String]) -> Result<ClusterClient, Error> {
         let options = ChannelOptions { endpoints: endpoints.to_vec(), ..self.options.clone() };
         let channel =
             Channel::new(options).map_err(|error| Error::bad_connection(error.to_string()))?;
-        Client::new(channel, self.user.clone(), self.token.as_deref())
+        ClusterClient::new(channel, self.user.clone(), self.token.as_deref())
+            .map_err(|_| Error::failed("invalid token"))
     }
 
     /// Returns the user to authenticate as.

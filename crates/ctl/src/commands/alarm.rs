@@ -1,11 +1,12 @@
 //! `alarm`: lists and disarms alarms.
 
+use client::ClusterClient;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse};
 
 use super::words::exactly;
 use super::{Command, MAINTENANCE};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// `alarm`.
 pub(super) const COMMAND: Command = Command {
@@ -54,7 +55,7 @@ async fn list(context: &mut Context) -> Result<(), Error> {
 }
 
 /// Asks for the alarms of all members.
-pub(super) async fn active_alarms(client: &Client) -> Result<AlarmResponse, client::Error> {
+pub(super) async fn active_alarms(client: &ClusterClient) -> Result<AlarmResponse, client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
     client.read(&request).await
 }

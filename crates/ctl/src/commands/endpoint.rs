@@ -1,7 +1,7 @@
 //! `endpoint`: health, status and hashes of each endpoint.
 
 use cli::{Flag, FlagKind, GoDuration, flag};
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::Format;
 use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
 use proto::etcdserverpb::{
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::alarm::active_alarms;
 use super::{Command, MAINTENANCE};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The gRPC status code of a member that has a leader, but does not allow the read.
 const PERMISSION_DENIED: u32 = 7;
@@ -69,7 +69,8 @@ async fn health(context: &mut Context) -> Result<(), Error> {
         let (client, login_timeout) = context.new_client_for(&endpoint).await?;
         let command_timeout = context.flags().duration("command-timeout").to_std();
         checks.spawn(async move {
-            if let Err(Error { text: error, .. }) = client.log_in(login_timeout).await {
+            if let Err(error) = client.log_in(login_timeout).await {
+                let error = Error::from(error).text;
                 return EndpointHealth { endpoint, health: false, took: String::new(), error };
             }
             let deadline = Instant::now() + command_timeout;
@@ -93,7 +94,7 @@ async fn health(context: &mut Context) -> Result<(), Error> {
 }
 
 /// Reads a key, which needs a leader, and asks for alarms.
-async fn check_health(client: Client, endpoint: String) -> EndpointHealth {
+async fn check_health(client: ClusterClient, endpoint: String) -> EndpointHealth {
     let start = Instant::now();
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
     let reply = client.read(&request).await;
@@ -106,7 +107,7 @@ async fn check_health(client: Client, endpoint: String) -> EndpointHealth {
 }
 
 /// Returns the names of the active alarms; an empty text if there are none.
-async fn alarm_text(client: &Client) -> String {
+async fn alarm_text(client: &ClusterClient) -> String {
     let alarms = match active_alarms(client).await {
         Ok(reply) if reply.alarms.is_empty() => return String::new(),
         Ok(reply) => reply.alarms,

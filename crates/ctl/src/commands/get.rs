@@ -1,6 +1,7 @@
 use bytes::Bytes;
 use cli::program::Arguments;
 use cli::{FlagKind, Flags, did_you_mean, flag};
+use client::ClusterClient;
 use print::Format;
 use print::kv::Values;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -9,7 +10,7 @@ use proto::{key_range, rpc};
 use tokio::time::timeout_at;
 
 use super::{Command, KEY_VALUE};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// `get`.
 pub(super) const COMMAND: Command = Command {
@@ -82,7 +83,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 
 /// Reads all parts of a streamed reply.
 async fn read_stream(
-    client: &Client,
+    client: &ClusterClient,
     request: &RangeRequest,
 ) -> Result<RangeResponse, client::Error> {
     let mut stream = client.stream(rpc::RANGE_STREAM).await?;

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::text::quote;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::lease::keep_alive;
 use super::signals::Signals;
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The delay before a broken watch starts again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -52,7 +52,7 @@ pub(super) enum Loss {
 #[derive(Debug)]
 pub(super) struct Session {
     /// A client whose calls take any time.
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     /// The start of the keys of all that take part: the name and a slash.
     pub(super) prefix: Bytes,
     /// The key of this session: the prefix and the lease.
@@ -216,7 +216,7 @@ impl Drop for Session {
 
 /// Renews a lease until the cluster says that it has ended. Silence is no reason to stop: a lease
 /// can outlast an outage, and then still keeps others out while a command runs.
-async fn renew(client: Client, lease: i64, ttl: Duration, expiry: watch::Sender<Instant>) {
+async fn renew(client: ClusterClient, lease: i64, ttl: Duration, expiry: watch::Sender<Instant>) {
     let mut stream = None;
     loop {
         // The cluster counts from a moment between request and reply.
@@ -264,7 +264,7 @@ pub(super) fn key_value(reply: &TxnResponse, request: usize) -> Option<&KeyValue
 
 /// Waits until a key or range may have changed after a revision. The caller then reads it again.
 pub(super) async fn wait_for_change(
-    client: &Client,
+    client: &ClusterClient,
     key: Bytes,
     range_end: Bytes,
     revision: i64,
@@ -282,7 +282,7 @@ pub(super) async fn wait_for_change(
 }
 
 /// Waits for the first event of a watch, or until its history is compacted.
-async fn watch_once(client: &Client, request: WatchCreateRequest) -> Result<(), CallError> {
+async fn watch_once(client: &ClusterClient, request: WatchCreateRequest) -> Result<(), CallError> {
     let mut stream = client.stream(rpc::WATCH).await?;
     let request_union = Some(RequestUnion::CreateRequest(request));
     stream.send(&WatchRequest { request_union })?;

@@ -8,11 +8,12 @@ mod test_keys;
 use std::time::Duration;
 
 use cli::{Flag, FlagKind, Flags, flag};
+use client::ClusterClient;
 use proto::etcdserverpb::{CompactionRequest, DefragmentRequest};
 use tokio::time::Instant;
 
 use super::{Command, UTILITY};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The time limit for each request that cleans up after a load.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -67,7 +68,11 @@ impl Size {
 }
 
 /// Compacts up to `revision` and defragments all endpoints, if the flags ask for it.
-async fn free_space(context: &mut Context, client: &Client, revision: i64) -> Result<(), Error> {
+async fn free_space(
+    context: &mut Context,
+    client: &ClusterClient,
+    revision: i64,
+) -> Result<(), Error> {
     if context.flags().bool("auto-compact") {
         write_now(context, format!("Compacting with revision {revision}"))?;
         let client = client.clone().with_deadline(Instant::now() + CLEANUP_TIMEOUT);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use proto::prefix_end;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::CLEANUP_TIMEOUT;
 use super::load::{Amount, Load, Report};
 use crate::commands::signals::Signals;
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The number of connections of a load. etcdctl has one for each client, but a thousand clients
 /// would need more open files than most systems allow.
@@ -25,7 +25,7 @@ const DELETIONS: u8 = 16;
 /// The keys that a check writes and deletes: all with the same prefix.
 #[derive(Debug)]
 pub(super) struct TestKeys {
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     prefix: String,
     signals: Signals,
 }
@@ -105,7 +105,7 @@ impl TestKeys {
     }
 }
 
-async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallError> {
+async fn delete_in_parts(client: &ClusterClient, prefix: &[u8]) -> Result<i64, CallError> {
     let start_of = |part: u8| -> Bytes {
         match part {
             0 => prefix.to_vec().into(),
@@ -127,7 +127,7 @@ async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallErro
 /// Writes random keys over several connections.
 #[derive(Debug)]
 struct Writer {
-    connections: Vec<Client>,
+    connections: Vec<ClusterClient>,
     prefix: Bytes,
     key_bytes: usize,
     value: Bytes,

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use client::ClusterClient;
 use print::finding::Finding;
 use proto::etcdserverpb::{
     AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
 };
 
 use super::Cluster;
-use crate::Client;
 
 /// The number of users whose roles are read.
 const MAX_USERS: usize = 200;
@@ -25,7 +25,7 @@ pub(super) struct Access {
 }
 
 /// Reads users and roles.
-pub(super) async fn examine(client: &Client) -> Option<Access> {
+pub(super) async fn examine(client: &ClusterClient) -> Option<Access> {
     let status = client.read(&AuthStatusRequest {});
     let is_enabled = status.await.ok().map(|status| status.enabled);
     let users = client.read(&AuthUserListRequest {});

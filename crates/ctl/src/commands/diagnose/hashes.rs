@@ -3,14 +3,14 @@
 //! The revision to compare is the highest that any member has shown. After a linearizable read
 //! every member must have it, and their hashes must be equal if their last compaction is the same.
 
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::finding::Finding;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use proto::key_range;
 
 use super::probe::{NOT_ALLOWED, ask_each, reason};
 use super::{Cluster, EndpointState, remedies};
-use crate::{Client, Context};
+use crate::Context;
 
 /// A compaction can spoil an attempt.
 const ATTEMPTS: usize = 5;
@@ -78,13 +78,17 @@ pub(super) async fn examine(context: &Context, cluster: &Cluster) -> Option<Comp
     Some(Comparison::Unknown("they were never at the same compaction".to_owned()))
 }
 
-async fn current_revision(client: Client) -> Result<i64, CallError> {
+async fn current_revision(client: ClusterClient) -> Result<i64, CallError> {
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
     let reply = client.read(&request).await?;
     Ok(reply.header.unwrap_or_default().revision)
 }
 
-async fn sample(client: Client, revision: i64, use_latest: bool) -> Result<Sample, CallError> {
+async fn sample(
+    client: ClusterClient,
+    revision: i64,
+    use_latest: bool,
+) -> Result<Sample, CallError> {
     let current = current_revision(client.clone()).await?;
     if current < revision {
         return Ok(Sample { revision: current, ..Sample::default() });

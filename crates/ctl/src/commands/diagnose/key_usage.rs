@@ -5,12 +5,10 @@
 //! next prefix. The client's deadline limits the time.
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::key_range;
-
-use crate::Client;
 
 /// The number of prefixes that are examined.
 const MAX_PREFIXES: usize = 200;
@@ -21,7 +19,7 @@ const SAMPLE_BYTES: usize = 1 << 20;
 
 /// Examines the keys with serializable reads. Returns their number too, or `None` if they cannot be
 /// read.
-pub(super) async fn examine(client: &Client) -> Option<(u64, KeyUsage)> {
+pub(super) async fn examine(client: &ClusterClient) -> Option<(u64, KeyUsage)> {
     let (mut usage, mut total) = (KeyUsage::default(), None);
     let mut from = key_range::NO_END;
     for _ in 0..MAX_PREFIXES {
@@ -46,7 +44,7 @@ pub(super) async fn examine(client: &Client) -> Option<(u64, KeyUsage)> {
 }
 
 async fn read(
-    client: &Client,
+    client: &ClusterClient,
     key: Bytes,
     range_end: Bytes,
     limit: usize,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use client::{Error as CallError, Tls, V2Client, V2Options};
+use client::{ClusterClient, Error as CallError, Tls, V2Client, V2Options};
 use env::{Clock as _, RealClock};
 use http::Method;
 use net::CertificateInfo;
@@ -18,7 +18,7 @@ use super::{Cluster, access, key_usage};
 use crate::commands::alarm::active_alarms;
 use crate::commands::v2_keys;
 use crate::settings::dial_timeout;
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The gRPC status codes for a read without a user or permission. The member has a leader then.
 pub(super) const NOT_ALLOWED: [u32; 2] = [3, 7];
@@ -60,7 +60,7 @@ pub(in crate::commands) struct EndpointState {
     /// The age of a sync that has not returned within the time limit.
     pub(super) stalled_sync: Option<Duration>,
     /// The client of a member that answers.
-    pub(super) client: Option<Client>,
+    pub(super) client: Option<ClusterClient>,
     /// The metrics; empty if they are not available.
     pub(in crate::commands) metrics: Metrics,
     /// The member's clock, in seconds since 1970.
@@ -169,7 +169,7 @@ async fn join_in_order<T: Send + 'static>(
 pub(super) async fn ask_each<T: Send + 'static, Reply: Future<Output = T> + Send + 'static>(
     members: &[&EndpointState],
     deadline: Instant,
-    ask: impl Fn(Client) -> Reply,
+    ask: impl Fn(ClusterClient) -> Reply,
 ) -> Vec<T> {
     let clients = members.iter().map(|it| it.client.clone().expect("the member has answered"));
     join_in_order(clients.map(|client| ask(client.with_deadline(deadline)))).await
@@ -207,25 +207,25 @@ async fn probe_writes(context: &Context, cluster: &mut Cluster) {
     }
 }
 
-async fn wait_for_entry_after(client: &Client, index: u64) -> Result<(), CallError> {
+async fn wait_for_entry_after(client: &ClusterClient, index: u64) -> Result<(), CallError> {
     while read_status(client).await?.raft_applied_index <= index {
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn read_status(client: &Client) -> Result<StatusResponse, CallError> {
+async fn read_status(client: &ClusterClient) -> Result<StatusResponse, CallError> {
     client.read(&StatusRequest {}).await
 }
 
 /// Returns an endpoint with its client, whose calls fail `--command-timeout` from now.
-async fn target(context: &mut Context, endpoint: &str) -> Result<(String, Client), Error> {
+async fn target(context: &mut Context, endpoint: &str) -> Result<(String, ClusterClient), Error> {
     let (client, _) = context.new_client_for(endpoint).await?;
     Ok((endpoint.to_owned(), client.with_deadline(context.deadline())))
 }
 
 /// Adds the replies that are the same from all members.
-async fn add_shared_state(cluster: &mut Cluster, client: &Client, with_keys: bool) {
+async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_keys: bool) {
     let lease_request = LeaseLeasesRequest {};
     let leases = client.read(&lease_request);
     let keys = async { if with_keys { key_usage::examine(client).await } else { None } };
@@ -248,7 +248,11 @@ fn unix_seconds(clock: &RealClock) -> i64 {
 impl Prober {
     /// Returns the replies of the first of several endpoints of a member that works, or else the
     /// error of the first one.
-    async fn probe(self, member: Option<u64>, targets: Vec<(String, Client)>) -> EndpointState {
+    async fn probe(
+        self,
+        member: Option<u64>,
+        targets: Vec<(String, ClusterClient)>,
+    ) -> EndpointState {
         let mut failed = None;
         for (endpoint, client) in targets {
             let mut state = self.probe_endpoint(endpoint, &client).await;
@@ -266,7 +270,7 @@ impl Prober {
         failed.unwrap_or_default()
     }
 
-    async fn probe_endpoint(&self, endpoint: String, client: &Client) -> EndpointState {
+    async fn probe_endpoint(&self, endpoint: String, client: &ClusterClient) -> EndpointState {
         let mut state = EndpointState { endpoint, ..EndpointState::default() };
         if let Err(error) = self.connect(&mut state).await {
             state.error = reason(error);
@@ -396,14 +400,14 @@ pub(super) fn reason(error: CallError) -> String {
     }
 }
 
-async fn read_members(client: &Client) -> Vec<Member> {
+async fn read_members(client: &ClusterClient) -> Vec<Member> {
     let request = MemberListRequest { linearizable: false };
     let reply = client.read(&request);
     reply.await.map(|reply| reply.members).unwrap_or_default()
 }
 
 /// Returns the time of a linearizable read, for which the member needs a quorum.
-async fn measure_read(client: &Client) -> Result<Duration, String> {
+async fn measure_read(client: &ClusterClient) -> Result<Duration, String> {
     let start = Instant::now();
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
     match client.read(&request).await {

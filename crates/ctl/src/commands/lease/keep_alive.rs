@@ -1,11 +1,11 @@
 use std::time::Duration;
 
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError, Stream};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::{Client, Context, Stream};
+use crate::Context;
 
 /// The delay before a new attempt after a broken connection.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -17,7 +17,7 @@ const NOT_FOUND: u32 = 5;
 /// Renews a lease each time a third of its time is over.
 #[derive(Debug)]
 pub(super) struct KeepAlive {
-    client: Client,
+    client: ClusterClient,
     id: i64,
     stream: Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     next_request: Instant,
@@ -28,7 +28,7 @@ pub(super) struct KeepAlive {
 impl KeepAlive {
     /// Creates it for an existing lease. The first reply must arrive within a second after
     /// `--dial-timeout`.
-    pub(super) fn new(context: &Context, client: Client, id: i64) -> KeepAlive {
+    pub(super) fn new(context: &Context, client: ClusterClient, id: i64) -> KeepAlive {
         let now = Instant::now();
         let first_timeout =
             context.flags().duration("dial-timeout").to_std() + Duration::from_secs(1);
@@ -62,7 +62,10 @@ impl KeepAlive {
 }
 
 /// Renews a lease once.
-pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveResponse, CallError> {
+pub(super) async fn once(
+    client: &ClusterClient,
+    id: i64,
+) -> Result<LeaseKeepAliveResponse, CallError> {
     loop {
         match exchange(client, &mut None, id).await {
             Ok(reply) if reply.ttl <= 0 => {
@@ -79,7 +82,7 @@ pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveRespo
 
 /// Sends a request, on a new stream if there is none, and returns the reply.
 pub(in crate::commands) async fn exchange(
-    client: &Client,
+    client: &ClusterClient,
     stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, CallError> {

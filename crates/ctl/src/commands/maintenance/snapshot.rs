@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::{GoDuration, os_error_text};
+use client::Stream;
 use env::BulkWriter;
 use print::human_bytes;
 use print::json::Object;
@@ -27,7 +28,7 @@ use utl::ChecksumVerifier;
 use super::{Command, MAINTENANCE, files};
 use crate::commands::signals::Signals;
 use crate::commands::v2_keys;
-use crate::{Context, Error, Stream};
+use crate::{Context, Error};
 use part_file::{PartFile, ignore_unsupported};
 use target::Target;
 
@@ -112,7 +113,7 @@ struct Saved {
 async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<Saved, Error> {
     let target = open_target(path).await?;
     let (client, time_limit) = context.new_client_for(endpoint).await?;
-    client.log_in(time_limit).await.map_err(|error| Error::interrupted(error.text))?;
+    client.log_in(time_limit).await.map_err(|error| Error::interrupted(Error::from(error).text))?;
     // This limits the time to connect, not that of the snapshot. etcdctl would wait forever.
     let client = client.with_deadline(Instant::now() + time_limit);
     let (part, output, is_stdout) = match target {

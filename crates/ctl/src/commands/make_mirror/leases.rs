@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Channel, ChannelOptions, Error as CallError, Options};
+use client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse};
 use tokio::task::JoinSet;
@@ -18,7 +18,6 @@ use tokio::time::{Instant, sleep};
 use super::REQUEST_TIMEOUT;
 use super::failure::Failure;
 use super::source::read_lease;
-use crate::Client;
 
 /// The gRPC status code for a lease that exists already.
 const FAILED_PRECONDITION: u32 = 9;
@@ -45,8 +44,8 @@ pub(super) struct Leases {
 
 #[derive(Debug)]
 struct Shared {
-    source: Client,
-    target: Client,
+    source: ClusterClient,
+    target: ClusterClient,
     followed: Mutex<BTreeMap<i64, Lease>>,
     has_lost_one: AtomicBool,
 }
@@ -61,7 +60,7 @@ struct Lease {
 }
 
 impl Leases {
-    pub(super) fn new(source: Client, target: Options) -> Result<Leases, Failure> {
+    pub(super) fn new(source: ClusterClient, target: Options) -> Result<Leases, Failure> {
         let channel = Channel::new(ChannelOptions {
             endpoints: target.endpoints,
             dial_timeout: target.dial_timeout,
@@ -72,7 +71,7 @@ impl Leases {
             max_send_bytes: usize::MAX,
             max_receive_bytes: usize::MAX,
         })?;
-        let target = Client::new(channel, target.user, None)?;
+        let target = ClusterClient::new(channel, target.user, None)?;
         let (followed, has_lost_one) = Default::default();
         let shared = Arc::new(Shared { source, target, followed, has_lost_one });
         let mut tasks = JoinSet::new();
@@ -211,7 +210,7 @@ impl Shared {
 
 /// Returns those of the leases that have ended in the source.
 pub(super) async fn find_ended(
-    source: &Client,
+    source: &ClusterClient,
     ids: BTreeSet<i64>,
 ) -> Result<BTreeSet<i64>, Failure> {
     let states = stream::iter(ids).map(|id| read_lease(source, id)).buffer_unordered(MAX_CALLS);

@@ -5,6 +5,7 @@ mod all_keys;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::cancel_reason;
 use proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
@@ -17,7 +18,6 @@ use super::report::Report;
 use super::session::wait_for_end;
 use super::source::{Source, read_lease, wait_for_disconnect};
 use super::target::{Target, is_position, split};
-use crate::commands::watch::watcher::cancel_reason;
 use crate::position_key::{delete, put};
 
 /// Pause before a new attempt after a transient error.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Error as CallError, V2Client, V2Options};
+use client::{ClusterClient, Error as CallError, Stream, V2Client, V2Options, Watcher};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
@@ -16,9 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
 use super::position::LogPosition;
-use crate::commands::watch::watcher::Watcher;
 use crate::source_processes::SourceProcesses;
-use crate::{Client, Context, Error, Stream};
+use crate::{Context, Error};
 
 /// The gRPC status code for a revision that is compacted, or that does not exist yet.
 const OUT_OF_RANGE: u32 = 11;
@@ -33,7 +32,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 /// The keys of a cluster with a prefix.
 #[derive(Debug)]
 pub(super) struct Source {
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     /// The first possible key, and the end of the range.
     pub(super) first_key: Bytes,
     range_end: Bytes,
@@ -55,7 +54,7 @@ impl Source {
         Ok(Source { client, first_key, range_end, timeout, processes })
     }
 
-    fn client_with_deadline(&self) -> Client {
+    fn client_with_deadline(&self) -> ClusterClient {
         self.client.clone().with_deadline(Instant::now() + self.timeout)
     }
 
@@ -195,7 +194,7 @@ fn has_ordered_progress(version: &str) -> bool {
 
 /// Returns the state of a lease; its `ttl` is negative if it has ended.
 pub(super) async fn read_lease(
-    source: &Client,
+    source: &ClusterClient,
     id: i64,
 ) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };

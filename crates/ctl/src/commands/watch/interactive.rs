@@ -3,16 +3,16 @@
 use std::ffi::OsString;
 
 use cli::program::{Program, Request};
+use client::{ClusterClient, Watcher};
 use proto::etcdserverpb::WatchResponse;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::target::{Environment, Target};
-use super::watcher::Watcher;
 use super::{COMMAND, show};
 use crate::commands::Run;
 use crate::input::{name_line, without_line_break};
 use crate::quoted::{check_argument_count, split_words};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The flags of a line, which has no global ones.
 static LINE: Program<Run> = Program {
@@ -52,7 +52,7 @@ pub(super) async fn run(context: &mut Context, environment: &Environment) -> Res
 }
 
 struct Watches {
-    client: Client,
+    client: ClusterClient,
     shown: UnboundedSender<Shown>,
     /// For each watch, a channel to request its progress.
     progress: Vec<UnboundedSender<()>>,

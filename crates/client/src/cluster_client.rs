@@ -2,16 +2,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Call, Channel, Error as CallError, Metadata, RetryPolicy, User};
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use proto::rpc::Method;
 use proto::{Message, Rpc};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::Error;
+use crate::{Call, Channel, Error, Metadata, RetryPolicy, User};
 
-const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 /// Users or roles were changed after the request was checked, or after the token was issued.
 const OLD_AUTH_REVISION: &str = "etcdserver: revision of auth store is old";
 /// The number of repeated calls with a new token, and the delay before each.
@@ -21,7 +19,7 @@ const LOGIN_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// A client of a cluster or of one member. Clones share its connections, and can be used
 /// concurrently.
 #[derive(Debug, Clone)]
-pub(crate) struct Client {
+pub struct ClusterClient {
     channel: Channel,
     login: Arc<Login>,
     deadline: Option<Instant>,
@@ -42,8 +40,8 @@ struct Login {
 impl Login {
     /// Returns true if a call that failed with this error may succeed with a new token. Without a
     /// user and a token, the server takes the name from the TLS certificate.
-    fn can_resolve(&self, error: &CallError) -> bool {
-        let CallError::Status { message, .. } = error else { return false };
+    fn can_resolve(&self, error: &Error) -> bool {
+        let Error::Status { message, .. } = error else { return false };
         match &self.user {
             Some(_) => error.needs_new_token(),
             None => !self.has_fixed_token && message == OLD_AUTH_REVISION,
@@ -58,64 +56,67 @@ impl Login {
     }
 }
 
-impl Client {
-    /// Creates a client with a user to authenticate as, or with a token.
-    pub(crate) fn new(
+impl ClusterClient {
+    /// Creates a client with a user to authenticate as, or with a token. Fails if the token is not
+    /// a valid header value.
+    pub fn new(
         channel: Channel,
         user: Option<User>,
         token: Option<&str>,
-    ) -> Result<Client, Error> {
-        let metadata = match token {
-            Some(token) => Some(metadata(token).map_err(|_| Error::failed("invalid token"))?),
-            None => None,
-        };
+    ) -> Result<ClusterClient, Error> {
+        let metadata = token.map(metadata).transpose()?;
         let has_fixed_token = metadata.is_some();
         let login = Arc::new(Login { user, has_fixed_token, metadata: Mutex::new(metadata) });
-        Ok(Client { channel, login, deadline: None, call_timeout: None, requires_leader: false })
+        Ok(ClusterClient {
+            channel,
+            login,
+            deadline: None,
+            call_timeout: None,
+            requires_leader: false,
+        })
     }
 
-    /// Authenticates if there is a user. As with etcdctl, a failure has its own exit code, which
-    /// doesn't depend on the command.
-    pub(crate) async fn log_in(&self, time_limit: Duration) -> Result<(), Error> {
-        let result = timeout(time_limit, self.metadata()).await.unwrap_or(Err(CallError::Timeout));
-        result.map(drop).map_err(|error| Error::bad_connection(Error::from(error).text))
+    /// Authenticates if there is a user.
+    pub async fn log_in(&self, time_limit: Duration) -> Result<(), Error> {
+        let result = timeout(time_limit, self.metadata()).await.unwrap_or(Err(Error::Timeout));
+        result.map(drop)
     }
 
     /// Returns a client whose calls fail at this time.
-    pub(crate) fn with_deadline(self, deadline: Instant) -> Client {
-        Client { deadline: Some(deadline), ..self }
+    pub fn with_deadline(self, deadline: Instant) -> ClusterClient {
+        ClusterClient { deadline: Some(deadline), ..self }
     }
 
     /// Returns a client with a time limit for each call.
-    pub(crate) fn with_call_timeout(self, call_timeout: Option<Duration>) -> Client {
-        Client { call_timeout, ..self }
+    pub fn with_call_timeout(self, call_timeout: Option<Duration>) -> ClusterClient {
+        ClusterClient { call_timeout, ..self }
     }
 
     /// Returns a client whose calls are refused by a member without a leader.
-    pub(crate) fn requiring_leader(self) -> Client {
-        Client { requires_leader: true, ..self }
+    pub fn requiring_leader(self) -> ClusterClient {
+        ClusterClient { requires_leader: true, ..self }
     }
 
     /// Returns a client with the same user, but with connections of its own.
-    pub(crate) fn with_own_connections(&self) -> Result<Client, CallError> {
-        Ok(Client { channel: self.channel.with_own_connections()?, ..self.clone() })
+    pub fn with_own_connections(&self) -> Result<ClusterClient, Error> {
+        Ok(ClusterClient { channel: self.channel.with_own_connections()?, ..self.clone() })
     }
 
     /// Makes a call that changes nothing, and repeats it if a connection breaks.
-    pub(crate) async fn read<R: Rpc>(&self, request: &R) -> Result<R::Reply, CallError> {
+    pub async fn read<R: Rpc>(&self, request: &R) -> Result<R::Reply, Error> {
         self.call(request, RetryPolicy::Repeatable).await
     }
 
     /// Makes a call that may change something. It is not repeated once it was sent.
-    pub(crate) async fn write<R: Rpc>(&self, request: &R) -> Result<R::Reply, CallError> {
+    pub async fn write<R: Rpc>(&self, request: &R) -> Result<R::Reply, Error> {
         self.call(request, RetryPolicy::NonRepeatable).await
     }
 
     /// Starts a call with several messages. Only its start is limited by the deadline.
-    pub(crate) async fn stream<Request, Reply>(
+    pub async fn stream<Request, Reply>(
         &self,
         method: Method<Request, Reply>,
-    ) -> Result<Stream<Request, Reply>, CallError> {
+    ) -> Result<Stream<Request, Reply>, Error> {
         self.limit(async {
             // The token of an earlier call may have expired, and a stream cannot be repeated.
             self.login.forget_token().await;
@@ -131,7 +132,7 @@ impl Client {
         &self,
         request: &R,
         retry_policy: RetryPolicy,
-    ) -> Result<R::Reply, CallError> {
+    ) -> Result<R::Reply, Error> {
         let request = request.encode_to_vec();
         self.limit(async {
             let mut retries = 0;
@@ -147,24 +148,21 @@ impl Client {
                     reply => break reply?,
                 }
             };
-            R::Reply::decode(reply).map_err(|error| CallError::Lost(error.to_string()))
+            R::Reply::decode(reply).map_err(Error::lost)
         })
         .await
     }
 
     /// Runs a future within the time limit of a call.
-    pub(crate) async fn limit<T>(
-        &self,
-        call: impl Future<Output = Result<T, CallError>>,
-    ) -> Result<T, CallError> {
+    pub async fn limit<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         match self.deadline.or_else(|| Some(Instant::now() + self.call_timeout?)) {
-            Some(deadline) => timeout_at(deadline, call).await.unwrap_or(Err(CallError::Timeout)),
+            Some(deadline) => timeout_at(deadline, call).await.unwrap_or(Err(Error::Timeout)),
             None => call.await,
         }
     }
 
     /// Returns the metadata of a call. Authenticates first if there is a user.
-    async fn metadata(&self) -> Result<Metadata, CallError> {
+    async fn metadata(&self) -> Result<Metadata, Error> {
         let mut known = self.login.metadata.lock().await;
         if let Some(metadata) = &*known {
             return Ok(metadata.clone());
@@ -179,15 +177,15 @@ impl Client {
     }
 
     /// Returns a token, or an empty text if authentication is disabled.
-    async fn authenticate(&self, user: &User) -> Result<String, CallError> {
+    async fn authenticate(&self, user: &User) -> Result<String, Error> {
         let User { name, password } = user.clone();
         let request = AuthenticateRequest { name, password }.encode_to_vec();
         let (path, metadata) = (AuthenticateRequest::PATH, Metadata::default());
         match self.channel.unary(path, &metadata, &request, RetryPolicy::Repeatable).await {
-            Ok(reply) => AuthenticateResponse::decode(reply)
-                .map(|reply| reply.token)
-                .map_err(|error| CallError::Lost(error.to_string())),
-            Err(CallError::Status { message, .. }) if message == AUTH_NOT_ENABLED => {
+            Ok(reply) => {
+                AuthenticateResponse::decode(reply).map(|reply| reply.token).map_err(Error::lost)
+            }
+            Err(Error::Status { message, .. }) if message == Error::AUTH_NOT_ENABLED => {
                 Ok(String::new())
             }
             Err(error) => Err(error),
@@ -196,38 +194,36 @@ impl Client {
 }
 
 /// Returns the metadata with a token; without one if it is empty.
-fn metadata(token: &str) -> Result<Metadata, CallError> {
+fn metadata(token: &str) -> Result<Metadata, Error> {
     let token = match token.is_empty() {
         true => None,
-        false => Some(token.parse().map_err(|_| CallError::Lost("invalid token".to_owned()))?),
+        false => Some(token.parse().map_err(|_| Error::Lost("invalid token".to_owned()))?),
     };
     Ok(Metadata { token, ..Metadata::default() })
 }
 
 /// A call with several messages. Dropping it cancels the call.
 #[derive(Debug)]
-pub(crate) struct Stream<Request, Reply> {
+pub struct Stream<Request, Reply> {
     call: Call,
     messages: PhantomData<fn(Request) -> Reply>,
 }
 
 impl<Request: Message, Reply: Message + Default> Stream<Request, Reply> {
     /// Sends a message.
-    pub(crate) fn send(&mut self, message: &Request) -> Result<(), CallError> {
+    pub fn send(&mut self, message: &Request) -> Result<(), Error> {
         self.call.send_bytes(&message.encode_to_vec(), false)
     }
 
     /// Sends the last message.
-    pub(crate) fn send_last(&mut self, message: &Request) -> Result<(), CallError> {
+    pub fn send_last(&mut self, message: &Request) -> Result<(), Error> {
         self.call.send_bytes(&message.encode_to_vec(), true)
     }
 
     /// Receives the next message; `None` at the end. Dropping the future loses no message.
-    pub(crate) async fn next(&mut self) -> Result<Option<Reply>, CallError> {
+    pub async fn next(&mut self) -> Result<Option<Reply>, Error> {
         match self.call.next_bytes().await? {
-            Some(message) => {
-                Reply::decode(message).map(Some).map_err(|error| CallError::Lost(error.to_string()))
-            }
+            Some(message) => Reply::decode(message).map(Some).map_err(Error::lost),
             None => Ok(None),
         }
     }
@@ -235,10 +231,10 @@ impl<Request: Message, Reply: Message + Default> Stream<Request, Reply> {
 
 #[cfg(test)]
 mod tests {
-    use client::{Error as CallError, User};
     use tokio::sync::Mutex;
 
     use super::{Login, OLD_AUTH_REVISION};
+    use crate::{Error, User};
 
     const TOKEN_ERRORS: [&str; 3] =
         [OLD_AUTH_REVISION, "etcdserver: invalid auth token", "etcdserver: user name is empty"];
@@ -250,7 +246,7 @@ mod tests {
             let permission_denied = "etcdserver: permission denied";
             let mut errors = [TOKEN_ERRORS.as_slice(), &[permission_denied]].concat();
             errors.retain(|&message| {
-                login.can_resolve(&CallError::Status { code: 3, message: message.to_owned() })
+                login.can_resolve(&Error::Status { code: 3, message: message.to_owned() })
             });
             errors
         };

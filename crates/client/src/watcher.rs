@@ -1,12 +1,11 @@
 use std::time::Duration;
 
-use client::Error as CallError;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use proto::rpc;
 use tokio::time::sleep;
 
-use crate::{Client, Stream};
+use crate::{ClusterClient, Error, Stream};
 
 /// The delay before a watch continues on another connection.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -18,8 +17,8 @@ const FAILED_PRECONDITION: u32 = 9;
 
 /// A watch that continues after the last event if its connection breaks.
 #[derive(Debug)]
-pub(in crate::commands) struct Watcher {
-    client: Client,
+pub struct Watcher {
+    client: ClusterClient,
     /// The request, with the revision to continue at.
     request: WatchCreateRequest,
     stream: Option<Stream<WatchRequest, WatchResponse>>,
@@ -27,18 +26,19 @@ pub(in crate::commands) struct Watcher {
 }
 
 impl Watcher {
-    pub(in crate::commands) fn new(client: Client, request: WatchCreateRequest) -> Watcher {
+    /// Creates a watch, which starts with the first call of [`Watcher::next`].
+    pub fn new(client: ClusterClient, request: WatchCreateRequest) -> Watcher {
         Watcher { client, request, stream: None, tries_other_members: false }
     }
 
     /// Returns a watch that also continues if its member is a learner or has no leader.
-    pub(in crate::commands) fn trying_other_members(self) -> Watcher {
+    pub fn trying_other_members(self) -> Watcher {
         Watcher { tries_other_members: true, ..self }
     }
 
     /// Returns the next response with events, progress or the end of the watch. Dropping the future
     /// loses no event.
-    pub(in crate::commands) async fn next(&mut self) -> WatchResponse {
+    pub async fn next(&mut self) -> WatchResponse {
         loop {
             match self.try_next().await {
                 Ok(response) if response.created && !response.canceled => {
@@ -63,7 +63,7 @@ impl Watcher {
     }
 
     /// Asks the server for the revision up to which all events were sent.
-    pub(in crate::commands) fn request_progress(&mut self) {
+    pub fn request_progress(&mut self) {
         let union = RequestUnion::ProgressRequest(WatchProgressRequest::default());
         if let Some(stream) = &mut self.stream {
             // If the connection is broken, the next response is an error.
@@ -71,7 +71,7 @@ impl Watcher {
         }
     }
 
-    async fn try_next(&mut self) -> Result<WatchResponse, CallError> {
+    async fn try_next(&mut self) -> Result<WatchResponse, Error> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
@@ -82,7 +82,7 @@ impl Watcher {
             }
         };
         let response = stream.next().await?;
-        response.ok_or_else(|| CallError::Lost("the server has ended the call".to_owned()))
+        response.ok_or_else(|| Error::Lost("the server has ended the call".to_owned()))
     }
 
     /// Remembers where to continue.
@@ -98,18 +98,16 @@ fn revision(response: &WatchResponse) -> i64 {
 }
 
 /// Returns true if the watch can continue on another connection.
-fn may_retry(error: &CallError, tries_other_members: bool) -> bool {
+fn may_retry(error: &Error, tries_other_members: bool) -> bool {
     match error {
-        CallError::Status { code: UNAVAILABLE, message } => {
-            tries_other_members || message != NO_LEADER
-        }
-        CallError::Status { code: INTERNAL, .. } | CallError::Lost(_) => true,
+        Error::Status { code: UNAVAILABLE, message } => tries_other_members || message != NO_LEADER,
+        Error::Status { code: INTERNAL, .. } | Error::Lost(_) => true,
         _ => tries_other_members && error.is_from_learner(),
     }
 }
 
 /// Returns the reason why the server has ended a watch.
-pub(in crate::commands) fn cancel_reason(response: &WatchResponse) -> String {
+pub fn cancel_reason(response: &WatchResponse) -> String {
     let reason = match response.cancel_reason.as_str() {
         _ if response.compact_revision != 0 => {
             "etcdserver: mvcc: required revision has been compacted"
@@ -118,5 +116,5 @@ pub(in crate::commands) fn cancel_reason(response: &WatchResponse) -> String {
         reason if response.header.is_none() => return reason.to_owned(),
         reason => reason,
     };
-    CallError::Status { code: FAILED_PRECONDITION, message: reason.to_owned() }.to_string()
+    Error::Status { code: FAILED_PRECONDITION, message: reason.to_owned() }.to_string()
 }
