@@ -182,6 +182,11 @@ impl Context {
         self.write(&text)
     }
 
+    /// Returns standard input, output and error.
+    pub(crate) fn streams(&mut self) -> &mut Streams {
+        &mut self.streams
+    }
+
     /// Writes bytes to standard output.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         Ok(self.streams.output.write_all(bytes)?)

@@ -7,21 +7,19 @@ mod finish;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::V2Error;
-use print::progress::Progress;
 use tokio::time::timeout;
 
-use super::Failure;
 use super::history::Evidence;
-use super::names::{count, examples, list};
+use super::names::{count, examples};
 use super::source::{
     ChangeKind, Changes, EVENTS_CLEARED, Source, SourceChange, SourceTree, is_hidden,
 };
 use super::target::{Action, Copies, KeyCopy, Position, Target, Write};
+use super::{Failure, Report};
 
 /// Upper limit of keys in a transaction. Each needs two operations, and etcd allows 128.
 const MAX_WRITES: usize = 50;
@@ -41,7 +39,7 @@ pub(super) struct Copier {
     source: Arc<Source>,
     target: Target,
     position: Position,
-    progress: Progress,
+    report: Box<dyn Report>,
     /// The number of writes and deletions.
     written: u64,
     /// The next copy of all files rewrites them, whatever the history of the source is.
@@ -88,9 +86,18 @@ pub(crate) struct Comparison {
     pub(super) hidden: Vec<String>,
 }
 
-/// The keys that a migration would change.
+/// The size of the source, and the keys that a migration would change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Preview {
+pub(crate) struct Preview {
+    /// The directory of the source.
+    pub(super) directory: String,
+    /// The number of its files.
+    pub(super) files: usize,
+    pub(super) files_with_ttl: usize,
+    /// The size of all values.
+    pub(super) size_bytes: usize,
+    /// Directories without files, which have no copy.
+    pub(super) empty_directories: Vec<String>,
     pub(super) write: Vec<String>,
     pub(super) delete: Vec<String>,
     /// Keys of other clients that would stay.
@@ -101,26 +108,6 @@ impl Comparison {
     /// Returns true if the target has all files of the source.
     pub(crate) fn is_equal(&self) -> bool {
         self.missing.is_empty() && self.different.is_empty() && self.hidden.is_empty()
-    }
-}
-
-impl fmt::Display for Comparison {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "equal: {}", self.equal)?;
-        f.write_str(&list("missing", &self.missing))?;
-        f.write_str(&list("different, written by others", &self.different))?;
-        f.write_str(&list("only in v3, written by others", &self.others))?;
-        f.write_str(&list("hidden, not copied", &self.hidden))?;
-        f.write_str(match self.is_equal() {
-            true => "The migration is complete.\n",
-            false if !self.hidden.is_empty() => {
-                "The migration is not complete. Copy the hidden keys by their names, or run it \
-                 again with --skip-hidden.\n"
-            }
-            false => {
-                "The migration is not complete. Delete these v2 or v3 keys, and run it again.\n"
-            }
-        })
     }
 }
 
@@ -183,7 +170,7 @@ impl Copier {
     pub(super) async fn open(
         source: Arc<Source>,
         mut target: Target,
-        progress: Progress,
+        report: Box<dyn Report>,
         resync: bool,
     ) -> Result<Copier, Failure> {
         let current = source.read_index().await?;
@@ -203,7 +190,7 @@ impl Copier {
             }
             position.diverged = stored.diverged || resync;
         }
-        let mut copier = Copier { source, target, position, progress, written: 0, resync };
+        let mut copier = Copier { source, target, position, report, written: 0, resync };
         copier.commit_position().await?;
         Ok(copier)
     }
@@ -394,16 +381,16 @@ impl Copier {
         Ok(())
     }
 
-    /// Prints a message that stays.
+    /// Shows a message that stays.
     pub(super) fn report(&self, text: &str) {
-        self.progress.hide_during(|| eprintln!("{text}"));
+        self.report.line(text);
     }
 
     fn show_progress(&self, done: usize, total: usize) {
-        self.progress.set(self.written);
+        self.report.set_written(self.written);
         // The changes of a single transaction are those that are followed.
         if total > MAX_WRITES {
-            self.progress.set_note(&format!("{done} of {total} keys compared"));
+            self.report.set_compared(done, total);
         }
     }
 
@@ -461,9 +448,20 @@ impl Copier {
 }
 
 /// Returns what a migration would do, without writing anything.
-pub(super) async fn preview(tree: &SourceTree, target: &mut Target) -> Result<Preview, Failure> {
+pub(super) async fn preview(
+    directory: &str,
+    tree: &SourceTree,
+    target: &mut Target,
+) -> Result<Preview, Failure> {
     let copies = target.read_copies("").await?;
-    let mut preview = Preview::default();
+    let mut preview = Preview {
+        directory: directory.to_owned(),
+        files: tree.files.len(),
+        files_with_ttl: tree.files.values().filter(|file| file.ttl.is_some()).count(),
+        size_bytes: tree.files.values().map(|file| file.value.len()).sum(),
+        empty_directories: tree.empty_directories.clone(),
+        ..Preview::default()
+    };
     for (path, change) in tree_changes(tree, &copies) {
         let names = match decide(change, copies.get(path).copied().unwrap_or_default()) {
             Decision::Nothing => continue,
@@ -500,7 +498,7 @@ mod tests {
             (write(5, 0), copy(9, 9, 4), put(5, 0)),
             (write(5, 0), copy(9, 9, 5), Decision::Nothing),
             (write(5, 7), copy(9, 9, 5), put(5, 7)),
-            // An interrupted `--finish` has attached a lease.
+            // An interrupted `finish` has attached a lease.
             (write(5, 0), copy(9, 9, 0), put(5, 0)),
             // Its lease has expired, or another client has deleted it.
             (write(5, 0), copy(0, 9, 5), put(5, 0)),

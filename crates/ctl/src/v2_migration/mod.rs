@@ -25,6 +25,7 @@ mod copier;
 mod flags;
 mod history;
 mod names;
+pub(crate) mod report;
 mod source;
 mod start;
 mod target;
@@ -35,9 +36,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use client::{Client, Options, V2Client, V2Error};
-use print::progress::{Progress, Unit};
 
-use copier::{Comparison, Copier};
+use copier::{Comparison, Copier, Preview};
 use source::Source;
 pub use start::start;
 use target::Target;
@@ -58,14 +58,15 @@ pub(crate) enum Failure {
     PositionLost,
     #[error(
         "the v2 cluster seems to be wiped or restored: {0}. The v3 keys stay, and may be the only \
-         ones left. Save them, or run the command once with --resync to overwrite and delete them"
+         ones left"
     )]
     Diverged(String),
-    #[error(
-        "the migration to this --dest-prefix is already complete, and its keys belong to the v3 \
-         clients; to repeat it, delete them and all keys below {0}"
-    )]
+    /// The value is the prefix of the migration's records.
+    #[error("the migration is already complete")]
     Finished(String),
+    /// The copies come from another directory or cluster. `records` is the prefix of their records.
+    #[error("the v3 keys are copies of {stored}, not of {ours}")]
+    OtherSource { stored: String, ours: String, records: String },
     #[error(
         "clients still write v2 keys, such as {0}: stop them or take away their permission, and \
          run the command again"
@@ -94,6 +95,18 @@ impl Failure {
     }
 }
 
+/// The receiver of the messages and the progress of one attempt.
+pub(crate) trait Report: std::fmt::Debug {
+    /// Shows a message.
+    fn line(&self, text: &str);
+
+    /// Sets the number of writes and deletions so far.
+    fn set_written(&self, count: u64);
+
+    /// Sets the progress of a comparison that takes several transactions, in keys.
+    fn set_compared(&self, done: usize, total: usize);
+}
+
 /// The directory of v2 keys to copy, and the place of the copies.
 #[derive(Debug)]
 pub(crate) struct Migration {
@@ -104,15 +117,18 @@ pub(crate) struct Migration {
     attempts: AtomicUsize,
     /// Copy all keys of the source at the start, whatever its history is.
     resync: bool,
+    new_report: fn() -> Box<dyn Report>,
 }
 
 impl Migration {
+    /// Creates a migration. `new_report` is called for each attempt.
     pub(crate) fn new(
         source: V2Client,
         directory: &str,
         target: Options,
         target_prefix: &str,
         resync: bool,
+        new_report: fn() -> Box<dyn Report>,
     ) -> Migration {
         let source = Arc::new(Source::new(source, directory));
         Migration {
@@ -121,6 +137,7 @@ impl Migration {
             target_prefix: target_prefix.to_owned(),
             attempts: AtomicUsize::new(0),
             resync,
+            new_report,
         }
     }
 
@@ -133,8 +150,14 @@ impl Migration {
     }
 
     async fn open(&self, resync: bool) -> Result<Copier, Failure> {
-        let progress = Progress::new("Copying", Unit::Items, None);
-        Copier::open(Arc::clone(&self.source), self.target()?, progress, resync).await
+        let report = (self.new_report)();
+        Copier::open(Arc::clone(&self.source), self.target()?, report, resync).await
+    }
+
+    /// Returns what the migration would do, without writing anything.
+    pub(crate) async fn preview(&self) -> Result<Preview, Failure> {
+        let tree = self.source.read().await?;
+        copier::preview(self.source.directory(), &tree, &mut self.target()?).await
     }
 
     /// Copies all keys and then each change. Ends only with an error.

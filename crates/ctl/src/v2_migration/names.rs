@@ -17,11 +17,3 @@ pub(super) fn examples<T: Display>(names: &[T]) -> String {
     let rest = if rest == 0 { String::new() } else { format!(" and {rest} more") };
     shown.join(", ") + &rest
 }
-
-/// Returns a line with the number of names and examples; empty if there are none.
-pub(super) fn list(what: &str, names: &[String]) -> String {
-    if names.is_empty() {
-        return String::new();
-    }
-    format!("{what}: {} ({})\n", names.len(), examples(names))
-}

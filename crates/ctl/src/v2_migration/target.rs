@@ -86,10 +86,7 @@ impl Position {
         if ours == stored {
             return Ok(());
         }
-        Err(Failure::Refused(format!(
-            "the keys below --dest-prefix are copies of {stored}, not of {ours}; use another \
-             prefix, or delete them and all keys below {records}"
-        )))
+        Err(Failure::OtherSource { stored, ours, records: records.to_owned() })
     }
 }
 

@@ -2,8 +2,6 @@
 
 use client::Error as CallError;
 
-use crate::Error;
-
 /// The reason why a mirror has stopped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -23,19 +21,24 @@ pub(super) enum Failure {
     PositionLost,
     #[error(
         "the source seems to be wiped, restored or replaced: {0}. The destination keeps its keys, \
-         which may be the only ones left. Bring them back to the source, or run the mirror once \
-         with --resync to overwrite and delete them"
+         which may be the only ones left"
     )]
     Diverged(String),
-    #[error(
-        "another mirror writes to the same keys of the destination: stop it, or choose another \
-         --dest-prefix"
-    )]
+    #[error("another mirror writes to the same keys of the destination")]
     Running,
+    /// The source has compacted the revision at which the mirror was to start.
+    #[error("{}", Failure::Compacted)]
+    StartCompacted,
+    #[error("the destination is the source itself, so the mirror would copy its own copies")]
+    Overlap,
+    /// The comparison at the end of a drain has found these keys.
+    #[error("the destination differs from the source in {0}")]
+    Differs(String),
     #[error("{0}")]
     Refused(String),
+    /// A method of the report has failed.
     #[error(transparent)]
-    Output(#[from] Error),
+    Output(#[from] std::io::Error),
 }
 
 impl Failure {
@@ -52,15 +55,6 @@ impl Failure {
                 _ => false,
             },
             _ => false,
-        }
-    }
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        match failure {
-            Failure::Output(error) => error,
-            failure => Error::failed(failure.to_string()),
         }
     }
 }

@@ -15,7 +15,6 @@ use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToL
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::REQUEST_TIMEOUT;
 use super::failure::Failure;
 use super::source::read_lease;
 
@@ -46,6 +45,8 @@ pub(super) struct Leases {
 struct Shared {
     source: ClusterClient,
     target: ClusterClient,
+    /// The time limit for a call to the target.
+    request_timeout: Duration,
     followed: Mutex<BTreeMap<i64, Lease>>,
     has_lost_one: AtomicBool,
 }
@@ -61,6 +62,7 @@ struct Lease {
 
 impl Leases {
     pub(super) fn new(source: ClusterClient, target: Options) -> Result<Leases, Failure> {
+        let request_timeout = target.request_timeout;
         let channel = Channel::new(ChannelOptions {
             endpoints: target.endpoints,
             dial_timeout: target.dial_timeout,
@@ -73,7 +75,7 @@ impl Leases {
         })?;
         let target = ClusterClient::new(channel, target.user, None)?;
         let (followed, has_lost_one) = Default::default();
-        let shared = Arc::new(Shared { source, target, followed, has_lost_one });
+        let shared = Arc::new(Shared { source, target, request_timeout, followed, has_lost_one });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).keep_renewing());
         tasks.spawn(Arc::clone(&shared).keep_checking());
@@ -113,7 +115,7 @@ impl Leases {
             let lease = read_lease(&shared.source, id).await.map_err(Failure::Source)?;
             // An election adds time that no client was promised.
             let remaining = lease.ttl.min(lease.granted_ttl);
-            match shared.renew(id, REQUEST_TIMEOUT).await? {
+            match shared.renew(id, shared.request_timeout).await? {
                 ..=0 => Err(Failure::LeaseLost),
                 ttl if ttl < remaining => Err(Failure::Refused(format!(
                     "the lease {id:x} has {remaining} s left, but a TTL of {ttl} s in the \
@@ -140,11 +142,11 @@ impl Shared {
     /// Renews or creates a lease in the target, and adds it to the followed ones.
     async fn confirm(&self, id: i64) -> Result<(), Failure> {
         let start = Instant::now();
-        let mut ttl = self.renew(id, REQUEST_TIMEOUT).await?;
+        let mut ttl = self.renew(id, self.request_timeout).await?;
         if ttl <= 0 {
             let lease = read_lease(&self.source, id).await.map_err(Failure::Source)?;
             ttl = if lease.granted_ttl > 0 { lease.granted_ttl } else { ENDED_TTL };
-            let target = self.target.clone().with_deadline(Instant::now() + REQUEST_TIMEOUT);
+            let target = self.target.clone().with_deadline(Instant::now() + self.request_timeout);
             let request = LeaseGrantRequest { ttl, id };
             match target.write(&request).await {
                 // Another mirror has just created it.

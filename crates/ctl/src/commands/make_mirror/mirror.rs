@@ -4,6 +4,7 @@ mod all_keys;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use std::{fmt, io};
 
 use client::cancel_reason;
 use proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
@@ -14,8 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::failure::Failure;
 use super::leases::{Leases, find_ended};
 use super::position::{Position, VERSION};
-use super::report::Report;
-use super::session::wait_for_end;
+use super::session::{Session, wait_for_end};
 use super::source::{Source, read_lease, wait_for_disconnect};
 use super::target::{Target, is_position, split};
 use crate::position_key::{delete, put};
@@ -27,7 +27,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the position is stored with a new raft index of the source.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// From where to where to copy.
+/// The revisions to copy.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Goal {
     /// The first revision to copy; 0 for all keys.
@@ -36,6 +36,29 @@ pub(super) struct Goal {
     pub(super) drain: bool,
     /// Copy all keys of the source at the start, whatever its history is.
     pub(super) resync: bool,
+}
+
+/// The receiver of the messages and the progress of a mirror. An error stops the mirror.
+pub(super) trait Report: fmt::Debug {
+    /// Shows a message.
+    fn line(&mut self, text: &str) -> io::Result<()>;
+
+    /// Reports the first revision that has too many changes for one transaction.
+    fn split_revision(
+        &mut self,
+        revision: i64,
+        changes: usize,
+        transactions: usize,
+    ) -> io::Result<()>;
+
+    /// Adds copied changes.
+    fn add(&mut self, changes: usize) -> io::Result<()>;
+
+    /// Sets the number of revisions that are not copied yet; 0 or less if there are none.
+    fn set_behind(&mut self, revisions: i64);
+
+    /// Runs once a second while changes are followed.
+    fn tick(&mut self) -> io::Result<()>;
 }
 
 /// A mirror.
@@ -59,22 +82,23 @@ pub(super) struct Mirror<'a> {
     was_connected: bool,
     has_ordered_progress: bool,
     has_split: bool,
-    /// The last transient error that was printed.
+    /// The last transient error that was reported.
     reported: String,
     next_store: Instant,
     next_progress: Instant,
     /// The revision of the source when the progress was last determined.
     newest: i64,
-    report: Report<'a>,
+    report: &'a mut dyn Report,
 }
 
 impl<'a> Mirror<'a> {
+    /// Creates a mirror. The session must last as long as it runs.
     pub(super) fn new(
         source: Source,
         target: Target,
-        session: String,
+        session: &Session,
         goal: Goal,
-        report: Report<'a>,
+        report: &'a mut dyn Report,
     ) -> Mirror<'a> {
         let now = Instant::now();
         Mirror {
@@ -82,7 +106,7 @@ impl<'a> Mirror<'a> {
             target,
             leases: None,
             position: Position::default(),
-            session,
+            session: session.name(),
             goal,
             end: None,
             is_open: false,
@@ -126,14 +150,14 @@ impl<'a> Mirror<'a> {
         }
     }
 
-    /// Prints a transient error and pauses. Returns other errors.
+    /// Reports a transient error and pauses. Returns other errors.
     async fn wait_to_retry(&mut self, error: Failure) -> Result<(), Failure> {
         if !self.is_open || !error.is_transient() {
             return Err(error);
         }
         let text = error.to_string();
         if text != self.reported {
-            self.report.line(format_args!("{text}; trying again"))?;
+            self.report.line(&format!("{text}; trying again"))?;
             self.reported = text;
         }
         sleep(RETRY_INTERVAL).await;
@@ -168,9 +192,8 @@ impl<'a> Mirror<'a> {
             self.copy(has_copies).await?;
         }
         match self.follow().await {
-            Err(error @ Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
-                let text = format!("{error}; without --rev, all keys are copied");
-                return Err(Failure::Refused(text));
+            Err(Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
+                return Err(Failure::StartCompacted);
             }
             result => result?,
         }
@@ -178,7 +201,7 @@ impl<'a> Mirror<'a> {
         // This fails if the target was replaced during the comparison.
         self.store_position().await?;
         let revision = self.position.revision;
-        Ok(self.report.line(format_args!("copied all changes up to revision {revision}"))?)
+        Ok(self.report.line(&format!("copied all changes up to revision {revision}"))?)
     }
 
     /// Reads the position, and stores it with this mirror's session. Returns false if it is new.
@@ -187,7 +210,7 @@ impl<'a> Mirror<'a> {
         if !self.is_open {
             self.open_leases().await?;
             if let Some(warning) = self.target.choose_position_key(header.cluster_id).await? {
-                self.report.line(warning)?;
+                self.report.line(&warning)?;
             }
         }
         let known_revision = self.target.position_revision();
@@ -215,7 +238,7 @@ impl<'a> Mirror<'a> {
         Ok(has_copies)
     }
 
-    /// Sets the position to the start that the flags ask for.
+    /// Sets the position to the start that the goal asks for.
     fn restart_position(&mut self, header: &ResponseHeader) {
         let written = std::mem::take(&mut self.position.written);
         self.position = Position {
@@ -226,7 +249,7 @@ impl<'a> Mirror<'a> {
             lease: self.session.clone(),
             ..Position::default()
         };
-        // With `--rev`, earlier copies are not brought up to date, so they count as keys of others.
+        // With a start revision, earlier copies are not updated, so they count as keys of others.
         if self.goal.start == 0 {
             self.position.written = written;
             self.start_copy(header);
@@ -251,11 +274,7 @@ impl<'a> Mirror<'a> {
         if read_lease(client, session).await.map_err(Failure::Source)?.ttl < 0 {
             self.leases = Some(Leases::new(client.clone(), self.target.options.clone())?);
         } else if self.target.names.overlap() {
-            return Err(Failure::Refused(
-                "the destination is the source itself, so the mirror would copy its own copies: \
-                 choose a --dest-prefix that does not begin with --prefix"
-                    .to_owned(),
-            ));
+            return Err(Failure::Overlap);
         }
         Ok(())
     }
@@ -287,7 +306,7 @@ impl<'a> Mirror<'a> {
                     if self.has_ordered_progress {
                         watcher.request_progress();
                     }
-                    self.report.print_total()?;
+                    self.report.tick()?;
                     continue;
                 }
             };
@@ -356,11 +375,7 @@ impl<'a> Mirror<'a> {
         let mut transactions = split(operations, self.target.max_operations, usize::MAX);
         if transactions.len() > 1 && !self.has_split {
             self.has_split = true;
-            self.report.line(format_args!(
-                "revision {revision} has {count} changes, more than --max-txn-ops: it becomes {} \
-                 transactions, and so do others like it",
-                transactions.len()
-            ))?;
+            self.report.split_revision(revision, count, transactions.len())?;
         }
         let last = transactions.pop().unwrap_or_default();
         for operations in transactions {

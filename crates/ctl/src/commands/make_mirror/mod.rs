@@ -37,11 +37,11 @@ mod target;
 use std::time::Duration;
 
 use cli::{FlagKind, flag};
-use client::{Options, V2Client, V2Options};
+use client::{Options, User, V2Client, V2Options};
 use net::TlsInfo;
 
 use self::mirror::{Goal, Mirror};
-use self::report::Report;
+use self::report::Output;
 use self::session::Session;
 use self::source::Source;
 use self::target::Target;
@@ -49,6 +49,7 @@ use super::signals::Signals;
 use super::{Command, UTILITY};
 use crate::settings::{dial_timeout, read_user, tls};
 use crate::v2_migration::Migration;
+use crate::v2_migration::report::{format_comparison, new_report};
 use crate::{Context, Error};
 
 /// `make-mirror`.
@@ -160,11 +161,14 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if is_v2 {
         return mirror_v2(context, &prefix, options, &target_prefix, goal).await;
     }
-    let source = Source::new(context, &prefix).await?;
+    let client = context.client_without_timeout().await?;
+    let timeout = context.flags().duration("command-timeout").to_std();
+    let source = Source::new(client, http_client(context, None).await?, &prefix, timeout);
     let mut signals = Signals::new()?;
     let session = Session::start(options.clone()).await?;
     let target = Target::new(options, &prefix, &target_prefix, max_operations)?;
-    let mut mirror = Mirror::new(source, target, session.name(), goal, Report::new(context));
+    let mut output = Output::new(context.streams());
+    let mut mirror = Mirror::new(source, target, &session, goal, &mut output);
     let result = tokio::select! {
         result = mirror.run() => result.map_err(Error::from),
         code = signals.next() => Err(Error::with_code(code, "")),
@@ -200,6 +204,13 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
     })
 }
 
+/// Returns a client for HTTP/1.1 requests to the source.
+async fn http_client(context: &mut Context, user: Option<User>) -> Result<V2Client, Error> {
+    let options = V2Options { tls: context.http_tls(true).await?, user, proxy: None };
+    let client = V2Client::new(context.endpoints().await?, options);
+    client.map_err(|error| Error::bad_connection(error.to_string()))
+}
+
 /// Mirrors a directory of v2 keys.
 async fn mirror_v2(
     context: &mut Context,
@@ -208,17 +219,15 @@ async fn mirror_v2(
     target_prefix: &str,
     goal: Goal,
 ) -> Result<(), Error> {
-    let tls = context.http_tls(true).await?;
-    let options = V2Options { tls, user: context.user().await?, proxy: None };
-    let source = V2Client::new(context.endpoints().await?, options);
-    let source = source.map_err(|error| Error::bad_connection(error.to_string()))?;
-    let migration = Migration::new(source, directory, target, target_prefix, goal.resync);
-    let failed = |error: crate::v2_migration::Failure| Error::failed(error.to_string());
+    let user = context.user().await?;
+    let source = http_client(context, user).await?;
+    let migration =
+        Migration::new(source, directory, target, target_prefix, goal.resync, new_report);
     if !goal.drain {
-        match migration.follow().await.map_err(failed)? {}
+        match migration.follow().await? {}
     }
     let skips_hidden = context.flags().bool("skip-hidden");
-    let comparison = migration.finish(V2_QUIET_TIME, skips_hidden).await.map_err(failed)?;
-    context.write(comparison.to_string().as_bytes())?;
+    let comparison = migration.finish(V2_QUIET_TIME, skips_hidden).await?;
+    context.write(format_comparison(&comparison).as_bytes())?;
     if comparison.is_equal() { Ok(()) } else { Err(Error::reported()) }
 }

@@ -29,6 +29,7 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Creates the lease in the target.
     pub(super) async fn start(options: Options) -> Result<Session, Failure> {
         let mut client = Client::new(options.clone())?;
         let id = grant(&mut client, 0, TTL).await?.id;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, Stream, V2Client, V2Options, Watcher};
+use client::{ClusterClient, Error as CallError, Stream, V2Client, Watcher};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::failure::Failure;
 use super::position::LogPosition;
 use crate::source_processes::SourceProcesses;
-use crate::{Context, Error};
 
 /// The gRPC status code for a revision that is compacted, or that does not exist yet.
 const OUT_OF_RANGE: u32 = 11;
@@ -42,16 +41,19 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn new(context: &mut Context, prefix: &str) -> Result<Source, Error> {
+    /// Creates a source. `http` has the endpoints of `client`, and reads their metrics. `timeout`
+    /// is the time limit for finding out whether the cluster can be reached.
+    pub(super) fn new(
+        client: ClusterClient,
+        http: V2Client,
+        prefix: &str,
+        timeout: Duration,
+    ) -> Source {
         // A member that is cut off then refuses calls, and the next one is asked.
-        let client = context.client_without_timeout().await?.requiring_leader();
+        let client = client.requiring_leader();
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());
-        let timeout = context.flags().duration("command-timeout").to_std();
-        let options = V2Options { tls: context.http_tls(true).await?, user: None, proxy: None };
-        let http = V2Client::new(context.endpoints().await?, options);
-        let http = http.map_err(|error| Error::bad_connection(error.to_string()))?;
         let processes = SourceProcesses::new(&http.with_response_timeout(timeout));
-        Ok(Source { client, first_key, range_end, timeout, processes })
+        Source { client, first_key, range_end, timeout, processes }
     }
 
     fn client_with_deadline(&self) -> ClusterClient {

@@ -91,6 +91,7 @@ impl Names {
 }
 
 impl Target {
+    /// Creates a target, in which copies have `target_prefix` in place of `source_prefix`.
     pub(super) fn new(
         options: Options,
         source_prefix: &str,

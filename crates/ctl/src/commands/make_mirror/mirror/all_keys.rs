@@ -1,4 +1,4 @@
-//! The steps of a mirror that read all keys: check, repair, copy, and the end of `--drain`.
+//! The steps of a mirror that read all keys: check, repair, copy, and the end of a drain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +88,7 @@ impl Mirror<'_> {
             return Err(Failure::Diverged(format!("its ID is {cluster_id} instead of {copied}")));
         }
         if revision < self.position.start {
-            // Nothing is copied yet, and `--rev` may be in the future.
+            // Nothing is copied yet, and the start revision may be in the future.
             return Ok(());
         }
         if header.revision < revision {
@@ -121,10 +121,10 @@ impl Mirror<'_> {
         }
         let Comparison { overwritten, missing, .. } = comparison;
         if overwritten.count > 0 {
-            self.report.line(format_args!("others have overwritten {overwritten}"))?;
+            self.report.line(&format!("others have overwritten {overwritten}"))?;
         }
         if missing.count > 0 {
-            self.report.line(format_args!("copying what the destination lacks: {missing}"))?;
+            self.report.line(&format!("copying what the destination lacks: {missing}"))?;
             self.copy_missing().await?;
         }
         Ok(())
@@ -182,9 +182,9 @@ impl Mirror<'_> {
             }
             self.write_page(operations, cursor.next.as_deref().map(<[u8]>::to_vec)).await?;
         }
-        self.report.line(format_args!("copied all keys of revision {revision}"))?;
+        self.report.line(&format!("copied all keys of revision {revision}"))?;
         if foreign > 0 {
-            self.report.line(format_args!(
+            self.report.line(&format!(
                 "{foreign} keys that the source does not have stay, since others wrote them"
             ))?;
         }
@@ -220,10 +220,7 @@ impl Mirror<'_> {
             return Err(Failure::Refused(text.to_owned()));
         }
         if let Some(keys) = [conflicts, missing, overwritten].iter().find(|keys| keys.count > 0) {
-            return Err(Failure::Refused(format!(
-                "the destination differs from the source in {keys}: stop its other writers, and \
-                 add --resync to overwrite their changes"
-            )));
+            return Err(Failure::Differs(keys.to_string()));
         }
         if foreign.count > 0 && !self.target.stores_position() {
             return Err(Failure::Refused(format!(
@@ -232,7 +229,7 @@ impl Mirror<'_> {
             )));
         }
         if foreign.count > 0 {
-            self.report.line(format_args!("only the destination has {foreign}"))?;
+            self.report.line(&format!("only the destination has {foreign}"))?;
         }
         match &self.leases {
             Some(leases) => leases.check_times().await,
