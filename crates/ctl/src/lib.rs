@@ -31,11 +31,9 @@ mod event_process;
 mod global_flags;
 mod go_number;
 mod input;
-mod position_key;
 mod program;
 mod quoted;
 mod settings;
-mod source_processes;
 mod srv_endpoints;
 mod streams;
 #[cfg(test)]

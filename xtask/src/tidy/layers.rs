@@ -16,14 +16,16 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 25] = [
-    row(7, "bench", &[]),
-    row(7, "e2e", &[]),
-    row(7, "oracle", &[]),
-    row(7, "pintle", &[]),
-    row(7, "sim", &[]),
+const CRATES: [Crate; 26] = [
+    row(8, "bench", &[]),
+    row(8, "e2e", &[]),
+    row(8, "oracle", &[]),
+    row(8, "pintle", &[]),
+    row(8, "sim", &[]),
     // It works on files only through `utl`.
-    row(6, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    row(7, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    // It knows no flags and no terminal.
+    row(6, "mirror", &["cli", "print", "utl", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     // These crates serve clients and members. They do not access the storage directly.
@@ -53,7 +55,7 @@ const CRATES: [Crate; 25] = [
 const TEST_SUPPORT: &str = "testkit";
 
 /// The layer of the binaries. Crates of lower layers must not use them, not even in tests.
-const BINARY_LAYER: u8 = 7;
+const BINARY_LAYER: u8 = 8;
 
 /// The lowest layer that may use sockets and async tasks.
 const ASYNC_LAYER: u8 = 4;

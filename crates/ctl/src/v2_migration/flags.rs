@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use cli::{Command, FlagKind, Flags, flag};
 use client::{Options, Tls, User, V2Client, V2Options};
+use mirror::v2::Failure;
 use net::{ClientTls, TlsInfo};
-
-use super::Failure;
 
 pub(crate) const COMMAND: Command = Command {
     group: "v2-migration",

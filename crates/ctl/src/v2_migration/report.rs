@@ -1,9 +1,8 @@
 //! The output of a migration: progress, results, and errors with the flags that resolve them.
 
+use mirror::v2::{Comparison, Failure, Preview, Report, count, examples};
 use print::progress::{Progress, Unit};
 
-use super::names::{count, examples};
-use super::{Comparison, Failure, Preview, Report};
 use crate::Error;
 
 /// A progress bar and messages on standard error.

@@ -1,54 +1,19 @@
 //! `make-mirror`: copies the keys of a cluster to another one, and follows their changes.
-//!
-//! ```text
-//!   Source: keys, watch --> Mirror --> Target: keys, position
-//!       '-- time of leases --> Leases --> renewals
-//! ```
-//!
-//! Guarantee: before a mirror continues, and before `--drain` succeeds, the copies equal the source
-//! at the copied revision; if the source contradicts them, the mirror stops and changes none
-//! without `--resync`. If that revision is compacted, a copy without a lease is deleted only if a
-//! member of the source has kept running.
-//!
-//! Invariants:
-//!
-//! - The position in the target covers exactly the changes that were written with it or before it,
-//!   and is a condition of each write. So the process may be killed at any moment, and a second one
-//!   cannot write. The exceptions are a user without access to the position, and a value that fills
-//!   a whole request.
-//! - A revision of the source is one transaction in the target, unless it is too large for that.
-//! - Only keys that the mirror itself has written are deleted when all keys are compared.
-//! - A lease has the same ID in both clusters.
-//!
-//! Files in reading order: `mod`, `mirror`, `position`, `mirror/all_keys`, `comparison`, `source`,
-//! `target`, `revisions`, `leases`, `session`, `failure`, `report`.
 
-mod comparison;
-mod failure;
-mod leases;
-mod mirror;
-mod position;
 mod report;
-mod revisions;
-mod session;
-mod source;
-mod target;
 
 use std::time::Duration;
 
 use cli::{FlagKind, flag};
 use client::{Options, User, V2Client, V2Options};
+use mirror::v2::Migration;
+use mirror::v3::{Goal, Mirror, Session, Source, Target};
 use net::TlsInfo;
 
-use self::mirror::{Goal, Mirror};
 use self::report::Output;
-use self::session::Session;
-use self::source::Source;
-use self::target::Target;
 use super::signals::Signals;
 use super::{Command, UTILITY};
 use crate::settings::{dial_timeout, read_user, tls};
-use crate::v2_migration::Migration;
 use crate::v2_migration::report::{format_comparison, new_report};
 use crate::{Context, Error};
 

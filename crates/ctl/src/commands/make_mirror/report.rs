@@ -3,11 +3,10 @@
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+use mirror::v3::{Failure, Report};
 use print::progress::{Progress, Unit};
 use tokio::time::Instant;
 
-use super::failure::Failure;
-use super::mirror::Report;
 use crate::{Error, Streams};
 
 /// The interval at which the number of copied changes is printed.

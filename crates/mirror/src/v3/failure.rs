@@ -4,7 +4,7 @@ use client::Error as CallError;
 
 /// The reason why a mirror has stopped.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub enum Failure {
     #[error("source: {0}")]
     Source(CallError),
     #[error("destination: {0}")]

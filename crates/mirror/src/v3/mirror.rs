@@ -29,17 +29,17 @@ const STORE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The revisions to copy.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Goal {
+pub struct Goal {
     /// The first revision to copy; 0 for all keys.
-    pub(super) start: i64,
+    pub start: i64,
     /// End when all changes are copied that exist at the start.
-    pub(super) drain: bool,
+    pub drain: bool,
     /// Copy all keys of the source at the start, whatever its history is.
-    pub(super) resync: bool,
+    pub resync: bool,
 }
 
 /// The receiver of the messages and the progress of a mirror. An error stops the mirror.
-pub(super) trait Report: fmt::Debug {
+pub trait Report: fmt::Debug {
     /// Shows a message.
     fn line(&mut self, text: &str) -> io::Result<()>;
 
@@ -63,7 +63,7 @@ pub(super) trait Report: fmt::Debug {
 
 /// A mirror.
 #[derive(Debug)]
-pub(super) struct Mirror<'a> {
+pub struct Mirror<'a> {
     source: Source,
     target: Target,
     /// `None` if both clusters are the same one, where copies can have the same leases.
@@ -93,7 +93,7 @@ pub(super) struct Mirror<'a> {
 
 impl<'a> Mirror<'a> {
     /// Creates a mirror. The session must last as long as it runs.
-    pub(super) fn new(
+    pub fn new(
         source: Source,
         target: Target,
         session: &Session,
@@ -123,7 +123,7 @@ impl<'a> Mirror<'a> {
     }
 
     /// Copies all keys, and then each change. Ends without an error only if it drains.
-    pub(super) async fn run(&mut self) -> Result<(), Failure> {
+    pub async fn run(&mut self) -> Result<(), Failure> {
         loop {
             let Err(error) = self.run_while_connected().await else { return Ok(()) };
             self.wait_to_retry(error).await?;

@@ -7,14 +7,14 @@ use client::V2Error;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Change, Comparison, Copier};
-use crate::v2_migration::Failure;
-use crate::v2_migration::names::examples;
-use crate::v2_migration::source::{Changes, EVENTS_CLEARED, SourceChange, SourceTree};
+use crate::v2::Failure;
+use crate::v2::names::examples;
+use crate::v2::source::{Changes, EVENTS_CLEARED, SourceChange, SourceTree};
 
 impl Copier {
     /// Copies the last changes and compares all keys. If they are equal and no client writes for
     /// `quiet_time`, keys with a TTL get leases, and the migration is complete.
-    pub(in crate::v2_migration) async fn finish(
+    pub(in crate::v2) async fn finish(
         &mut self,
         quiet_time: Duration,
         skips_hidden: bool,

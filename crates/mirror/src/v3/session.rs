@@ -22,7 +22,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease without keys, which is renewed until the session ends.
 #[derive(Debug)]
-pub(super) struct Session {
+pub struct Session {
     options: Options,
     id: i64,
     renewal: JoinHandle<()>,
@@ -30,7 +30,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Creates the lease in the target.
-    pub(super) async fn start(options: Options) -> Result<Session, Failure> {
+    pub async fn start(options: Options) -> Result<Session, Failure> {
         let mut client = Client::new(options.clone())?;
         let id = grant(&mut client, 0, TTL).await?.id;
         let renewal = tokio::spawn(async move {
@@ -52,7 +52,7 @@ impl Session {
     }
 
     /// Lets the next mirror start at once.
-    pub(super) async fn end(self) {
+    pub async fn end(self) {
         self.renewal.abort();
         let Ok(mut client) = Client::new(self.options) else { return };
         let request = LeaseRevokeRequest { id: self.id };

@@ -1,5 +1,4 @@
-//! Copies the keys of the v2 API to v3 keys, online: `pintle v2-migration start`, and `make-mirror`
-//! with `--v2`.
+//! Copies the keys of the v2 API to v3 keys, online.
 //!
 //! ```text
 //!   Source: tree, changes --> Copier --> Target: keys, records, position
@@ -7,7 +6,7 @@
 //!
 //! Guarantee: "complete" means that each key that the v2 API lists has an equal copy, and that no
 //! client has written or refreshed one during the quiet time; a source that contradicts the copies
-//! changes none of them without `--resync`.
+//! changes none of them without `resync`.
 //!
 //! Invariants:
 //!
@@ -16,18 +15,12 @@
 //! - A key that another client has written is neither overwritten nor deleted.
 //! - Of two processes with the same prefix, the one that was started last continues.
 //!
-//! The command line is in `start` and `flags` only.
-//!
-//! Files in reading order: `start`, `flags`, `mod`, `source`, `target`, `copier`, `history`,
-//! `copier/finish`, `names`.
+//! Files in reading order: `source`, `target`, `copier`, `history`, `copier/finish`, `names`.
 
 mod copier;
-mod flags;
 mod history;
 mod names;
-pub(crate) mod report;
 mod source;
-mod start;
 mod target;
 
 use std::convert::Infallible;
@@ -37,9 +30,10 @@ use std::time::Duration;
 
 use client::{Client, Options, V2Client, V2Error};
 
-use copier::{Comparison, Copier, Preview};
+use copier::Copier;
+pub use copier::{Comparison, Preview};
+pub use names::{count, examples};
 use source::Source;
-pub use start::start;
 use target::Target;
 
 /// Pause before the connections are opened again.
@@ -47,7 +41,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why the migration has stopped.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     #[error("v2 keys: {0}")]
     Source(#[from] V2Error),
     #[error("v3 keys: {0}")]
@@ -96,7 +90,7 @@ impl Failure {
 }
 
 /// The receiver of the messages and the progress of one attempt.
-pub(crate) trait Report: std::fmt::Debug {
+pub trait Report: std::fmt::Debug {
     /// Shows a message.
     fn line(&self, text: &str);
 
@@ -109,7 +103,7 @@ pub(crate) trait Report: std::fmt::Debug {
 
 /// The directory of v2 keys to copy, and the place of the copies.
 #[derive(Debug)]
-pub(crate) struct Migration {
+pub struct Migration {
     source: Arc<Source>,
     target: Options,
     target_prefix: String,
@@ -122,7 +116,7 @@ pub(crate) struct Migration {
 
 impl Migration {
     /// Creates a migration. `new_report` is called for each attempt.
-    pub(crate) fn new(
+    pub fn new(
         source: V2Client,
         directory: &str,
         target: Options,
@@ -155,13 +149,13 @@ impl Migration {
     }
 
     /// Returns what the migration would do, without writing anything.
-    pub(crate) async fn preview(&self) -> Result<Preview, Failure> {
+    pub async fn preview(&self) -> Result<Preview, Failure> {
         let tree = self.source.read().await?;
         copier::preview(self.source.directory(), &tree, &mut self.target()?).await
     }
 
     /// Copies all keys and then each change. Ends only with an error.
-    pub(crate) async fn follow(&self) -> Result<Infallible, Failure> {
+    pub async fn follow(&self) -> Result<Infallible, Failure> {
         let mut copier = self.open(self.resync).await?;
         loop {
             let Err(error): Result<Infallible, _> = copier.follow().await;
@@ -186,7 +180,7 @@ impl Migration {
 
     /// Copies the last changes and ends the migration, if all keys are equal and no client writes
     /// for `quiet_time`.
-    pub(crate) async fn finish(
+    pub async fn finish(
         &self,
         quiet_time: Duration,
         skips_hidden: bool,

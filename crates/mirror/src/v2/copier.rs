@@ -76,37 +76,37 @@ struct Batch<'a> {
 
 /// The differences between the source and the target.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Comparison {
-    pub(super) equal: usize,
-    pub(super) missing: Vec<String>,
-    pub(super) different: Vec<String>,
+pub struct Comparison {
+    pub equal: usize,
+    pub missing: Vec<String>,
+    pub different: Vec<String>,
     /// Keys of other clients that the source does not have.
-    pub(super) others: Vec<String>,
+    pub others: Vec<String>,
     /// Hidden files that are known to exist, and have no equal v3 key.
-    pub(super) hidden: Vec<String>,
+    pub hidden: Vec<String>,
 }
 
 /// The size of the source, and the keys that a migration would change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Preview {
+pub struct Preview {
     /// The directory of the source.
-    pub(super) directory: String,
+    pub directory: String,
     /// The number of its files.
-    pub(super) files: usize,
-    pub(super) files_with_ttl: usize,
+    pub files: usize,
+    pub files_with_ttl: usize,
     /// The size of all values.
-    pub(super) size_bytes: usize,
+    pub size_bytes: usize,
     /// Directories without files, which have no copy.
-    pub(super) empty_directories: Vec<String>,
-    pub(super) write: Vec<String>,
-    pub(super) delete: Vec<String>,
+    pub empty_directories: Vec<String>,
+    pub write: Vec<String>,
+    pub delete: Vec<String>,
     /// Keys of other clients that would stay.
-    pub(super) foreign: Vec<String>,
+    pub foreign: Vec<String>,
 }
 
 impl Comparison {
     /// Returns true if the target has all files of the source.
-    pub(crate) fn is_equal(&self) -> bool {
+    pub fn is_equal(&self) -> bool {
         self.missing.is_empty() && self.different.is_empty() && self.hidden.is_empty()
     }
 }

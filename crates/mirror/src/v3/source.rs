@@ -30,7 +30,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The keys of a cluster with a prefix.
 #[derive(Debug)]
-pub(super) struct Source {
+pub struct Source {
     pub(super) client: ClusterClient,
     /// The first possible key, and the end of the range.
     pub(super) first_key: Bytes,
@@ -43,12 +43,7 @@ pub(super) struct Source {
 impl Source {
     /// Creates a source. `http` has the endpoints of `client`, and reads their metrics. `timeout`
     /// is the time limit for finding out whether the cluster can be reached.
-    pub(super) fn new(
-        client: ClusterClient,
-        http: V2Client,
-        prefix: &str,
-        timeout: Duration,
-    ) -> Source {
+    pub fn new(client: ClusterClient, http: V2Client, prefix: &str, timeout: Duration) -> Source {
         // A member that is cut off then refuses calls, and the next one is asked.
         let client = client.requiring_leader();
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());

@@ -1,14 +1,17 @@
 //! The command `v2-migration start`.
 
+mod flags;
+pub(crate) mod report;
+
 use std::ffi::OsString;
 use std::io::{Write as _, stdout};
 use std::process::ExitCode;
 
 use cli::Flags;
+use mirror::v2::Migration;
 
-use super::Migration;
-use super::flags::{self, COMMAND};
-use super::report::{format_comparison, format_preview, new_report};
+use self::flags::COMMAND;
+use self::report::{format_comparison, format_preview, new_report};
 use crate::Error;
 
 /// Runs `pintle v2-migration`. `arguments` are those after the command's name.

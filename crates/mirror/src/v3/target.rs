@@ -31,7 +31,7 @@ const RESOURCE_EXHAUSTED: u32 = 8;
 
 /// The copies, and the key with the position.
 #[derive(Debug)]
-pub(super) struct Target {
+pub struct Target {
     pub(super) client: Client,
     pub(super) options: Options,
     pub(super) names: Names,
@@ -92,7 +92,7 @@ impl Names {
 
 impl Target {
     /// Creates a target, in which copies have `target_prefix` in place of `source_prefix`.
-    pub(super) fn new(
+    pub fn new(
         options: Options,
         source_prefix: &str,
         target_prefix: &str,

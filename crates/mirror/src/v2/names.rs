@@ -6,12 +6,12 @@ use std::fmt::Display;
 const MAX_EXAMPLES: usize = 10;
 
 /// Returns `1 key` or `N keys`.
-pub(super) fn count(count: usize) -> String {
+pub fn count(count: usize) -> String {
     if count == 1 { "1 key".to_owned() } else { format!("{count} keys") }
 }
 
 /// Returns the first names of a list and the number of others.
-pub(super) fn examples<T: Display>(names: &[T]) -> String {
+pub fn examples<T: Display>(names: &[T]) -> String {
     let shown: Vec<_> = names.iter().take(MAX_EXAMPLES).map(T::to_string).collect();
     let rest = names.len().saturating_sub(MAX_EXAMPLES);
     let rest = if rest == 0 { String::new() } else { format!(" and {rest} more") };
