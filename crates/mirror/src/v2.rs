@@ -36,8 +36,7 @@ pub use names::{count, examples};
 use source::Source;
 use target::Target;
 
-/// Pause before the connections are opened again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+use crate::retry::{RETRY_INTERVAL, is_transient};
 
 /// The reason why the migration has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -77,13 +76,7 @@ impl Failure {
             Failure::Source(V2Error::Unreachable(_)) | Failure::PositionLost => true,
             // Internal errors, such as a timeout or an election.
             Failure::Source(V2Error::Api { code, .. }) => (300..400).contains(code),
-            Failure::Target(error @ client::Error::Status { .. }) => {
-                !error.is_permanent() || error.is_from_learner()
-            }
-            Failure::Target(error) => matches!(
-                error,
-                client::Error::Lost(_) | client::Error::Timeout | client::Error::Unreachable { .. }
-            ),
+            Failure::Target(error) => is_transient(error),
             _ => false,
         }
     }

@@ -20,15 +20,12 @@ use super::source::{
 };
 use super::target::{Action, Copies, KeyCopy, Position, Target, Write};
 use super::{Failure, Report};
+use crate::limits::{PageLimit, TRANSACTION_BYTES};
 
 /// Upper limit of keys in a transaction. Each needs two operations, and etcd allows 128.
 const MAX_WRITES: usize = 50;
-/// Upper limit of the values in a transaction, if it has several. etcd's limit is 1.5 MiB.
-const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Keys per request when values are compared: at first, and at most.
-const COMPARED_KEYS: (i64, i64) = (16, 1000);
-/// Size of a response above which the next one has fewer keys.
-const COMPARED_BYTES: usize = 4 << 20;
+const COMPARED_KEYS: PageLimit = PageLimit { keys: 16, max_keys: 1000 };
 /// The interval at which the position is read while there are no changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const DROPPED_EVENTS: &str = "the source has dropped old events; comparing all keys";
@@ -153,7 +150,7 @@ impl<'a> Batch<'a> {
             };
             if let Some(action) = action {
                 bytes += if let Action::Put { value, .. } = action { value.len() } else { 0 };
-                let is_full = batch.writes.len() == MAX_WRITES || bytes > MAX_BATCH_BYTES;
+                let is_full = batch.writes.len() == MAX_WRITES || bytes > TRANSACTION_BYTES;
                 if is_full && !batch.writes.is_empty() {
                     break;
                 }
@@ -403,7 +400,7 @@ impl Copier {
             return result;
         };
         match write.action {
-            Action::Put { value, .. } if value.len() > MAX_BATCH_BYTES => {
+            Action::Put { value, .. } if value.len() > TRANSACTION_BYTES => {
                 let (path, bytes) = (write.path, value.len());
                 Err(Failure::Refused(format!("cannot write {path} with {bytes} bytes: {error}")))
             }
@@ -415,22 +412,20 @@ impl Copier {
     async fn compare(&mut self, tree: &SourceTree) -> Result<Comparison, Failure> {
         let mut comparison = Comparison::default();
         let mut missing: BTreeSet<&String> = tree.files.keys().collect();
-        let (first_limit, max_limit) = COMPARED_KEYS;
-        let mut limit = first_limit;
+        let mut limit = COMPARED_KEYS;
         let mut after = None;
         loop {
-            let page = match self.target.read_values(after.as_ref(), limit).await {
+            let page = match self.target.read_values(after.as_ref(), limit.keys).await {
                 // The response may have been too large.
-                Err(Failure::Target(client::Error::Lost(_))) if limit > first_limit => {
-                    limit = first_limit;
+                Err(Failure::Target(client::Error::Lost(_))) if limit.keys > COMPARED_KEYS.keys => {
+                    limit = COMPARED_KEYS;
                     continue;
                 }
                 page => page?,
             };
             let Some((last, _)) = page.last() else { break };
             after = Some(last.clone());
-            let bytes: usize = page.iter().map(|(_, value)| value.len()).sum();
-            limit = if bytes > COMPARED_BYTES { limit / 2 } else { limit * 2 }.clamp(1, max_limit);
+            limit.adapt(page.iter().map(|(_, value)| value.len()).sum());
             for (path, value) in page {
                 let path = String::from_utf8_lossy(&path).into_owned();
                 missing.remove(&path);
@@ -519,8 +514,8 @@ mod tests {
         let equal = names.iter().take(60).map(|name| (name.clone(), copy(9, 9, 1))).collect();
         for (count, len, copies, expected) in [
             (60, 1, &Copies::new(), (MAX_WRITES, MAX_WRITES)),
-            (3, MAX_BATCH_BYTES / 2, &Copies::new(), (2, 2)),
-            (3, MAX_BATCH_BYTES * 2, &Copies::new(), (1, 1)),
+            (3, TRANSACTION_BYTES / 2, &Copies::new(), (2, 2)),
+            (3, TRANSACTION_BYTES * 2, &Copies::new(), (1, 1)),
             (61, 1, &equal, (61, 1)),
         ] {
             let value = "v".repeat(len);

@@ -2,6 +2,8 @@
 
 use client::Error as CallError;
 
+use crate::retry::is_transient;
+
 /// The reason why a mirror has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -49,11 +51,7 @@ impl Failure {
             | Failure::LeaseLost
             | Failure::RevisionLost
             | Failure::PositionLost => true,
-            Failure::Source(error) | Failure::Target(error) => match error {
-                CallError::Status { .. } => !error.is_permanent() || error.is_from_learner(),
-                CallError::Lost(_) | CallError::Timeout | CallError::Unreachable { .. } => true,
-                _ => false,
-            },
+            Failure::Source(error) | Failure::Target(error) => is_transient(error),
             _ => false,
         }
     }

@@ -19,9 +19,8 @@ use super::session::{Session, wait_for_end};
 use super::source::{Source, read_lease, wait_for_disconnect};
 use super::target::{Target, is_position, split};
 use crate::position_key::{delete, put};
+use crate::retry::RETRY_INTERVAL;
 
-/// Pause before a new attempt after a transient error.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the progress is determined while there are no changes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the position is stored with a new raft index of the source.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::{Client, Error as CallError, Options};
-use proto::Message as _;
+use proto::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use proto::key_range::{NO_END, from_key, key_after};
@@ -13,14 +13,13 @@ use super::failure::Failure;
 use super::position::Position;
 use super::revisions::{GapWatch, Revisions};
 use super::session::wait_for_end;
+use crate::limits::PageLimit;
 use crate::position_key::{Commit, PositionKey, has_revision};
 
 /// The start of the names of all position keys. They are not copied.
 const POSITIONS: &str = "pintle-mirror/";
 /// Keys per request with values: at first, and at most.
-const KEYS_PER_PAGE: (i64, i64) = (32, 4096);
-/// Size of a page above which the next one has fewer keys.
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const KEYS_PER_PAGE: PageLimit = PageLimit { keys: 32, max_keys: 4096 };
 /// The size up to which gRPC accepts a request, whatever `--max-request-bytes` is.
 const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 /// gRPC status codes.
@@ -46,24 +45,6 @@ pub struct Target {
     page_limit: PageLimit,
     /// Runs once others have written to the cluster.
     gap_watch: Option<GapWatch>,
-}
-
-/// The number of keys in the next request with values.
-#[derive(Debug)]
-pub(super) struct PageLimit(pub(super) i64);
-
-impl Default for PageLimit {
-    fn default() -> PageLimit {
-        PageLimit(KEYS_PER_PAGE.0)
-    }
-}
-
-impl PageLimit {
-    /// Adapts the limit to the size of the last page.
-    pub(super) fn adapt(&mut self, page: &[KeyValue]) {
-        let bytes: usize = page.iter().map(KeyValue::encoded_len).sum();
-        self.0 = if bytes > PAGE_BYTES { self.0 / 2 } else { self.0 * 2 }.clamp(1, KEYS_PER_PAGE.1);
-    }
 }
 
 /// The prefixes of a key and of its copy.
@@ -108,7 +89,7 @@ impl Target {
             position_in_memory: None,
             is_readable: true,
             max_operations,
-            page_limit: PageLimit::default(),
+            page_limit: KEYS_PER_PAGE,
             gap_watch: None,
         })
     }
@@ -220,12 +201,12 @@ impl Target {
         let range_end = next.map_or_else(|| self.names.range_end(), |key| self.names.copy_of(key));
         let mut request = RangeRequest { key, range_end, ..Default::default() };
         while self.is_readable {
-            request.limit = self.page_limit.0;
+            request.limit = self.page_limit.keys;
             let page = self.client.unary(&request).await;
             let page = match page {
                 // The response may have been too large.
                 Err(CallError::Lost(_) | CallError::Timeout) if request.limit > 1 => {
-                    self.page_limit = PageLimit(1);
+                    self.page_limit.keys = 1;
                     continue;
                 }
                 Err(CallError::Status { code: PERMISSION_DENIED, .. }) => {
@@ -234,7 +215,7 @@ impl Target {
                 }
                 page => page?,
             };
-            self.page_limit.adapt(&page.kvs);
+            self.page_limit.adapt(page.kvs.iter().map(Message::encoded_len).sum());
             let next = page.kvs.last().filter(|_| page.more).map(|kv| key_after(&kv.key));
             for kv in page.kvs {
                 if needs_value(&kv.key) {
