@@ -17,8 +17,8 @@
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `connection_problems`, `streams`, `go_number`, `input`, `quoted`,
-//! `event_process`.
+//! `connection_problems`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
+//! `v2_migration`.
 
 mod commands;
 mod connection_problems;
