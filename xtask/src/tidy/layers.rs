@@ -16,18 +16,20 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 26] = [
+const CRATES: [Crate; 30] = [
     row(8, "bench", &[]),
     row(8, "e2e", &[]),
     row(8, "oracle", &[]),
     row(8, "pintle", &[]),
     row(8, "sim", &[]),
+    row(7, "server", &[]),
     // It works on files only through `utl`.
     row(7, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
     // It knows no flags and no terminal.
     row(6, "mirror", &["cli", "print", "utl", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
+    row(6, "config", &[]),
     // These crates serve clients and members. They do not access the storage directly.
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
@@ -43,11 +45,13 @@ const CRATES: [Crate; 26] = [
     row(2, "v2store", &["raft", "wal", "bolt"]),
     row(1, "bolt", &["proto"]),
     row(1, "http2", &["proto", "env"]),
+    row(1, "logging", &[]),
     row(1, "raft", &["proto", "env"]),
     row(1, "wal", &[]),
     row(0, "cli", &[]),
     row(0, "env", &[]),
     row(0, "proto", &[]),
+    row(0, "urltext", &[]),
     row(0, TEST_SUPPORT, &[]),
 ];
 

@@ -3,7 +3,6 @@
 //! Guarantee: valid files are used from the next handshake on, and no client certificate is
 //! accepted by an outdated revocation list.
 
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -133,14 +132,9 @@ fn unless_recent(stamps: Vec<Option<FileStamp>>) -> Option<Vec<Option<FileStamp>
 fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
     let read = |path: &PathBuf| {
         std::fs::read(path)
-            .map_err(|error| format!("open {}: {}", path.display(), os_error_text(&error)))
+            .map_err(|error| format!("open {}: {}", path.display(), cli::os_error_text(&error)))
     };
     paths.iter().map(read).collect()
-}
-
-/// Returns an operating system error as Go formats it.
-fn os_error_text(error: &io::Error) -> String {
-    crate::listener::os_error_text(error)
 }
 
 #[cfg(test)]

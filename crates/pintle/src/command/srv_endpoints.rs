@@ -4,16 +4,15 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use cli::{Flags, os_error_text};
-use net::SrvRecord;
+use logging::{LogLine, Logger};
+use net::{DnsLookup, SrvRecord, host_port};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{CommandError, host_port};
-use crate::bootstrap::DnsLookup;
-use crate::logging::{LogLine, Logger};
+use super::CommandError;
 
 /// Timeout for connecting to a member.
-pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client endpoint and its SRV record.
 #[derive(Debug, Clone)]

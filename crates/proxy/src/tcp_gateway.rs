@@ -1,0 +1,268 @@
+//! The TCP gateway (`gateway`): accepts connections and forwards them to endpoints.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cli::os_error_text;
+use env::Random;
+use logging::Logger;
+use net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
+use tokio::io::copy;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{interval_at, timeout};
+
+/// Longest time to connect to an endpoint.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval between probes of failed endpoints if `--retry-delay` is 0.
+const DEFAULT_RETRY: Duration = Duration::from_secs(300);
+
+/// An address to forward to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    pub host: String,
+    pub port: u16,
+    /// Endpoints with the lowest value are used first.
+    pub priority: u16,
+    /// Share of connections among endpoints of the same priority.
+    pub weight: u16,
+}
+
+impl Endpoint {
+    /// Returns `host:port`.
+    pub fn address(&self) -> String {
+        host_port(&self.host, self.port)
+    }
+
+    /// Returns the endpoint that an SRV record names.
+    pub fn from_srv(record: SrvRecord) -> Self {
+        let SrvRecord { priority, weight, port, target } = record;
+        Self { host: target, port, priority, weight }
+    }
+}
+
+/// An endpoint and whether its last connection succeeded.
+struct EndpointState {
+    endpoint: Endpoint,
+    inactive: AtomicBool,
+}
+
+impl EndpointState {
+    fn is_active(&self) -> bool {
+        !self.inactive.load(Ordering::Relaxed)
+    }
+}
+
+/// Distributes connections over endpoints by priority and weight.
+pub struct TcpProxy {
+    logger: Logger,
+    endpoints: Vec<Arc<EndpointState>>,
+    retry_interval: Duration,
+    balancer: Mutex<RoundRobin>,
+}
+
+struct RoundRobin {
+    random: Random,
+    next: usize,
+}
+
+impl TcpProxy {
+    pub fn new(
+        logger: Logger,
+        endpoints: Vec<Endpoint>,
+        retry_interval: Duration,
+        random: Random,
+    ) -> Arc<Self> {
+        let endpoints = endpoints
+            .into_iter()
+            .map(|endpoint| Arc::new(EndpointState { endpoint, inactive: AtomicBool::new(false) }))
+            .collect();
+        let retry_interval = if retry_interval.is_zero() { DEFAULT_RETRY } else { retry_interval };
+        let balancer = Mutex::new(RoundRobin { random, next: 0 });
+        Arc::new(Self { logger, endpoints, retry_interval, balancer })
+    }
+
+    /// Accepts connections and probes failed endpoints. Never returns.
+    pub async fn run(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        let addresses = self.endpoints.iter().map(|remote| remote.endpoint.address());
+        let line = self.logger.info("ready to proxy client requests");
+        line.list("endpoints", addresses.collect::<Vec<_>>()).send();
+        let proxy = Arc::clone(&self);
+        let accepting = net::accept_loop(
+            Listener::from_tcp(listener, ConnectionLimit::new(u64::MAX)),
+            pending(),
+            move |connection| {
+                tokio::spawn(Arc::clone(&proxy).serve(connection));
+            },
+            |error| {
+                // The gateway's logger does not receive `tracing` events.
+                let message = "failed to accept connections; clients wait";
+                self.logger.warn(message).error(error).send();
+            },
+        );
+        tokio::select! {
+            never = accepting => never,
+            never = self.probe_failed_endpoints() => never,
+        }
+    }
+
+    async fn probe_failed_endpoints(self: &Arc<Self>) -> Infallible {
+        let start = tokio::time::Instant::now() + self.retry_interval;
+        let mut retries = interval_at(start, self.retry_interval);
+        loop {
+            retries.tick().await;
+            for remote in self.endpoints.iter().filter(|remote| !remote.is_active()) {
+                tokio::spawn(Arc::clone(self).probe(Arc::clone(remote)));
+            }
+        }
+    }
+
+    async fn serve(self: Arc<Self>, connection: Connection) {
+        let Stream::Tcp(mut client) = connection.stream else { return };
+        let Some(mut member) = self.connect().await else { return };
+        let (mut from_client, mut to_client) = client.split();
+        let (mut from_member, mut to_member) = member.split();
+        // When one side closes, both connections are closed.
+        tokio::select! {
+            _ = copy(&mut from_client, &mut to_member) => {}
+            _ = copy(&mut from_member, &mut to_client) => {}
+        }
+    }
+
+    /// Connects to the next active endpoint. Returns `None` if all have failed.
+    async fn connect(&self) -> Option<TcpStream> {
+        loop {
+            let remote = self.pick()?;
+            let address = remote.endpoint.address();
+            let error = match dial(&address).await {
+                Ok(stream) => return Some(stream),
+                Err(error) => error,
+            };
+            remote.inactive.store(true, Ordering::Relaxed);
+            let line = self.logger.warn("deactivated endpoint").text("address", &address);
+            line.duration("interval", self.retry_interval).error(error).send();
+        }
+    }
+
+    async fn probe(self: Arc<Self>, remote: Arc<EndpointState>) {
+        let address = remote.endpoint.address();
+        match dial(&address).await {
+            Ok(_) => {
+                remote.inactive.store(false, Ordering::Relaxed);
+                self.logger.info("activated").text("address", &address).send();
+            }
+            Err(error) => {
+                let message = "failed to activate endpoint (stay inactive for another interval)";
+                let line = self.logger.warn(message).text("address", &address);
+                line.duration("interval", self.retry_interval).error(error).send();
+            }
+        }
+    }
+
+    /// Picks an active endpoint of the best priority: at random by weight. Endpoints without a
+    /// weight are picked in turn; beside weighted ones, only once in a hundred times.
+    fn pick(&self) -> Option<Arc<EndpointState>> {
+        let active = || self.endpoints.iter().filter(|remote| remote.is_active());
+        let best = active().map(|remote| remote.endpoint.priority).min()?;
+        let (weighted, unweighted): (Vec<_>, Vec<_>) = active()
+            .filter(|remote| remote.endpoint.priority == best)
+            .partition(|remote| remote.endpoint.weight > 0);
+        let mut balancer = self.balancer.lock().expect("no thread panics with this lock");
+        if weighted.is_empty() || (!unweighted.is_empty() && balancer.random.chance(1, 100)) {
+            balancer.next = balancer.next.wrapping_add(1);
+            return unweighted.get(balancer.next % unweighted.len()).map(|one| Arc::clone(one));
+        }
+        let weight = |remote: &EndpointState| u64::from(remote.endpoint.weight);
+        let mut left = balancer.random.below(weighted.iter().map(|remote| weight(remote)).sum());
+        for remote in weighted {
+            match left.checked_sub(weight(remote)) {
+                Some(rest) => left = rest,
+                None => return Some(Arc::clone(remote)),
+            }
+        }
+        None
+    }
+}
+
+async fn dial(address: &str) -> Result<TcpStream, String> {
+    match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(stream)) => {
+            net::set_tcp_options(&stream);
+            Ok(stream)
+        }
+        Ok(Err(error)) => Err(format!("dial tcp {address}: connect: {}", os_error_text(&error))),
+        Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    fn endpoint(port: u16, priority: u16, weight: u16) -> Endpoint {
+        Endpoint { host: "127.0.0.1".to_owned(), port, priority, weight }
+    }
+
+    fn proxy(endpoints: Vec<Endpoint>, retry_interval: Duration) -> Arc<TcpProxy> {
+        TcpProxy::new(Logger::memory().0, endpoints, retry_interval, Random::new(7))
+    }
+
+    #[test]
+    fn picks_the_lowest_priority_by_weight() {
+        let proxy = proxy(
+            vec![endpoint(1, 1, 0), endpoint(2, 0, 30), endpoint(3, 0, 10), endpoint(4, 0, 0)],
+            Duration::ZERO,
+        );
+        let picked = |proxy: &TcpProxy| {
+            let mut counts = [0; 5];
+            for _ in 0..4000 {
+                counts[usize::from(proxy.pick().expect("an endpoint is active").endpoint.port)] +=
+                    1;
+            }
+            counts
+        };
+        let counts = picked(&proxy);
+        assert!(counts[1] == 0 && (20..80).contains(&counts[4]), "{counts:?}");
+        assert!((2700..3200).contains(&counts[2]), "{counts:?}");
+        for remote in &proxy.endpoints[1..] {
+            remote.inactive.store(true, Ordering::Relaxed);
+        }
+        assert_eq!(picked(&proxy)[1], 4000);
+        proxy.endpoints[0].inactive.store(true, Ordering::Relaxed);
+        assert!(proxy.pick().is_none());
+    }
+
+    #[tokio::test]
+    async fn forwards_both_ways_and_skips_endpoints_that_are_down() {
+        let member = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
+        let gone_port = testkit::free_port();
+        let port = member.local_addr().expect("the socket is bound").port();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
+        let address = listener.local_addr().expect("the socket is bound");
+        let endpoints = vec![endpoint(gone_port, 0, 0), endpoint(port, 0, 0)];
+        let proxy = proxy(endpoints, Duration::from_millis(10));
+        let running = tokio::spawn(Arc::clone(&proxy).run(listener));
+        for _ in 0..4 {
+            let mut client = TcpStream::connect(address).await.expect("a connection is accepted");
+            client.write_all(b"ping").await.expect("the write succeeds");
+            let (mut served, _) = member.accept().await.expect("a connection is accepted");
+            let mut received = [0; 4];
+            served.read_exact(&mut received).await.expect("a message is received");
+            served.write_all(&received).await.expect("the write succeeds");
+            client.read_exact(&mut received).await.expect("a message is received");
+            assert_eq!(&received, b"ping");
+            drop(served);
+            assert_eq!(client.read(&mut received).await.expect("the connection is closed"), 0);
+        }
+        // The endpoint that was down is probed and used again.
+        let back =
+            TcpListener::bind(("127.0.0.1", gone_port)).await.expect("the address can be bound");
+        let seen = timeout(Duration::from_secs(20), back.accept()).await;
+        assert!(seen.is_ok(), "the endpoint is probed");
+        running.abort();
+    }
+}
