@@ -22,6 +22,8 @@
 //! Rarely used request types in [`InternalRaftRequest`] are boxed, so that the common ones are
 //! cheap to move.
 //!
+//! [`rpc`] links the path of each gRPC method to the types of its request and its reply.
+//!
 //! [`json`] converts the messages of the client API to and from JSON, with generated tables.
 //!
 //! The crate has no behaviour: it neither validates nor executes requests.
@@ -42,7 +44,7 @@ mod generated_json;
 #[path = "generated/grpc.health.v1.rs"]
 pub mod health;
 pub mod json;
-mod key_range;
+pub mod key_range;
 #[path = "generated/leasepb.rs"]
 pub mod leasepb;
 #[path = "generated/membershippb.rs"]
@@ -54,6 +56,7 @@ pub mod mvccpb;
 pub mod opentelemetry;
 #[path = "generated/raftpb.rs"]
 pub mod raftpb;
+pub mod rpc;
 #[path = "generated/snappb.rs"]
 pub mod snappb;
 #[path = "generated/v3electionpb.rs"]
@@ -65,3 +68,4 @@ pub mod walpb;
 
 pub use key_range::prefix_end;
 pub use prost::{DecodeError, Message};
+pub use rpc::Rpc;

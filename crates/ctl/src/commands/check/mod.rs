@@ -8,13 +8,12 @@ mod test_keys;
 use std::time::Duration;
 
 use cli::{Flag, FlagKind, Flags, flag};
-use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DefragmentRequest, DefragmentResponse,
-};
+use client::ClusterClient;
+use proto::etcdserverpb::{CompactionRequest, DefragmentRequest};
 use tokio::time::Instant;
 
 use super::{Command, UTILITY};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The time limit for each request that cleans up after a load.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -69,12 +68,16 @@ impl Size {
 }
 
 /// Compacts up to `revision` and defragments all endpoints, if the flags ask for it.
-async fn free_space(context: &mut Context, client: &Client, revision: i64) -> Result<(), Error> {
+async fn free_space(
+    context: &mut Context,
+    client: &ClusterClient,
+    revision: i64,
+) -> Result<(), Error> {
     if context.flags().bool("auto-compact") {
         write_now(context, format!("Compacting with revision {revision}"))?;
         let client = client.clone().with_deadline(Instant::now() + CLEANUP_TIMEOUT);
         let request = CompactionRequest { revision, physical: true };
-        client.write::<CompactionResponse>("/etcdserverpb.KV/Compact", &request).await?;
+        client.write(&request).await?;
         write_now(context, format!("Compacted with revision {revision}"))?;
     }
     if context.flags().bool("auto-defrag") {
@@ -82,8 +85,7 @@ async fn free_space(context: &mut Context, client: &Client, revision: i64) -> Re
             write_now(context, format!("Defragmenting {endpoint:?}"))?;
             let client = context.client_for(&endpoint).await?;
             let client = client.with_deadline(Instant::now() + CLEANUP_TIMEOUT);
-            let path = "/etcdserverpb.Maintenance/Defragment";
-            client.write::<DefragmentResponse>(path, &DefragmentRequest {}).await?;
+            client.write(&DefragmentRequest {}).await?;
             write_now(context, format!("Defragmented {endpoint:?}"))?;
         }
     }

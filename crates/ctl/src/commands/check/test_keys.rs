@@ -4,17 +4,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Error as CallError;
-use proto::etcdserverpb::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-};
+use client::{ClusterClient, Error as CallError};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use proto::prefix_end;
 use tokio::time::Instant;
 
 use super::CLEANUP_TIMEOUT;
 use super::load::{Amount, Load, Report};
 use crate::commands::signals::Signals;
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The number of connections of a load. etcdctl has one for each client, but a thousand clients
 /// would need more open files than most systems allow.
@@ -27,7 +25,7 @@ const DELETIONS: u8 = 16;
 /// The keys that a check writes and deletes: all with the same prefix.
 #[derive(Debug)]
 pub(super) struct TestKeys {
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     prefix: String,
     signals: Signals,
 }
@@ -61,7 +59,7 @@ impl TestKeys {
             ..RangeRequest::default()
         };
         let limited = client.clone().with_deadline(context.deadline());
-        let reply: RangeResponse = limited.read("/etcdserverpb.KV/Range", &request).await?;
+        let reply = limited.read(&request).await?;
         if !reply.kvs.is_empty() {
             return Err(Error::invalid_input(format!(
                 "prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix \
@@ -107,7 +105,7 @@ impl TestKeys {
     }
 }
 
-async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallError> {
+async fn delete_in_parts(client: &ClusterClient, prefix: &[u8]) -> Result<i64, CallError> {
     let start_of = |part: u8| -> Bytes {
         match part {
             0 => prefix.to_vec().into(),
@@ -120,8 +118,7 @@ async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallErro
         let (key, range_end) = (start_of(part), start_of(part + 1));
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         let client = client.clone().with_deadline(Instant::now() + CLEANUP_TIMEOUT);
-        let reply: DeleteRangeResponse =
-            client.write("/etcdserverpb.KV/DeleteRange", &request).await?;
+        let reply = client.write(&request).await?;
         revision = reply.header.unwrap_or_default().revision;
     }
     Ok(revision)
@@ -130,7 +127,7 @@ async fn delete_in_parts(client: &Client, prefix: &[u8]) -> Result<i64, CallErro
 /// Writes random keys over several connections.
 #[derive(Debug)]
 struct Writer {
-    connections: Vec<Client>,
+    connections: Vec<ClusterClient>,
     prefix: Bytes,
     key_bytes: usize,
     value: Bytes,
@@ -162,6 +159,6 @@ impl Writer {
         let connection = self.connections.get(client % self.connections.len());
         let connection = connection.ok_or(CallError::Timeout)?.clone();
         let connection = connection.with_deadline(Instant::now() + PUT_TIMEOUT);
-        connection.write::<PutResponse>("/etcdserverpb.KV/Put", &request).await.map(drop)
+        connection.write(&request).await.map(drop)
     }
 }

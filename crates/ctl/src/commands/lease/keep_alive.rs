@@ -1,12 +1,12 @@
 use std::time::Duration;
 
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError, Stream};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::{Client, Context, Stream};
+use crate::Context;
 
-const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// The delay before a new attempt after a broken connection.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The gRPC status codes after which a new attempt may succeed.
@@ -17,9 +17,9 @@ const NOT_FOUND: u32 = 5;
 /// Renews a lease each time a third of its time is over.
 #[derive(Debug)]
 pub(super) struct KeepAlive {
-    client: Client,
+    client: ClusterClient,
     id: i64,
-    stream: Option<Stream>,
+    stream: Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     next_request: Instant,
     /// The time at which the lease has ended, if no reply arrives before.
     end: Instant,
@@ -28,7 +28,7 @@ pub(super) struct KeepAlive {
 impl KeepAlive {
     /// Creates it for an existing lease. The first reply must arrive within a second after
     /// `--dial-timeout`.
-    pub(super) fn new(context: &Context, client: Client, id: i64) -> KeepAlive {
+    pub(super) fn new(context: &Context, client: ClusterClient, id: i64) -> KeepAlive {
         let now = Instant::now();
         let first_timeout =
             context.flags().duration("dial-timeout").to_std() + Duration::from_secs(1);
@@ -62,7 +62,10 @@ impl KeepAlive {
 }
 
 /// Renews a lease once.
-pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveResponse, CallError> {
+pub(super) async fn once(
+    client: &ClusterClient,
+    id: i64,
+) -> Result<LeaseKeepAliveResponse, CallError> {
     loop {
         match exchange(client, &mut None, id).await {
             Ok(reply) if reply.ttl <= 0 => {
@@ -79,13 +82,13 @@ pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveRespo
 
 /// Sends a request, on a new stream if there is none, and returns the reply.
 pub(in crate::commands) async fn exchange(
-    client: &Client,
-    stream: &mut Option<Stream>,
+    client: &ClusterClient,
+    stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, CallError> {
     let stream = match stream {
         Some(stream) => stream,
-        None => stream.insert(client.stream(PATH).await?),
+        None => stream.insert(client.stream(rpc::LEASE_KEEP_ALIVE).await?),
     };
     stream.send(&LeaseKeepAliveRequest { id })?;
     let reply = stream.next().await?;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use client::{Client, Error as CallError, Options};
 use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseRevokeRequest, LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,14 +22,15 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease without keys, which is renewed until the session ends.
 #[derive(Debug)]
-pub(super) struct Session {
+pub struct Session {
     options: Options,
     id: i64,
     renewal: JoinHandle<()>,
 }
 
 impl Session {
-    pub(super) async fn start(options: Options) -> Result<Session, Failure> {
+    /// Creates the lease in the target.
+    pub async fn start(options: Options) -> Result<Session, Failure> {
         let mut client = Client::new(options.clone())?;
         let id = grant(&mut client, 0, TTL).await?.id;
         let renewal = tokio::spawn(async move {
@@ -51,12 +52,11 @@ impl Session {
     }
 
     /// Lets the next mirror start at once.
-    pub(super) async fn end(self) {
+    pub async fn end(self) {
         self.renewal.abort();
         let Ok(mut client) = Client::new(self.options) else { return };
         let request = LeaseRevokeRequest { id: self.id };
-        let reply =
-            client.unary::<LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", &request);
+        let reply = client.unary(&request);
         // Otherwise the lease expires.
         let _ = timeout(END_TIMEOUT, reply).await;
     }
@@ -83,19 +83,18 @@ pub(super) async fn wait_for_end(client: &mut Client, name: &str) -> Result<(), 
 
 /// Creates a lease. With the ID 0, the server chooses one.
 async fn grant(client: &mut Client, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
-    client.unary("/etcdserverpb.Lease/LeaseGrant", &LeaseGrantRequest { ttl, id }).await
+    client.unary(&LeaseGrantRequest { ttl, id }).await
 }
 
 /// Renews a lease, and returns its time in seconds; 0 if it has ended.
 async fn renew(client: &mut Client, id: i64) -> Result<i64, CallError> {
     let request = LeaseKeepAliveRequest { id };
-    let reply: LeaseKeepAliveResponse =
-        client.unary("/etcdserverpb.Lease/LeaseKeepAlive", &request).await?;
+    let reply = client.unary(&request).await?;
     Ok(reply.ttl)
 }
 
 /// Returns the state of a lease; its `ttl` is negative if it has ended.
 async fn time_to_live(client: &mut Client, id: i64) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };
-    client.unary("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
+    client.unary(&request).await
 }

@@ -2,11 +2,11 @@
 
 use client::Error as CallError;
 
-use crate::Error;
+use crate::retry::is_transient;
 
 /// The reason why a mirror has stopped.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub enum Failure {
     #[error("source: {0}")]
     Source(CallError),
     #[error("destination: {0}")]
@@ -23,19 +23,24 @@ pub(super) enum Failure {
     PositionLost,
     #[error(
         "the source seems to be wiped, restored or replaced: {0}. The destination keeps its keys, \
-         which may be the only ones left. Bring them back to the source, or run the mirror once \
-         with --resync to overwrite and delete them"
+         which may be the only ones left"
     )]
     Diverged(String),
-    #[error(
-        "another mirror writes to the same keys of the destination: stop it, or choose another \
-         --dest-prefix"
-    )]
+    #[error("another mirror writes to the same keys of the destination")]
     Running,
+    /// The source has compacted the revision at which the mirror was to start.
+    #[error("{}", Failure::Compacted)]
+    StartCompacted,
+    #[error("the destination is the source itself, so the mirror would copy its own copies")]
+    Overlap,
+    /// The comparison at the end of a drain has found these keys.
+    #[error("the destination differs from the source in {0}")]
+    Differs(String),
     #[error("{0}")]
     Refused(String),
+    /// A method of the report has failed.
     #[error(transparent)]
-    Output(#[from] Error),
+    Output(#[from] std::io::Error),
 }
 
 impl Failure {
@@ -46,21 +51,8 @@ impl Failure {
             | Failure::LeaseLost
             | Failure::RevisionLost
             | Failure::PositionLost => true,
-            Failure::Source(error) | Failure::Target(error) => match error {
-                CallError::Status { .. } => !error.is_permanent() || error.is_from_learner(),
-                CallError::Lost(_) | CallError::Timeout | CallError::Unreachable { .. } => true,
-                _ => false,
-            },
+            Failure::Source(error) | Failure::Target(error) => is_transient(error),
             _ => false,
-        }
-    }
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        match failure {
-            Failure::Output(error) => error,
-            failure => Error::failed(failure.to_string()),
         }
     }
 }

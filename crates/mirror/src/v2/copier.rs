@@ -7,30 +7,25 @@ mod finish;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::V2Error;
-use print::progress::Progress;
 use tokio::time::timeout;
 
-use super::Failure;
 use super::history::Evidence;
-use super::names::{count, examples, list};
+use super::names::{count, examples};
 use super::source::{
     ChangeKind, Changes, EVENTS_CLEARED, Source, SourceChange, SourceTree, is_hidden,
 };
 use super::target::{Action, Copies, KeyCopy, Position, Target, Write};
+use super::{Failure, Report};
+use crate::limits::{PageLimit, TRANSACTION_BYTES};
 
 /// Upper limit of keys in a transaction. Each needs two operations, and etcd allows 128.
 const MAX_WRITES: usize = 50;
-/// Upper limit of the values in a transaction, if it has several. etcd's limit is 1.5 MiB.
-const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Keys per request when values are compared: at first, and at most.
-const COMPARED_KEYS: (i64, i64) = (16, 1000);
-/// Size of a response above which the next one has fewer keys.
-const COMPARED_BYTES: usize = 4 << 20;
+const COMPARED_KEYS: PageLimit = PageLimit { keys: 16, max_keys: 1000 };
 /// The interval at which the position is read while there are no changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const DROPPED_EVENTS: &str = "the source has dropped old events; comparing all keys";
@@ -41,7 +36,7 @@ pub(super) struct Copier {
     source: Arc<Source>,
     target: Target,
     position: Position,
-    progress: Progress,
+    report: Box<dyn Report>,
     /// The number of writes and deletions.
     written: u64,
     /// The next copy of all files rewrites them, whatever the history of the source is.
@@ -78,49 +73,38 @@ struct Batch<'a> {
 
 /// The differences between the source and the target.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Comparison {
-    pub(super) equal: usize,
-    pub(super) missing: Vec<String>,
-    pub(super) different: Vec<String>,
+pub struct Comparison {
+    pub equal: usize,
+    pub missing: Vec<String>,
+    pub different: Vec<String>,
     /// Keys of other clients that the source does not have.
-    pub(super) others: Vec<String>,
+    pub others: Vec<String>,
     /// Hidden files that are known to exist, and have no equal v3 key.
-    pub(super) hidden: Vec<String>,
+    pub hidden: Vec<String>,
 }
 
-/// The keys that a migration would change.
+/// The size of the source, and the keys that a migration would change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Preview {
-    pub(super) write: Vec<String>,
-    pub(super) delete: Vec<String>,
+pub struct Preview {
+    /// The directory of the source.
+    pub directory: String,
+    /// The number of its files.
+    pub files: usize,
+    pub files_with_ttl: usize,
+    /// The size of all values.
+    pub size_bytes: usize,
+    /// Directories without files, which have no copy.
+    pub empty_directories: Vec<String>,
+    pub write: Vec<String>,
+    pub delete: Vec<String>,
     /// Keys of other clients that would stay.
-    pub(super) foreign: Vec<String>,
+    pub foreign: Vec<String>,
 }
 
 impl Comparison {
     /// Returns true if the target has all files of the source.
-    pub(crate) fn is_equal(&self) -> bool {
+    pub fn is_equal(&self) -> bool {
         self.missing.is_empty() && self.different.is_empty() && self.hidden.is_empty()
-    }
-}
-
-impl fmt::Display for Comparison {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "equal: {}", self.equal)?;
-        f.write_str(&list("missing", &self.missing))?;
-        f.write_str(&list("different, written by others", &self.different))?;
-        f.write_str(&list("only in v3, written by others", &self.others))?;
-        f.write_str(&list("hidden, not copied", &self.hidden))?;
-        f.write_str(match self.is_equal() {
-            true => "The migration is complete.\n",
-            false if !self.hidden.is_empty() => {
-                "The migration is not complete. Copy the hidden keys by their names, or run it \
-                 again with --skip-hidden.\n"
-            }
-            false => {
-                "The migration is not complete. Delete these v2 or v3 keys, and run it again.\n"
-            }
-        })
     }
 }
 
@@ -166,7 +150,7 @@ impl<'a> Batch<'a> {
             };
             if let Some(action) = action {
                 bytes += if let Action::Put { value, .. } = action { value.len() } else { 0 };
-                let is_full = batch.writes.len() == MAX_WRITES || bytes > MAX_BATCH_BYTES;
+                let is_full = batch.writes.len() == MAX_WRITES || bytes > TRANSACTION_BYTES;
                 if is_full && !batch.writes.is_empty() {
                     break;
                 }
@@ -183,7 +167,7 @@ impl Copier {
     pub(super) async fn open(
         source: Arc<Source>,
         mut target: Target,
-        progress: Progress,
+        report: Box<dyn Report>,
         resync: bool,
     ) -> Result<Copier, Failure> {
         let current = source.read_index().await?;
@@ -203,7 +187,7 @@ impl Copier {
             }
             position.diverged = stored.diverged || resync;
         }
-        let mut copier = Copier { source, target, position, progress, written: 0, resync };
+        let mut copier = Copier { source, target, position, report, written: 0, resync };
         copier.commit_position().await?;
         Ok(copier)
     }
@@ -394,16 +378,16 @@ impl Copier {
         Ok(())
     }
 
-    /// Prints a message that stays.
+    /// Shows a message that stays.
     pub(super) fn report(&self, text: &str) {
-        self.progress.hide_during(|| eprintln!("{text}"));
+        self.report.line(text);
     }
 
     fn show_progress(&self, done: usize, total: usize) {
-        self.progress.set(self.written);
+        self.report.set_written(self.written);
         // The changes of a single transaction are those that are followed.
         if total > MAX_WRITES {
-            self.progress.set_note(&format!("{done} of {total} keys compared"));
+            self.report.set_compared(done, total);
         }
     }
 
@@ -416,7 +400,7 @@ impl Copier {
             return result;
         };
         match write.action {
-            Action::Put { value, .. } if value.len() > MAX_BATCH_BYTES => {
+            Action::Put { value, .. } if value.len() > TRANSACTION_BYTES => {
                 let (path, bytes) = (write.path, value.len());
                 Err(Failure::Refused(format!("cannot write {path} with {bytes} bytes: {error}")))
             }
@@ -428,22 +412,20 @@ impl Copier {
     async fn compare(&mut self, tree: &SourceTree) -> Result<Comparison, Failure> {
         let mut comparison = Comparison::default();
         let mut missing: BTreeSet<&String> = tree.files.keys().collect();
-        let (first_limit, max_limit) = COMPARED_KEYS;
-        let mut limit = first_limit;
+        let mut limit = COMPARED_KEYS;
         let mut after = None;
         loop {
-            let page = match self.target.read_values(after.as_ref(), limit).await {
+            let page = match self.target.read_values(after.as_ref(), limit.keys).await {
                 // The response may have been too large.
-                Err(Failure::Target(client::Error::Lost(_))) if limit > first_limit => {
-                    limit = first_limit;
+                Err(Failure::Target(client::Error::Lost(_))) if limit.keys > COMPARED_KEYS.keys => {
+                    limit = COMPARED_KEYS;
                     continue;
                 }
                 page => page?,
             };
             let Some((last, _)) = page.last() else { break };
             after = Some(last.clone());
-            let bytes: usize = page.iter().map(|(_, value)| value.len()).sum();
-            limit = if bytes > COMPARED_BYTES { limit / 2 } else { limit * 2 }.clamp(1, max_limit);
+            limit.adapt(page.iter().map(|(_, value)| value.len()).sum());
             for (path, value) in page {
                 let path = String::from_utf8_lossy(&path).into_owned();
                 missing.remove(&path);
@@ -461,9 +443,20 @@ impl Copier {
 }
 
 /// Returns what a migration would do, without writing anything.
-pub(super) async fn preview(tree: &SourceTree, target: &mut Target) -> Result<Preview, Failure> {
+pub(super) async fn preview(
+    directory: &str,
+    tree: &SourceTree,
+    target: &mut Target,
+) -> Result<Preview, Failure> {
     let copies = target.read_copies("").await?;
-    let mut preview = Preview::default();
+    let mut preview = Preview {
+        directory: directory.to_owned(),
+        files: tree.files.len(),
+        files_with_ttl: tree.files.values().filter(|file| file.ttl.is_some()).count(),
+        size_bytes: tree.files.values().map(|file| file.value.len()).sum(),
+        empty_directories: tree.empty_directories.clone(),
+        ..Preview::default()
+    };
     for (path, change) in tree_changes(tree, &copies) {
         let names = match decide(change, copies.get(path).copied().unwrap_or_default()) {
             Decision::Nothing => continue,
@@ -500,7 +493,7 @@ mod tests {
             (write(5, 0), copy(9, 9, 4), put(5, 0)),
             (write(5, 0), copy(9, 9, 5), Decision::Nothing),
             (write(5, 7), copy(9, 9, 5), put(5, 7)),
-            // An interrupted `--finish` has attached a lease.
+            // An interrupted `finish` has attached a lease.
             (write(5, 0), copy(9, 9, 0), put(5, 0)),
             // Its lease has expired, or another client has deleted it.
             (write(5, 0), copy(0, 9, 5), put(5, 0)),
@@ -521,8 +514,8 @@ mod tests {
         let equal = names.iter().take(60).map(|name| (name.clone(), copy(9, 9, 1))).collect();
         for (count, len, copies, expected) in [
             (60, 1, &Copies::new(), (MAX_WRITES, MAX_WRITES)),
-            (3, MAX_BATCH_BYTES / 2, &Copies::new(), (2, 2)),
-            (3, MAX_BATCH_BYTES * 2, &Copies::new(), (1, 1)),
+            (3, TRANSACTION_BYTES / 2, &Copies::new(), (2, 2)),
+            (3, TRANSACTION_BYTES * 2, &Copies::new(), (1, 1)),
             (61, 1, &equal, (61, 1)),
         ] {
             let value = "v".repeat(len);
