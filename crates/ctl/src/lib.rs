@@ -3,7 +3,7 @@
 //! ```text
 //!  arguments --cli::Program::parse--> command and its Arguments
 //!                                          |
-//!                          run(&mut Context) --Client--> cluster
+//!                          run(&mut Context) --ClusterClient--> cluster
 //!                                          |
 //!                          print::Printable --Style--> standard output
 //! ```
@@ -17,10 +17,9 @@
 //!
 //! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `cluster_client`, `connection_problems`, `streams`, `key_range`, `go_number`, `input`, `quoted`,
-//! `event_process`.
+//! `connection_problems`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
+//! `v2_migration`.
 
-mod cluster_client;
 mod commands;
 mod connection_problems;
 mod context;
@@ -32,12 +31,9 @@ mod event_process;
 mod global_flags;
 mod go_number;
 mod input;
-mod key_range;
-mod position_key;
 mod program;
 mod quoted;
 mod settings;
-mod source_processes;
 mod srv_endpoints;
 mod streams;
 #[cfg(test)]
@@ -49,6 +45,5 @@ pub use program::{run, run_with};
 pub use streams::Streams;
 pub use v2_migration::start as start_v2_migration;
 
-use cluster_client::{Client, Stream};
 use context::Context;
 use error::Error;

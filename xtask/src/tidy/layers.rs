@@ -16,7 +16,7 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 29] = [
+const CRATES: [Crate; 30] = [
     row(8, "bench", &[]),
     row(8, "e2e", &[]),
     row(8, "oracle", &[]),
@@ -24,7 +24,9 @@ const CRATES: [Crate; 29] = [
     row(8, "sim", &[]),
     row(7, "server", &[]),
     // It works on files only through `utl`.
-    row(6, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    row(7, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    // It knows no flags and no terminal.
+    row(6, "mirror", &["cli", "print", "utl", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(6, "config", &[]),

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::text::quote;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -17,19 +17,18 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse,
-    PutRequest, RangeRequest, RangeResponse, RequestOp, TxnResponse, WatchCreateRequest,
-    WatchRequest, WatchResponse,
+    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, TxnResponse, WatchCreateRequest, WatchRequest,
 };
 use proto::mvccpb::KeyValue;
-use proto::prefix_end;
+use proto::{prefix_end, rpc};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::lease::keep_alive;
 use super::signals::Signals;
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The delay before a broken watch starts again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -53,7 +52,7 @@ pub(super) enum Loss {
 #[derive(Debug)]
 pub(super) struct Session {
     /// A client whose calls take any time.
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     /// The start of the keys of all that take part: the name and a slash.
     pub(super) prefix: Bytes,
     /// The key of this session: the prefix and the lease.
@@ -75,8 +74,7 @@ impl Session {
         let request = LeaseGrantRequest { ttl, id: 0 };
         let limited = client.clone().with_call_timeout(context.given_timeout());
         let sent = Instant::now();
-        let reply: LeaseGrantResponse =
-            limited.read("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+        let reply = limited.read(&request).await?;
         let lease = reply.id;
         let ttl = Duration::from_secs(reply.ttl.clamp(1, u32::MAX.into()).unsigned_abs());
         let (sender, expiry) = watch::channel(sent + ttl);
@@ -106,7 +104,7 @@ impl Session {
             if wait_for_change(&client, self.key.clone(), Bytes::new(), revision).await.is_err() {
                 sleep(HOLDER_RETRY_DELAY).await;
             }
-            match client.read::<RangeResponse>("/etcdserverpb.KV/Range", &self.get()).await {
+            match client.read(&self.get()).await {
                 Ok(reply) if reply.kvs.iter().any(|kv| kv.create_revision <= revision) => {
                     revision = reply.header.unwrap_or_default().revision;
                 }
@@ -160,8 +158,7 @@ impl Session {
     pub(super) async fn delete_key(&self, context: &Context) -> Result<bool, Error> {
         let client = self.client.clone().with_deadline(context.deadline());
         let request = DeleteRangeRequest { key: self.key.clone(), ..DeleteRangeRequest::default() };
-        let reply: DeleteRangeResponse =
-            client.write("/etcdserverpb.KV/DeleteRange", &request).await?;
+        let reply = client.write(&request).await?;
         Ok(reply.deleted > 0)
     }
 
@@ -193,7 +190,7 @@ impl Session {
         revision: i64,
     ) -> Result<Option<RangeResponse>, Error> {
         self.wait_for_older_keys(revision).await?;
-        let reply: RangeResponse = self.client.read("/etcdserverpb.KV/Range", &self.get()).await?;
+        let reply = self.client.read(&self.get()).await?;
         Ok((!reply.kvs.is_empty() && self.has_valid_lease().await).then_some(reply))
     }
 
@@ -203,7 +200,7 @@ impl Session {
         let request =
             RangeRequest { max_create_revision: revision - 1, ..self.one_key(SortOrder::Descend) };
         loop {
-            let reply: RangeResponse = self.client.read("/etcdserverpb.KV/Range", &request).await?;
+            let reply = self.client.read(&request).await?;
             let revision = reply.header.unwrap_or_default().revision;
             let Some(newest) = reply.kvs.into_iter().next() else { return Ok(()) };
             wait_for_change(&self.client, newest.key, Bytes::new(), revision).await?;
@@ -219,7 +216,7 @@ impl Drop for Session {
 
 /// Renews a lease until the cluster says that it has ended. Silence is no reason to stop: a lease
 /// can outlast an outage, and then still keeps others out while a command runs.
-async fn renew(client: Client, lease: i64, ttl: Duration, expiry: watch::Sender<Instant>) {
+async fn renew(client: ClusterClient, lease: i64, ttl: Duration, expiry: watch::Sender<Instant>) {
     let mut stream = None;
     loop {
         // The cluster counts from a moment between request and reply.
@@ -267,7 +264,7 @@ pub(super) fn key_value(reply: &TxnResponse, request: usize) -> Option<&KeyValue
 
 /// Waits until a key or range may have changed after a revision. The caller then reads it again.
 pub(super) async fn wait_for_change(
-    client: &Client,
+    client: &ClusterClient,
     key: Bytes,
     range_end: Bytes,
     revision: i64,
@@ -285,11 +282,11 @@ pub(super) async fn wait_for_change(
 }
 
 /// Waits for the first event of a watch, or until its history is compacted.
-async fn watch_once(client: &Client, request: WatchCreateRequest) -> Result<(), CallError> {
-    let mut stream = client.stream("/etcdserverpb.Watch/Watch").await?;
+async fn watch_once(client: &ClusterClient, request: WatchCreateRequest) -> Result<(), CallError> {
+    let mut stream = client.stream(rpc::WATCH).await?;
     let request_union = Some(RequestUnion::CreateRequest(request));
     stream.send(&WatchRequest { request_union })?;
-    while let Some(response) = stream.next::<WatchResponse>().await? {
+    while let Some(response) = stream.next().await? {
         if response.canceled && response.compact_revision == 0 {
             let (code, message) = (FAILED_PRECONDITION, response.cancel_reason);
             return Err(CallError::Status { code, message });

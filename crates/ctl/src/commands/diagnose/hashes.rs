@@ -3,13 +3,14 @@
 //! The revision to compare is the highest that any member has shown. After a linearizable read
 //! every member must have it, and their hashes must be equal if their last compaction is the same.
 
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::finding::Finding;
-use proto::etcdserverpb::{HashKvRequest, HashKvResponse, RangeRequest, RangeResponse};
+use proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use proto::key_range;
 
 use super::probe::{NOT_ALLOWED, ask_each, reason};
 use super::{Cluster, EndpointState, remedies};
-use crate::{Client, Context, key_range};
+use crate::Context;
 
 /// A compaction can spoil an attempt.
 const ATTEMPTS: usize = 5;
@@ -77,13 +78,17 @@ pub(super) async fn examine(context: &Context, cluster: &Cluster) -> Option<Comp
     Some(Comparison::Unknown("they were never at the same compaction".to_owned()))
 }
 
-async fn current_revision(client: Client) -> Result<i64, CallError> {
+async fn current_revision(client: ClusterClient) -> Result<i64, CallError> {
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    let reply: RangeResponse = client.read("/etcdserverpb.KV/Range", &request).await?;
+    let reply = client.read(&request).await?;
     Ok(reply.header.unwrap_or_default().revision)
 }
 
-async fn sample(client: Client, revision: i64, use_latest: bool) -> Result<Sample, CallError> {
+async fn sample(
+    client: ClusterClient,
+    revision: i64,
+    use_latest: bool,
+) -> Result<Sample, CallError> {
     let current = current_revision(client.clone()).await?;
     if current < revision {
         return Ok(Sample { revision: current, ..Sample::default() });
@@ -91,10 +96,7 @@ async fn sample(client: Client, revision: i64, use_latest: bool) -> Result<Sampl
     let (key, range_end) = (key_range::NO_END, key_range::NO_END);
     let all = RangeRequest { key, range_end, revision, count_only: true, ..Default::default() };
     let request = HashKvRequest { revision: if use_latest { 0 } else { revision } };
-    let (all, reply) = tokio::try_join!(
-        client.read::<RangeResponse>("/etcdserverpb.KV/Range", &all),
-        client.read::<HashKvResponse>("/etcdserverpb.Maintenance/HashKV", &request),
-    )?;
+    let (all, reply) = tokio::try_join!(client.read(&all), client.read(&request),)?;
     let latest = reply.header.unwrap_or_default().revision;
     Ok(Sample {
         revision: if use_latest { latest.max(revision) } else { revision },

@@ -5,11 +5,10 @@
 //! next prefix. The client's deadline limits the time.
 
 use bytes::Bytes;
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
-
-use crate::{Client, key_range};
+use proto::key_range;
 
 /// The number of prefixes that are examined.
 const MAX_PREFIXES: usize = 200;
@@ -20,7 +19,7 @@ const SAMPLE_BYTES: usize = 1 << 20;
 
 /// Examines the keys with serializable reads. Returns their number too, or `None` if they cannot be
 /// read.
-pub(super) async fn examine(client: &Client) -> Option<(u64, KeyUsage)> {
+pub(super) async fn examine(client: &ClusterClient) -> Option<(u64, KeyUsage)> {
     let (mut usage, mut total) = (KeyUsage::default(), None);
     let mut from = key_range::NO_END;
     for _ in 0..MAX_PREFIXES {
@@ -45,14 +44,14 @@ pub(super) async fn examine(client: &Client) -> Option<(u64, KeyUsage)> {
 }
 
 async fn read(
-    client: &Client,
+    client: &ClusterClient,
     key: Bytes,
     range_end: Bytes,
     limit: usize,
 ) -> Result<RangeResponse, CallError> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let request = RangeRequest { key, range_end, limit, serializable: true, ..Default::default() };
-    client.read("/etcdserverpb.KV/Range", &request).await
+    client.read(&request).await
 }
 
 /// Adds a prefix with its number of keys and the first ones of them.

@@ -1,19 +1,18 @@
-//! The steps of a mirror that read all keys: check, repair, copy, and the end of `--drain`.
+//! The steps of a mirror that read all keys: check, repair, copy, and the end of a drain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use proto::Message;
 use proto::etcdserverpb::{RequestOp, ResponseHeader};
+use proto::key_range::key_after;
 
 use super::super::comparison::{Comparison, Pair};
 use super::super::failure::Failure;
-use super::super::target::{PageLimit, is_position, split};
+use super::super::target::{KEYS_PER_PAGE, is_position, split};
 use super::Mirror;
-use crate::key_range::key_after;
+use crate::limits::{PageLimit, TRANSACTION_BYTES};
 use crate::position_key::{delete, put};
-
-/// Upper limit of the operations in a transaction, if it has several. etcd's limit is 1.5 MiB.
-const TRANSACTION_BYTES: usize = 1 << 20;
 
 /// The state of a pass over the keys of one revision.
 struct Cursor {
@@ -26,14 +25,14 @@ struct Cursor {
 impl Mirror<'_> {
     fn cursor(&self, revision: i64) -> Cursor {
         let next = Some(self.source.first_key.clone());
-        Cursor { next, revision, limit: PageLimit::default(), reads_copies: true }
+        Cursor { next, revision, limit: KEYS_PER_PAGE, reads_copies: true }
     }
 
     /// Reads the next keys with their copies, and follows their leases.
     async fn read_pairs(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Pair>>, Failure> {
         let Some(first) = cursor.next.take() else { return Ok(None) };
-        let page = self.source.read_page(first.clone(), cursor.revision, cursor.limit.0).await?;
-        cursor.limit.adapt(&page.kvs);
+        let page = self.source.read_page(first.clone(), cursor.revision, cursor.limit.keys).await?;
+        cursor.limit.adapt(page.kvs.iter().map(Message::encoded_len).sum());
         cursor.next = page.kvs.last().filter(|_| page.more).map(|last| key_after(&last.key));
         // Leases come first, so that no copy expires after it was read.
         let copied = page.kvs.iter().filter(|kv| kv.mod_revision >= self.position.start);
@@ -88,7 +87,7 @@ impl Mirror<'_> {
             return Err(Failure::Diverged(format!("its ID is {cluster_id} instead of {copied}")));
         }
         if revision < self.position.start {
-            // Nothing is copied yet, and `--rev` may be in the future.
+            // Nothing is copied yet, and the start revision may be in the future.
             return Ok(());
         }
         if header.revision < revision {
@@ -121,10 +120,10 @@ impl Mirror<'_> {
         }
         let Comparison { overwritten, missing, .. } = comparison;
         if overwritten.count > 0 {
-            self.report.line(format_args!("others have overwritten {overwritten}"))?;
+            self.report.line(&format!("others have overwritten {overwritten}"))?;
         }
         if missing.count > 0 {
-            self.report.line(format_args!("copying what the destination lacks: {missing}"))?;
+            self.report.line(&format!("copying what the destination lacks: {missing}"))?;
             self.copy_missing().await?;
         }
         Ok(())
@@ -182,9 +181,9 @@ impl Mirror<'_> {
             }
             self.write_page(operations, cursor.next.as_deref().map(<[u8]>::to_vec)).await?;
         }
-        self.report.line(format_args!("copied all keys of revision {revision}"))?;
+        self.report.line(&format!("copied all keys of revision {revision}"))?;
         if foreign > 0 {
-            self.report.line(format_args!(
+            self.report.line(&format!(
                 "{foreign} keys that the source does not have stay, since others wrote them"
             ))?;
         }
@@ -220,10 +219,7 @@ impl Mirror<'_> {
             return Err(Failure::Refused(text.to_owned()));
         }
         if let Some(keys) = [conflicts, missing, overwritten].iter().find(|keys| keys.count > 0) {
-            return Err(Failure::Refused(format!(
-                "the destination differs from the source in {keys}: stop its other writers, and \
-                 add --resync to overwrite their changes"
-            )));
+            return Err(Failure::Differs(keys.to_string()));
         }
         if foreign.count > 0 && !self.target.stores_position() {
             return Err(Failure::Refused(format!(
@@ -232,7 +228,7 @@ impl Mirror<'_> {
             )));
         }
         if foreign.count > 0 {
-            self.report.line(format_args!("only the destination has {foreign}"))?;
+            self.report.line(&format!("only the destination has {foreign}"))?;
         }
         match &self.leases {
             Some(leases) => leases.check_times().await,

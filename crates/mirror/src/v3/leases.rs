@@ -9,19 +9,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Channel, ChannelOptions, Error as CallError, Options};
+use client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseTimeToLiveResponse,
-};
+use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::REQUEST_TIMEOUT;
 use super::failure::Failure;
 use super::source::read_lease;
-use crate::Client;
 
 /// The gRPC status code for a lease that exists already.
 const FAILED_PRECONDITION: u32 = 9;
@@ -48,8 +43,10 @@ pub(super) struct Leases {
 
 #[derive(Debug)]
 struct Shared {
-    source: Client,
-    target: Client,
+    source: ClusterClient,
+    target: ClusterClient,
+    /// The time limit for a call to the target.
+    request_timeout: Duration,
     followed: Mutex<BTreeMap<i64, Lease>>,
     has_lost_one: AtomicBool,
 }
@@ -64,7 +61,8 @@ struct Lease {
 }
 
 impl Leases {
-    pub(super) fn new(source: Client, target: Options) -> Result<Leases, Failure> {
+    pub(super) fn new(source: ClusterClient, target: Options) -> Result<Leases, Failure> {
+        let request_timeout = target.request_timeout;
         let channel = Channel::new(ChannelOptions {
             endpoints: target.endpoints,
             dial_timeout: target.dial_timeout,
@@ -75,9 +73,9 @@ impl Leases {
             max_send_bytes: usize::MAX,
             max_receive_bytes: usize::MAX,
         })?;
-        let target = Client::new(channel, target.user, None)?;
+        let target = ClusterClient::new(channel, target.user, None)?;
         let (followed, has_lost_one) = Default::default();
-        let shared = Arc::new(Shared { source, target, followed, has_lost_one });
+        let shared = Arc::new(Shared { source, target, request_timeout, followed, has_lost_one });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).keep_renewing());
         tasks.spawn(Arc::clone(&shared).keep_checking());
@@ -117,7 +115,7 @@ impl Leases {
             let lease = read_lease(&shared.source, id).await.map_err(Failure::Source)?;
             // An election adds time that no client was promised.
             let remaining = lease.ttl.min(lease.granted_ttl);
-            match shared.renew(id, REQUEST_TIMEOUT).await? {
+            match shared.renew(id, shared.request_timeout).await? {
                 ..=0 => Err(Failure::LeaseLost),
                 ttl if ttl < remaining => Err(Failure::Refused(format!(
                     "the lease {id:x} has {remaining} s left, but a TTL of {ttl} s in the \
@@ -144,13 +142,13 @@ impl Shared {
     /// Renews or creates a lease in the target, and adds it to the followed ones.
     async fn confirm(&self, id: i64) -> Result<(), Failure> {
         let start = Instant::now();
-        let mut ttl = self.renew(id, REQUEST_TIMEOUT).await?;
+        let mut ttl = self.renew(id, self.request_timeout).await?;
         if ttl <= 0 {
             let lease = read_lease(&self.source, id).await.map_err(Failure::Source)?;
             ttl = if lease.granted_ttl > 0 { lease.granted_ttl } else { ENDED_TTL };
-            let target = self.target.clone().with_deadline(Instant::now() + REQUEST_TIMEOUT);
-            let (path, request) = ("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { ttl, id });
-            match target.write::<LeaseGrantResponse>(path, &request).await {
+            let target = self.target.clone().with_deadline(Instant::now() + self.request_timeout);
+            let request = LeaseGrantRequest { ttl, id };
+            match target.write(&request).await {
                 // Another mirror has just created it.
                 Ok(_) | Err(CallError::Status { code: FAILED_PRECONDITION, .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -164,8 +162,8 @@ impl Shared {
     /// Renews a lease of the target, and returns its time in seconds; 0 if it has ended.
     async fn renew(&self, id: i64, timeout: Duration) -> Result<i64, CallError> {
         let target = self.target.clone().with_deadline(Instant::now() + timeout);
-        let (path, request) = ("/etcdserverpb.Lease/LeaseKeepAlive", LeaseKeepAliveRequest { id });
-        Ok(target.read::<LeaseKeepAliveResponse>(path, &request).await?.ttl)
+        let request = LeaseKeepAliveRequest { id };
+        Ok(target.read(&request).await?.ttl)
     }
 
     async fn keep_renewing(self: Arc<Self>) {
@@ -214,7 +212,7 @@ impl Shared {
 
 /// Returns those of the leases that have ended in the source.
 pub(super) async fn find_ended(
-    source: &Client,
+    source: &ClusterClient,
     ids: BTreeSet<i64>,
 ) -> Result<BTreeSet<i64>, Failure> {
     let states = stream::iter(ids).map(|id| read_lease(source, id)).buffer_unordered(MAX_CALLS);
