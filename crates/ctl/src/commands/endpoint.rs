@@ -1,19 +1,18 @@
 //! `endpoint`: health, status and hashes of each endpoint.
 
 use cli::{Flag, FlagKind, GoDuration, flag};
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError};
 use print::Format;
 use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
 use proto::etcdserverpb::{
-    AlarmType, HashKvRequest, MemberListRequest, MemberListResponse, RangeRequest, RangeResponse,
-    StatusRequest,
+    AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::alarm::active_alarms;
 use super::{Command, MAINTENANCE};
-use crate::{Client, Context, Error};
+use crate::{Context, Error};
 
 /// The gRPC status code of a member that has a leader, but does not allow the read.
 const PERMISSION_DENIED: u32 = 7;
@@ -70,7 +69,8 @@ async fn health(context: &mut Context) -> Result<(), Error> {
         let (client, login_timeout) = context.new_client_for(&endpoint).await?;
         let command_timeout = context.flags().duration("command-timeout").to_std();
         checks.spawn(async move {
-            if let Err(Error { text: error, .. }) = client.log_in(login_timeout).await {
+            if let Err(error) = client.log_in(login_timeout).await {
+                let error = Error::from(error).text;
                 return EndpointHealth { endpoint, health: false, took: String::new(), error };
             }
             let deadline = Instant::now() + command_timeout;
@@ -94,10 +94,10 @@ async fn health(context: &mut Context) -> Result<(), Error> {
 }
 
 /// Reads a key, which needs a leader, and asks for alarms.
-async fn check_health(client: Client, endpoint: String) -> EndpointHealth {
+async fn check_health(client: ClusterClient, endpoint: String) -> EndpointHealth {
     let start = Instant::now();
     let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    let reply = client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+    let reply = client.read(&request).await;
     let took = GoDuration::from_std(start.elapsed()).to_string();
     let error = match reply {
         Ok(_) | Err(CallError::Status { code: PERMISSION_DENIED, .. }) => alarm_text(&client).await,
@@ -107,7 +107,7 @@ async fn check_health(client: Client, endpoint: String) -> EndpointHealth {
 }
 
 /// Returns the names of the active alarms; an empty text if there are none.
-async fn alarm_text(client: &Client) -> String {
+async fn alarm_text(client: &ClusterClient) -> String {
     let alarms = match active_alarms(client).await {
         Ok(reply) if reply.alarms.is_empty() => return String::new(),
         Ok(reply) => reply.alarms,
@@ -125,7 +125,7 @@ async fn status(context: &mut Context) -> Result<(), Error> {
     let (mut results, mut has_failed) = (Vec::new(), false);
     for endpoint in endpoints(context).await? {
         let client = context.client_for(&endpoint).await?;
-        match client.read("/etcdserverpb.Maintenance/Status", &StatusRequest {}).await {
+        match client.read(&StatusRequest {}).await {
             Ok(reply) => results.push(EndpointStatus { endpoint, reply }),
             Err(error) => {
                 has_failed = true;
@@ -144,7 +144,7 @@ async fn hash_kv(context: &mut Context) -> Result<(), Error> {
     let (mut results, mut last_error) = (Vec::new(), None);
     for endpoint in endpoints(context).await? {
         let client = context.client_for(&endpoint).await?;
-        match client.read("/etcdserverpb.Maintenance/HashKV", &request).await {
+        match client.read(&request).await {
             Ok(reply) => results.push(EndpointHashKv { endpoint, reply }),
             Err(error) => {
                 context.write_error_line(format_args!(
@@ -167,8 +167,8 @@ pub(super) async fn endpoints(context: &mut Context) -> Result<Vec<String>, Erro
     // Here, etcdctl has no exit code of its own for a failed login.
     let client = context.client().await.map_err(|error| Error::failed(error.text))?;
     let request = MemberListRequest { linearizable: true };
-    let reply = client.read("/etcdserverpb.Cluster/MemberList", &request).await;
-    let reply: MemberListResponse = reply.map_err(|error| {
+    let reply = client.read(&request).await;
+    let reply = reply.map_err(|error| {
         Error::failed(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
     Ok(reply.members.into_iter().flat_map(|member| member.client_urls).collect())

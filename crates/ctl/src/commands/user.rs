@@ -5,13 +5,12 @@ use print::auth::{AuthChange, RoleGet, UserGet};
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
-    AuthUserGetRequest, AuthUserGetResponse, AuthUserGrantRoleRequest, AuthUserListRequest,
-    AuthUserListResponse, AuthUserRevokeRoleRequest,
+    AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
 
 use super::words::exactly;
 use super::{AUTHENTICATION, Command};
-use crate::input::{check_password_end, new_password};
+use crate::input::{check_password_end, new_password, warn_of_empty_password};
 use crate::{Context, Error};
 
 /// `user`.
@@ -106,6 +105,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         if name.is_empty() {
             return Err(Error::bad_arguments("empty user name is not allowed"));
         }
+        warn_of_empty_password(context, name, password)?;
         (name.to_owned(), password.to_owned())
     } else {
         let password = read_new_password(context, &user).await?;
@@ -118,7 +118,7 @@ async fn add(context: &mut Context) -> Result<(), Error> {
         options: Some(UserAddOptions { no_password }),
         ..AuthUserAddRequest::default()
     };
-    let reply = client.write("/etcdserverpb.Auth/UserAdd", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::user_added(&request.name, reply)).await
 }
 
@@ -127,7 +127,7 @@ async fn delete(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "user delete command requires user name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserDeleteRequest { name };
-    let reply = client.write("/etcdserverpb.Auth/UserDelete", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::user_deleted(&request.name, reply)).await
 }
 
@@ -136,7 +136,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
         exactly(context.arguments(), "user get command requires user name as its argument")?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserGetRequest { name: user.clone() };
-    let reply: AuthUserGetResponse = client.read("/etcdserverpb.Auth/UserGet", &request).await?;
+    let reply = client.read(&request).await?;
     if !context.flags().bool("detail") {
         return context.print(&UserGet { user, reply }).await;
     }
@@ -145,7 +145,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
     for role in reply.roles {
         context.write_line("")?;
         let request = AuthRoleGetRequest { role: role.clone() };
-        let reply = client.read("/etcdserverpb.Auth/RoleGet", &request).await?;
+        let reply = client.read(&request).await?;
         context.print(&RoleGet { role, reply }).await?;
     }
     Ok(())
@@ -154,8 +154,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
 async fn list(context: &mut Context) -> Result<(), Error> {
     let [] = exactly(context.arguments(), "user list command requires no arguments")?;
     let client = context.client_with_given_timeout().await?;
-    let reply: AuthUserListResponse =
-        client.read("/etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
+    let reply = client.read(&AuthUserListRequest {}).await?;
     context.print(&reply).await
 }
 
@@ -169,7 +168,7 @@ async fn change_password(context: &mut Context) -> Result<(), Error> {
         password,
         ..AuthUserChangePasswordRequest::default()
     };
-    let reply = client.write("/etcdserverpb.Auth/UserChangePassword", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::password_changed(reply)).await
 }
 
@@ -180,7 +179,7 @@ async fn grant_role(context: &mut Context) -> Result<(), Error> {
     )?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserGrantRoleRequest { user, role };
-    let reply = client.write("/etcdserverpb.Auth/UserGrantRole", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_granted(&request.user, &request.role, reply)).await
 }
 
@@ -191,7 +190,7 @@ async fn revoke_role(context: &mut Context) -> Result<(), Error> {
     )?;
     let client = context.client_with_given_timeout().await?;
     let request = AuthUserRevokeRoleRequest { name, role };
-    let reply = client.write("/etcdserverpb.Auth/UserRevokeRole", &request).await?;
+    let reply = client.write(&request).await?;
     context.print(&AuthChange::role_revoked(&request.name, &request.role, reply)).await
 }
 

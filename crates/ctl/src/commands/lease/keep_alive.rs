@@ -1,12 +1,12 @@
 use std::time::Duration;
 
-use client::Error as CallError;
+use client::{ClusterClient, Error as CallError, Stream};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::{Client, Context, Stream};
+use crate::Context;
 
-const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// The delay before a new attempt after a broken connection.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The gRPC status codes after which a new attempt may succeed.
@@ -17,42 +17,44 @@ const NOT_FOUND: u32 = 5;
 /// Renews a lease each time a third of its time is over.
 #[derive(Debug)]
 pub(super) struct KeepAlive {
-    client: Client,
+    client: ClusterClient,
     id: i64,
-    stream: Option<Stream>,
+    stream: Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     next_request: Instant,
-    /// The time at which the lease has ended, if no reply arrives before.
+    /// The time at which the lease may have ended, if no reply arrives before.
     end: Instant,
 }
 
 impl KeepAlive {
     /// Creates it for an existing lease. The first reply must arrive within a second after
     /// `--dial-timeout`.
-    pub(super) fn new(context: &Context, client: Client, id: i64) -> KeepAlive {
+    pub(super) fn new(context: &Context, client: ClusterClient, id: i64) -> KeepAlive {
         let now = Instant::now();
         let first_timeout =
             context.flags().duration("dial-timeout").to_std() + Duration::from_secs(1);
         KeepAlive { client, id, stream: None, next_request: now, end: now + first_timeout }
     }
 
-    /// Waits until it is time to renew the lease, and returns the reply; `None` if the lease has
-    /// ended.
-    pub(super) async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
+    /// Waits until it is time to renew the lease, and returns the reply; `None` if a server says
+    /// that the lease has ended. Fails with the last error if no renewal is confirmed in time.
+    pub(super) async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, String> {
+        let mut reason = "no reply in time".to_owned();
         loop {
             let reply = timeout_at(self.end, async {
                 sleep_until(self.next_request).await;
                 exchange(&self.client, &mut self.stream, self.id).await
             });
-            match reply.await.ok()? {
+            match reply.await.map_err(|_| reason)? {
                 Ok(reply) => {
-                    let ttl = u64::try_from(reply.ttl).ok().filter(|ttl| *ttl > 0)?;
+                    let Ok(ttl @ 1..) = u64::try_from(reply.ttl) else { return Ok(None) };
                     let (now, ttl) = (Instant::now(), Duration::from_secs(ttl));
                     self.next_request = now + ttl / 3;
                     // A lease may last longer than the clock can count.
                     self.end = now.checked_add(ttl).unwrap_or(self.next_request);
-                    return Some(reply);
+                    return Ok(Some(reply));
                 }
-                Err(_) => {
+                Err(error) => {
+                    reason = error.to_string();
                     self.stream = None;
                     self.next_request = Instant::now() + RETRY_DELAY;
                 }
@@ -62,7 +64,10 @@ impl KeepAlive {
 }
 
 /// Renews a lease once.
-pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveResponse, CallError> {
+pub(super) async fn once(
+    client: &ClusterClient,
+    id: i64,
+) -> Result<LeaseKeepAliveResponse, CallError> {
     loop {
         match exchange(client, &mut None, id).await {
             Ok(reply) if reply.ttl <= 0 => {
@@ -79,13 +84,13 @@ pub(super) async fn once(client: &Client, id: i64) -> Result<LeaseKeepAliveRespo
 
 /// Sends a request, on a new stream if there is none, and returns the reply.
 pub(in crate::commands) async fn exchange(
-    client: &Client,
-    stream: &mut Option<Stream>,
+    client: &ClusterClient,
+    stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, CallError> {
     let stream = match stream {
         Some(stream) => stream,
-        None => stream.insert(client.stream(PATH).await?),
+        None => stream.insert(client.stream(rpc::LEASE_KEEP_ALIVE).await?),
     };
     stream.send(&LeaseKeepAliveRequest { id })?;
     let reply = stream.next().await?;

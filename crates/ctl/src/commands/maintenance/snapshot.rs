@@ -1,7 +1,8 @@
 //! `snapshot save`.
 //!
-//! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum.
-//! A command that fails leaves an older plain file as it was, whatever other commands do.
+//! The guarantee: exit code 0 means that the target has a whole snapshot with a correct checksum,
+//! and with valid pages unless it is a stream. A command that fails leaves an older plain file as
+//! it was, whatever other commands do.
 
 mod part_file;
 mod target;
@@ -13,10 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::{GoDuration, human_bytes, os_error_text};
+use client::Stream;
 use env::BulkWriter;
 use print::json::Object;
 use print::progress::{Progress, Unit};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use proto::rpc;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
@@ -25,7 +28,7 @@ use utl::ChecksumVerifier;
 use super::{Command, MAINTENANCE, files};
 use crate::commands::signals::Signals;
 use crate::commands::v2_keys;
-use crate::{Context, Error, Stream};
+use crate::{Context, Error};
 use part_file::{PartFile, ignore_unsupported};
 use target::Target;
 
@@ -110,7 +113,7 @@ struct Saved {
 async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<Saved, Error> {
     let target = open_target(path).await?;
     let (client, time_limit) = context.new_client_for(endpoint).await?;
-    client.log_in(time_limit).await.map_err(|error| Error::interrupted(error.text))?;
+    client.log_in(time_limit).await.map_err(|error| Error::interrupted(Error::from(error).text))?;
     // This limits the time to connect, not that of the snapshot. etcdctl would wait forever.
     let client = client.with_deadline(Instant::now() + time_limit);
     let (part, output, is_stdout) = match target {
@@ -125,9 +128,9 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     };
     let start = Instant::now();
     let failed = |error: client::Error| Error::interrupted(error.to_string());
-    let mut stream = client.stream("/etcdserverpb.Maintenance/Snapshot").await.map_err(failed)?;
+    let mut stream = client.stream(rpc::SNAPSHOT).await.map_err(failed)?;
     stream.send_last(&SnapshotRequest {}).map_err(failed)?;
-    let first = stream.next::<SnapshotResponse>().await.map_err(failed)?.unwrap_or_default();
+    let first = stream.next().await.map_err(failed)?.unwrap_or_default();
     log(context, "fetching snapshot", &[("endpoint", endpoint)])?;
 
     let version = first.version.clone();
@@ -158,6 +161,7 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
     log(context, "fetched snapshot", &fields)?;
 
     if let Some(part) = part {
+        let part = part.check_pages(endpoint).await?;
         // This blocks, so that neither a signal nor the deadline ends it half-way.
         part.publish()?;
     }
@@ -206,7 +210,7 @@ enum CopyError {
 /// Writes a snapshot, and returns its size and checksum when everything is on the disk. A thread
 /// writes while the next messages arrive.
 async fn copy(
-    mut stream: Stream,
+    mut stream: Stream<SnapshotRequest, SnapshotResponse>,
     first: SnapshotResponse,
     mut output: Output,
 ) -> Result<(u64, ChecksumVerifier), CopyError> {

@@ -1,5 +1,4 @@
-//! Copies the keys of the v2 API to v3 keys, online: `pintle v2-migration start`, and `make-mirror`
-//! with `--v2`.
+//! Copies the keys of the v2 API to v3 keys, online.
 //!
 //! ```text
 //!   Source: tree, changes --> Copier --> Target: keys, records, position
@@ -7,7 +6,7 @@
 //!
 //! Guarantee: "complete" means that each key that the v2 API lists has an equal copy, and that no
 //! client has written or refreshed one during the quiet time; a source that contradicts the copies
-//! changes none of them without `--resync`.
+//! changes none of them without `resync`.
 //!
 //! Invariants:
 //!
@@ -16,17 +15,12 @@
 //! - A key that another client has written is neither overwritten nor deleted.
 //! - Of two processes with the same prefix, the one that was started last continues.
 //!
-//! The command line is in `start` and `flags` only.
-//!
-//! Files in reading order: `start`, `flags`, `mod`, `source`, `target`, `copier`, `history`,
-//! `copier/finish`, `names`.
+//! Files in reading order: `source`, `target`, `copier`, `history`, `copier/finish`, `names`.
 
 mod copier;
-mod flags;
 mod history;
 mod names;
 mod source;
-mod start;
 mod target;
 
 use std::convert::Infallible;
@@ -35,19 +29,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use client::{Client, Options, V2Client, V2Error};
-use print::progress::{Progress, Unit};
 
-use copier::{Comparison, Copier};
+use copier::Copier;
+pub use copier::{Comparison, Preview};
+pub use names::{count, examples};
 use source::Source;
-pub use start::start;
 use target::Target;
 
-/// Pause before the connections are opened again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+use crate::retry::{RETRY_INTERVAL, is_transient};
 
 /// The reason why the migration has stopped.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     #[error("v2 keys: {0}")]
     Source(#[from] V2Error),
     #[error("v3 keys: {0}")]
@@ -58,14 +51,15 @@ pub(crate) enum Failure {
     PositionLost,
     #[error(
         "the v2 cluster seems to be wiped or restored: {0}. The v3 keys stay, and may be the only \
-         ones left. Save them, or run the command once with --resync to overwrite and delete them"
+         ones left"
     )]
     Diverged(String),
-    #[error(
-        "the migration to this --dest-prefix is already complete, and its keys belong to the v3 \
-         clients; to repeat it, delete them and all keys below {0}"
-    )]
+    /// The value is the prefix of the migration's records.
+    #[error("the migration is already complete")]
     Finished(String),
+    /// The copies come from another directory or cluster. `records` is the prefix of their records.
+    #[error("the v3 keys are copies of {stored}, not of {ours}")]
+    OtherSource { stored: String, ours: String, records: String },
     #[error(
         "clients still write v2 keys, such as {0}: stop them or take away their permission, and \
          run the command again"
@@ -82,21 +76,27 @@ impl Failure {
             Failure::Source(V2Error::Unreachable(_)) | Failure::PositionLost => true,
             // Internal errors, such as a timeout or an election.
             Failure::Source(V2Error::Api { code, .. }) => (300..400).contains(code),
-            Failure::Target(error @ client::Error::Status { .. }) => {
-                !error.is_permanent() || error.is_from_learner()
-            }
-            Failure::Target(error) => matches!(
-                error,
-                client::Error::Lost(_) | client::Error::Timeout | client::Error::Unreachable { .. }
-            ),
+            Failure::Target(error) => is_transient(error),
             _ => false,
         }
     }
 }
 
+/// The receiver of the messages and the progress of one attempt.
+pub trait Report: std::fmt::Debug {
+    /// Shows a message.
+    fn line(&self, text: &str);
+
+    /// Sets the number of writes and deletions so far.
+    fn set_written(&self, count: u64);
+
+    /// Sets the progress of a comparison that takes several transactions, in keys.
+    fn set_compared(&self, done: usize, total: usize);
+}
+
 /// The directory of v2 keys to copy, and the place of the copies.
 #[derive(Debug)]
-pub(crate) struct Migration {
+pub struct Migration {
     source: Arc<Source>,
     target: Options,
     target_prefix: String,
@@ -104,15 +104,18 @@ pub(crate) struct Migration {
     attempts: AtomicUsize,
     /// Copy all keys of the source at the start, whatever its history is.
     resync: bool,
+    new_report: fn() -> Box<dyn Report>,
 }
 
 impl Migration {
-    pub(crate) fn new(
+    /// Creates a migration. `new_report` is called for each attempt.
+    pub fn new(
         source: V2Client,
         directory: &str,
         target: Options,
         target_prefix: &str,
         resync: bool,
+        new_report: fn() -> Box<dyn Report>,
     ) -> Migration {
         let source = Arc::new(Source::new(source, directory));
         Migration {
@@ -121,6 +124,7 @@ impl Migration {
             target_prefix: target_prefix.to_owned(),
             attempts: AtomicUsize::new(0),
             resync,
+            new_report,
         }
     }
 
@@ -133,12 +137,18 @@ impl Migration {
     }
 
     async fn open(&self, resync: bool) -> Result<Copier, Failure> {
-        let progress = Progress::new("Copying", Unit::Items, None);
-        Copier::open(Arc::clone(&self.source), self.target()?, progress, resync).await
+        let report = (self.new_report)();
+        Copier::open(Arc::clone(&self.source), self.target()?, report, resync).await
+    }
+
+    /// Returns what the migration would do, without writing anything.
+    pub async fn preview(&self) -> Result<Preview, Failure> {
+        let tree = self.source.read().await?;
+        copier::preview(self.source.directory(), &tree, &mut self.target()?).await
     }
 
     /// Copies all keys and then each change. Ends only with an error.
-    pub(crate) async fn follow(&self) -> Result<Infallible, Failure> {
+    pub async fn follow(&self) -> Result<Infallible, Failure> {
         let mut copier = self.open(self.resync).await?;
         loop {
             let Err(error): Result<Infallible, _> = copier.follow().await;
@@ -163,7 +173,7 @@ impl Migration {
 
     /// Copies the last changes and ends the migration, if all keys are equal and no client writes
     /// for `quiet_time`.
-    pub(crate) async fn finish(
+    pub async fn finish(
         &self,
         quiet_time: Duration,
         skips_hidden: bool,

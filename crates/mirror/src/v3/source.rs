@@ -3,21 +3,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Error as CallError, V2Client, V2Options};
+use client::{ClusterClient, Error as CallError, Stream, V2Client, Watcher};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
     StatusRequest, StatusResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
+use proto::key_range::with_prefix;
+use proto::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;
 use super::position::LogPosition;
-use crate::commands::watch::watcher::Watcher;
-use crate::key_range::with_prefix;
 use crate::source_processes::SourceProcesses;
-use crate::{Client, Context, Error, Stream};
 
 /// The gRPC status code for a revision that is compacted, or that does not exist yet.
 const OUT_OF_RANGE: u32 = 11;
@@ -31,8 +30,8 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The keys of a cluster with a prefix.
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) client: Client,
+pub struct Source {
+    pub(super) client: ClusterClient,
     /// The first possible key, and the end of the range.
     pub(super) first_key: Bytes,
     range_end: Bytes,
@@ -42,24 +41,22 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn new(context: &mut Context, prefix: &str) -> Result<Source, Error> {
+    /// Creates a source. `http` has the endpoints of `client`, and reads their metrics. `timeout`
+    /// is the time limit for finding out whether the cluster can be reached.
+    pub fn new(client: ClusterClient, http: V2Client, prefix: &str, timeout: Duration) -> Source {
         // A member that is cut off then refuses calls, and the next one is asked.
-        let client = context.client_without_timeout().await?.requiring_leader();
+        let client = client.requiring_leader();
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());
-        let timeout = context.flags().duration("command-timeout").to_std();
-        let options = V2Options { tls: context.http_tls(true).await?, user: None, proxy: None };
-        let http = V2Client::new(context.endpoints().await?, options);
-        let http = http.map_err(|error| Error::bad_connection(error.to_string()))?;
         let processes = SourceProcesses::new(&http.with_response_timeout(timeout));
-        Ok(Source { client, first_key, range_end, timeout, processes })
+        Source { client, first_key, range_end, timeout, processes }
     }
 
-    fn client_with_deadline(&self) -> Client {
+    fn client_with_deadline(&self) -> ClusterClient {
         self.client.clone().with_deadline(Instant::now() + self.timeout)
     }
 
     /// Opens a watch stream at a voter that has a leader, for [`wait_for_disconnect`].
-    pub(super) async fn connect(&self) -> Result<Stream, Failure> {
+    pub(super) async fn connect(&self) -> Result<Stream<WatchRequest, WatchResponse>, Failure> {
         let deadline = Instant::now() + self.timeout;
         loop {
             match self.open_stream().await {
@@ -75,11 +72,11 @@ impl Source {
     }
 
     /// Opens a stream, and waits until the member has answered the request for a watcher.
-    async fn open_stream(&self) -> Result<Stream, CallError> {
-        let mut stream = self.client_with_deadline().stream("/etcdserverpb.Watch/Watch").await?;
+    async fn open_stream(&self) -> Result<Stream<WatchRequest, WatchResponse>, CallError> {
+        let mut stream = self.client_with_deadline().stream(rpc::WATCH).await?;
         let request = WatchCreateRequest { key: self.first_key.clone(), ..Default::default() };
         stream.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(request)) })?;
-        let response = timeout(self.timeout, stream.next::<WatchResponse>()).await;
+        let response = timeout(self.timeout, stream.next()).await;
         response.unwrap_or(Err(CallError::Timeout))?;
         Ok(stream)
     }
@@ -89,7 +86,7 @@ impl Source {
         let client = self.client_with_deadline();
         let request =
             RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
-        let reply = client.read::<RangeResponse>("/etcdserverpb.KV/Range", &request).await;
+        let reply = client.read(&request).await;
         Ok(reply.map_err(Failure::Source)?.header.unwrap_or_default())
     }
 
@@ -106,8 +103,7 @@ impl Source {
 
     /// Returns the status of a member; `None` if the user may not read it.
     async fn read_status(&self) -> Result<Option<StatusResponse>, Failure> {
-        let path = "/etcdserverpb.Maintenance/Status";
-        match self.client.read(path, &StatusRequest::default()).await {
+        match self.client.read(&StatusRequest::default()).await {
             Err(error) if error.is_permanent() => Ok(None),
             result => result.map(Some).map_err(Failure::Source),
         }
@@ -136,7 +132,7 @@ impl Source {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        let reply = self.client.read("/etcdserverpb.KV/Range", &request).await;
+        let reply = self.client.read(&request).await;
         reply.map_err(|error| match error {
             CallError::Status { code: OUT_OF_RANGE, .. } => Failure::Compacted,
             error => Failure::Source(error),
@@ -164,11 +160,13 @@ impl Source {
 }
 
 /// Waits for the end of a stream. Until then, its member has not been restarted.
-pub(super) async fn wait_for_disconnect(mut stream: Stream) -> Failure {
+pub(super) async fn wait_for_disconnect(
+    mut stream: Stream<WatchRequest, WatchResponse>,
+) -> Failure {
     let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest::default()));
     let request = WatchRequest { request_union };
     let reason = loop {
-        match timeout(IDLE_INTERVAL, stream.next::<WatchResponse>()).await {
+        match timeout(IDLE_INTERVAL, stream.next()).await {
             Ok(Ok(Some(_))) => {}
             Ok(Ok(None)) => break "the server has ended the call".to_owned(),
             Ok(Err(CallError::Lost(reason))) => break reason,
@@ -193,11 +191,11 @@ fn has_ordered_progress(version: &str) -> bool {
 
 /// Returns the state of a lease; its `ttl` is negative if it has ended.
 pub(super) async fn read_lease(
-    source: &Client,
+    source: &ClusterClient,
     id: i64,
 ) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };
-    source.read("/etcdserverpb.Lease/LeaseTimeToLive", &request).await
+    source.read(&request).await
 }
 
 #[cfg(test)]

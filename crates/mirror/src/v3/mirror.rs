@@ -4,7 +4,9 @@ mod all_keys;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use std::{fmt, io};
 
+use client::cancel_reason;
 use proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
@@ -13,34 +15,54 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::failure::Failure;
 use super::leases::{Leases, find_ended};
 use super::position::{Position, VERSION};
-use super::report::Report;
-use super::session::wait_for_end;
+use super::session::{Session, wait_for_end};
 use super::source::{Source, read_lease, wait_for_disconnect};
 use super::target::{Target, is_position, split};
-use crate::commands::watch::watcher::cancel_reason;
 use crate::position_key::{delete, put};
+use crate::retry::RETRY_INTERVAL;
 
-/// Pause before a new attempt after a transient error.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the progress is determined while there are no changes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the position is stored with a new raft index of the source.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// From where to where to copy.
+/// The revisions to copy.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Goal {
+pub struct Goal {
     /// The first revision to copy; 0 for all keys.
-    pub(super) start: i64,
+    pub start: i64,
     /// End when all changes are copied that exist at the start.
-    pub(super) drain: bool,
+    pub drain: bool,
     /// Copy all keys of the source at the start, whatever its history is.
-    pub(super) resync: bool,
+    pub resync: bool,
+}
+
+/// The receiver of the messages and the progress of a mirror. An error stops the mirror.
+pub trait Report: fmt::Debug {
+    /// Shows a message.
+    fn line(&mut self, text: &str) -> io::Result<()>;
+
+    /// Reports the first revision that has too many changes for one transaction.
+    fn split_revision(
+        &mut self,
+        revision: i64,
+        changes: usize,
+        transactions: usize,
+    ) -> io::Result<()>;
+
+    /// Adds copied changes.
+    fn add(&mut self, changes: usize) -> io::Result<()>;
+
+    /// Sets the number of revisions that are not copied yet; 0 or less if there are none.
+    fn set_behind(&mut self, revisions: i64);
+
+    /// Runs once a second while changes are followed.
+    fn tick(&mut self) -> io::Result<()>;
 }
 
 /// A mirror.
 #[derive(Debug)]
-pub(super) struct Mirror<'a> {
+pub struct Mirror<'a> {
     source: Source,
     target: Target,
     /// `None` if both clusters are the same one, where copies can have the same leases.
@@ -59,22 +81,23 @@ pub(super) struct Mirror<'a> {
     was_connected: bool,
     has_ordered_progress: bool,
     has_split: bool,
-    /// The last transient error that was printed.
+    /// The last transient error that was reported.
     reported: String,
     next_store: Instant,
     next_progress: Instant,
     /// The revision of the source when the progress was last determined.
     newest: i64,
-    report: Report<'a>,
+    report: &'a mut dyn Report,
 }
 
 impl<'a> Mirror<'a> {
-    pub(super) fn new(
+    /// Creates a mirror. The session must last as long as it runs.
+    pub fn new(
         source: Source,
         target: Target,
-        session: String,
+        session: &Session,
         goal: Goal,
-        report: Report<'a>,
+        report: &'a mut dyn Report,
     ) -> Mirror<'a> {
         let now = Instant::now();
         Mirror {
@@ -82,7 +105,7 @@ impl<'a> Mirror<'a> {
             target,
             leases: None,
             position: Position::default(),
-            session,
+            session: session.name(),
             goal,
             end: None,
             is_open: false,
@@ -99,7 +122,7 @@ impl<'a> Mirror<'a> {
     }
 
     /// Copies all keys, and then each change. Ends without an error only if it drains.
-    pub(super) async fn run(&mut self) -> Result<(), Failure> {
+    pub async fn run(&mut self) -> Result<(), Failure> {
         loop {
             let Err(error) = self.run_while_connected().await else { return Ok(()) };
             self.wait_to_retry(error).await?;
@@ -126,14 +149,14 @@ impl<'a> Mirror<'a> {
         }
     }
 
-    /// Prints a transient error and pauses. Returns other errors.
+    /// Reports a transient error and pauses. Returns other errors.
     async fn wait_to_retry(&mut self, error: Failure) -> Result<(), Failure> {
         if !self.is_open || !error.is_transient() {
             return Err(error);
         }
         let text = error.to_string();
         if text != self.reported {
-            self.report.line(format_args!("{text}; trying again"))?;
+            self.report.line(&format!("{text}; trying again"))?;
             self.reported = text;
         }
         sleep(RETRY_INTERVAL).await;
@@ -168,9 +191,8 @@ impl<'a> Mirror<'a> {
             self.copy(has_copies).await?;
         }
         match self.follow().await {
-            Err(error @ Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
-                let text = format!("{error}; without --rev, all keys are copied");
-                return Err(Failure::Refused(text));
+            Err(Failure::Compacted) if self.position.revision == self.goal.start - 1 => {
+                return Err(Failure::StartCompacted);
             }
             result => result?,
         }
@@ -178,7 +200,7 @@ impl<'a> Mirror<'a> {
         // This fails if the target was replaced during the comparison.
         self.store_position().await?;
         let revision = self.position.revision;
-        Ok(self.report.line(format_args!("copied all changes up to revision {revision}"))?)
+        Ok(self.report.line(&format!("copied all changes up to revision {revision}"))?)
     }
 
     /// Reads the position, and stores it with this mirror's session. Returns false if it is new.
@@ -187,7 +209,7 @@ impl<'a> Mirror<'a> {
         if !self.is_open {
             self.open_leases().await?;
             if let Some(warning) = self.target.choose_position_key(header.cluster_id).await? {
-                self.report.line(warning)?;
+                self.report.line(&warning)?;
             }
         }
         let known_revision = self.target.position_revision();
@@ -215,7 +237,7 @@ impl<'a> Mirror<'a> {
         Ok(has_copies)
     }
 
-    /// Sets the position to the start that the flags ask for.
+    /// Sets the position to the start that the goal asks for.
     fn restart_position(&mut self, header: &ResponseHeader) {
         let written = std::mem::take(&mut self.position.written);
         self.position = Position {
@@ -226,7 +248,7 @@ impl<'a> Mirror<'a> {
             lease: self.session.clone(),
             ..Position::default()
         };
-        // With `--rev`, earlier copies are not brought up to date, so they count as keys of others.
+        // With a start revision, earlier copies are not updated, so they count as keys of others.
         if self.goal.start == 0 {
             self.position.written = written;
             self.start_copy(header);
@@ -251,11 +273,7 @@ impl<'a> Mirror<'a> {
         if read_lease(client, session).await.map_err(Failure::Source)?.ttl < 0 {
             self.leases = Some(Leases::new(client.clone(), self.target.options.clone())?);
         } else if self.target.names.overlap() {
-            return Err(Failure::Refused(
-                "the destination is the source itself, so the mirror would copy its own copies: \
-                 choose a --dest-prefix that does not begin with --prefix"
-                    .to_owned(),
-            ));
+            return Err(Failure::Overlap);
         }
         Ok(())
     }
@@ -287,7 +305,7 @@ impl<'a> Mirror<'a> {
                     if self.has_ordered_progress {
                         watcher.request_progress();
                     }
-                    self.report.print_total()?;
+                    self.report.tick()?;
                     continue;
                 }
             };
@@ -356,11 +374,7 @@ impl<'a> Mirror<'a> {
         let mut transactions = split(operations, self.target.max_operations, usize::MAX);
         if transactions.len() > 1 && !self.has_split {
             self.has_split = true;
-            self.report.line(format_args!(
-                "revision {revision} has {count} changes, more than --max-txn-ops: it becomes {} \
-                 transactions, and so do others like it",
-                transactions.len()
-            ))?;
+            self.report.split_revision(revision, count, transactions.len())?;
         }
         let last = transactions.pop().unwrap_or_default();
         for operations in transactions {
