@@ -46,7 +46,7 @@ impl Error {
         let text = text_of(fatal);
         match fatal {
             Fatal::Bootstrap(_) => Self::Bootstrap(text),
-            Fatal::Raft(_) => Self::Internal(text),
+            Fatal::Raft(_) | Fatal::Panic(_) => Self::Internal(text),
             _ => Self::Storage(text),
         }
     }
