@@ -1,14 +1,17 @@
 //! The rpc table of a member.
 
+use proto::rpc;
+
 use super::{Services, auth, cluster, election, health, kv, lease, lock, maintenance, watch};
 use crate::pipeline::Call;
 use crate::rpc::{Kind, Row};
 
 /// The row of a call with one request and one reply.
 macro_rules! unary {
-    ($row:expr, $service:expr, $method:literal, $handler:path) => {
-        ($service, $method, {
-            const CALL: &Call = &Call { service: $service, method: $method, row: $row };
+    ($row:expr, $rpc:ident, $handler:path) => {
+        (rpc::$rpc.service, rpc::$rpc.name, {
+            const CALL: &Call =
+                &Call { service: rpc::$rpc.service, method: rpc::$rpc.name, row: $row };
             Kind::Unary(|services, caller, request| {
                 Box::pin(CALL.unary(services, caller, request, $handler))
             })
@@ -17,9 +20,10 @@ macro_rules! unary {
 }
 /// The row of a stream.
 macro_rules! streaming {
-    ($row:expr, $kind:ident, $service:expr, $method:literal, $handler:path) => {
-        ($service, $method, {
-            const CALL: &Call = &Call { service: $service, method: $method, row: $row };
+    ($row:expr, $kind:ident, $rpc:ident, $handler:path) => {
+        (rpc::$rpc.service, rpc::$rpc.name, {
+            const CALL: &Call =
+                &Call { service: rpc::$rpc.service, method: rpc::$rpc.name, row: $row };
             Kind::$kind(|services, caller, requests, replies| {
                 Box::pin(CALL.stream(services, caller, requests, replies, $handler))
             })
@@ -37,67 +41,58 @@ macro_rules! numbered {
 
 /// Returns service, method and handler of each call.
 pub(super) fn rows() -> Vec<Row<Services>> {
-    const KV: &str = "etcdserverpb.KV";
-    const WATCH: &str = "etcdserverpb.Watch";
-    const LEASE: &str = "etcdserverpb.Lease";
-    const CLUSTER: &str = "etcdserverpb.Cluster";
-    const MAINTENANCE: &str = "etcdserverpb.Maintenance";
-    const AUTH: &str = "etcdserverpb.Auth";
-    const HEALTH: &str = "grpc.health.v1.Health";
-    const LOCK: &str = "v3lockpb.Lock";
-    const ELECTION: &str = "v3electionpb.Election";
     numbered![
-        unary!(KV, "Range", kv::range),
-        streaming!(ServerStream, KV, "RangeStream", kv::range_stream),
-        unary!(KV, "Put", kv::put),
-        unary!(KV, "DeleteRange", kv::delete_range),
-        unary!(KV, "Txn", kv::txn),
-        unary!(KV, "Compact", kv::compact),
-        streaming!(Bidi, WATCH, "Watch", watch::watch),
-        unary!(LEASE, "LeaseGrant", lease::grant),
-        unary!(LEASE, "LeaseRevoke", lease::revoke),
-        streaming!(Bidi, LEASE, "LeaseKeepAlive", lease::keep_alive),
-        unary!(LEASE, "LeaseTimeToLive", lease::time_to_live),
-        unary!(LEASE, "LeaseLeases", lease::leases),
-        unary!(CLUSTER, "MemberAdd", cluster::member_add),
-        unary!(CLUSTER, "MemberRemove", cluster::member_remove),
-        unary!(CLUSTER, "MemberUpdate", cluster::member_update),
-        unary!(CLUSTER, "MemberList", cluster::member_list),
-        unary!(CLUSTER, "MemberPromote", cluster::member_promote),
-        unary!(MAINTENANCE, "Alarm", maintenance::alarm),
-        unary!(MAINTENANCE, "Status", maintenance::status),
-        unary!(MAINTENANCE, "Defragment", maintenance::defragment),
-        unary!(MAINTENANCE, "Hash", maintenance::hash),
-        unary!(MAINTENANCE, "HashKV", maintenance::hash_kv),
-        streaming!(ServerStream, MAINTENANCE, "Snapshot", maintenance::snapshot),
-        unary!(MAINTENANCE, "MoveLeader", maintenance::move_leader),
-        unary!(MAINTENANCE, "Downgrade", maintenance::downgrade),
-        unary!(AUTH, "AuthEnable", auth::enable),
-        unary!(AUTH, "AuthDisable", auth::disable),
-        unary!(AUTH, "AuthStatus", auth::status),
-        unary!(AUTH, "Authenticate", auth::authenticate),
-        unary!(AUTH, "UserAdd", auth::user_add),
-        unary!(AUTH, "UserGet", auth::user_get),
-        unary!(AUTH, "UserList", auth::user_list),
-        unary!(AUTH, "UserDelete", auth::user_delete),
-        unary!(AUTH, "UserChangePassword", auth::user_change_password),
-        unary!(AUTH, "UserGrantRole", auth::user_grant_role),
-        unary!(AUTH, "UserRevokeRole", auth::user_revoke_role),
-        unary!(AUTH, "RoleAdd", auth::role_add),
-        unary!(AUTH, "RoleGet", auth::role_get),
-        unary!(AUTH, "RoleList", auth::role_list),
-        unary!(AUTH, "RoleDelete", auth::role_delete),
-        unary!(AUTH, "RoleGrantPermission", auth::role_grant_permission),
-        unary!(AUTH, "RoleRevokePermission", auth::role_revoke_permission),
-        unary!(HEALTH, "Check", health::check),
-        unary!(HEALTH, "List", health::list),
-        streaming!(ServerStream, HEALTH, "Watch", health::watch),
-        unary!(LOCK, "Lock", lock::lock),
-        unary!(LOCK, "Unlock", lock::unlock),
-        unary!(ELECTION, "Campaign", election::campaign),
-        unary!(ELECTION, "Proclaim", election::proclaim),
-        unary!(ELECTION, "Leader", election::leader),
-        streaming!(ServerStream, ELECTION, "Observe", election::observe),
-        unary!(ELECTION, "Resign", election::resign),
+        unary!(RANGE, kv::range),
+        streaming!(ServerStream, RANGE_STREAM, kv::range_stream),
+        unary!(PUT, kv::put),
+        unary!(DELETE_RANGE, kv::delete_range),
+        unary!(TXN, kv::txn),
+        unary!(COMPACT, kv::compact),
+        streaming!(Bidi, WATCH, watch::watch),
+        unary!(LEASE_GRANT, lease::grant),
+        unary!(LEASE_REVOKE, lease::revoke),
+        streaming!(Bidi, LEASE_KEEP_ALIVE, lease::keep_alive),
+        unary!(LEASE_TIME_TO_LIVE, lease::time_to_live),
+        unary!(LEASE_LEASES, lease::leases),
+        unary!(MEMBER_ADD, cluster::member_add),
+        unary!(MEMBER_REMOVE, cluster::member_remove),
+        unary!(MEMBER_UPDATE, cluster::member_update),
+        unary!(MEMBER_LIST, cluster::member_list),
+        unary!(MEMBER_PROMOTE, cluster::member_promote),
+        unary!(ALARM, maintenance::alarm),
+        unary!(STATUS, maintenance::status),
+        unary!(DEFRAGMENT, maintenance::defragment),
+        unary!(HASH, maintenance::hash),
+        unary!(HASH_KV, maintenance::hash_kv),
+        streaming!(ServerStream, SNAPSHOT, maintenance::snapshot),
+        unary!(MOVE_LEADER, maintenance::move_leader),
+        unary!(DOWNGRADE, maintenance::downgrade),
+        unary!(AUTH_ENABLE, auth::enable),
+        unary!(AUTH_DISABLE, auth::disable),
+        unary!(AUTH_STATUS, auth::status),
+        unary!(AUTHENTICATE, auth::authenticate),
+        unary!(USER_ADD, auth::user_add),
+        unary!(USER_GET, auth::user_get),
+        unary!(USER_LIST, auth::user_list),
+        unary!(USER_DELETE, auth::user_delete),
+        unary!(USER_CHANGE_PASSWORD, auth::user_change_password),
+        unary!(USER_GRANT_ROLE, auth::user_grant_role),
+        unary!(USER_REVOKE_ROLE, auth::user_revoke_role),
+        unary!(ROLE_ADD, auth::role_add),
+        unary!(ROLE_GET, auth::role_get),
+        unary!(ROLE_LIST, auth::role_list),
+        unary!(ROLE_DELETE, auth::role_delete),
+        unary!(ROLE_GRANT_PERMISSION, auth::role_grant_permission),
+        unary!(ROLE_REVOKE_PERMISSION, auth::role_revoke_permission),
+        unary!(HEALTH_CHECK, health::check),
+        unary!(HEALTH_LIST, health::list),
+        streaming!(ServerStream, HEALTH_WATCH, health::watch),
+        unary!(LOCK, lock::lock),
+        unary!(UNLOCK, lock::unlock),
+        unary!(CAMPAIGN, election::campaign),
+        unary!(PROCLAIM, election::proclaim),
+        unary!(LEADER, election::leader),
+        streaming!(ServerStream, OBSERVE, election::observe),
+        unary!(RESIGN, election::resign),
     ]
 }
