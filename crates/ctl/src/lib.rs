@@ -10,12 +10,12 @@
 //!
 //! To add a command, write a constant of type `Command` and an async function that takes a
 //! `Context` (`commands/get.rs` is an example), and add the constant to the table in
-//! `commands/mod.rs`. Help texts, flags, abbreviations and error texts follow from the tables.
+//! `commands.rs`. Help texts, flags, abbreviations and error texts follow from the tables.
 //!
 //! Invariants: standard output has only what etcdctl would print there; errors are `Error`s up to
 //! the exit code; commands use the [`Streams`] of their context, so tests need no process.
 //!
-//! Files in reading order: `program`, `commands/mod`, `commands/get`, `context`, `error`,
+//! Files in reading order: `program`, `commands`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
 //! `connection_problems`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
 //! `v2_migration`.

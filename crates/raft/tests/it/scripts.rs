@@ -3,11 +3,15 @@
 //! `RAFT_BLESS=1 cargo test -p raft` updates the expected output. Review the changes before
 //! committing them.
 
-#[path = "../../examples/raft-script/runner/mod.rs"]
-pub(crate) mod runner;
+#[path = "../../examples/raft-script"]
+mod example {
+    pub(crate) mod runner;
+}
 
 use std::fs;
 use std::path::Path;
+
+pub(crate) use example::runner;
 
 #[test]
 fn scripts_print_the_expected_output() {

@@ -1,6 +1,6 @@
 //! `pintle gateway start`: forwards TCP connections to members without interpreting the data.
 //!
-//! Files in reading order: `mod`, `flags`, `endpoints`.
+//! Files in reading order: `flags`, `endpoints`.
 
 mod endpoints;
 mod flags;

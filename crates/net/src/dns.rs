@@ -4,7 +4,7 @@
 //! TCP if a response is truncated. Addresses are resolved by the system, which also reads
 //! `/etc/hosts`.
 //!
-//! Files in reading order: `mod`, `resolv_conf`, `message`, `lookup`.
+//! Files in reading order: `resolv_conf`, `message`, `lookup`.
 
 mod lookup;
 mod message;

@@ -7,7 +7,7 @@
 //!     existing cluster? --> verify flags --> ask other members ---> Bootstrap::Join
 //! ```
 //!
-//! Error texts are etcd's. Files in reading order: `mod`, `srv`, `verify`, `url_resolver`,
+//! Error texts are etcd's. Files in reading order: `srv`, `verify`, `url_resolver`,
 //! `remote_cluster`, `join`, `discovery`, `v2_discovery`, `registry`, `empty_members`.
 
 mod discovery;

@@ -1,6 +1,6 @@
 //! Code shared by the commands: errors, and endpoints from SRV records.
 //!
-//! Files in reading order: `mod`, `srv_endpoints`.
+//! Files in reading order: `srv_endpoints`.
 
 mod srv_endpoints;
 

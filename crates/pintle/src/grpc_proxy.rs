@@ -2,7 +2,7 @@
 //!
 //! The proxy itself is the crate `proxy`; this module has its flags, listeners and shutdown.
 //!
-//! Files in reading order: `mod`, `flags`, `check`, `members`, `listeners`.
+//! Files in reading order: `flags`, `check`, `members`, `listeners`.
 
 mod check;
 mod flags;

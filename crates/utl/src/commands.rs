@@ -74,7 +74,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
     shows_global_flags: true,
     shows_description: false,
     help_footer: "",
-    examples: include_str!("examples.txt"),
+    examples: include_str!("commands/examples.txt"),
 };
 
 /// All that a command needs.

@@ -116,5 +116,5 @@ pub(crate) static PROGRAM: Program<Run> = Program {
     shows_global_flags: false,
     shows_description: true,
     help_footer: "See \"etcdctl options\" for the flags that all commands share.",
-    examples: include_str!("examples.txt"),
+    examples: include_str!("commands/examples.txt"),
 };
