@@ -222,8 +222,8 @@ fn apply_file_defaults(settings: &mut Settings) {
 const OBJECTS: [(&str, &str, &str); 4] = [
     (CLIENT_TLS, "configJSON", "embed.securityConfig"),
     ("peer-transport-security", "configJSON", "embed.securityConfig"),
-    ("socket-options", "MemberConfig", "transport.SocketOpts"),
-    ("discovery-config", "MemberConfig", "v3discovery.DiscoveryConfig"),
+    ("socket-options", "Config", "transport.SocketOpts"),
+    ("discovery-config", "Config", "v3discovery.DiscoveryConfig"),
 ];
 
 fn check_object(
@@ -358,15 +358,15 @@ fn go_field(row: &OptionRow, key: &str) -> String {
         ["client-transport-security" | "peer-transport-security", _] => {
             format!("securityConfig.configJSON.{key}")
         }
-        ["socket-options", _] => format!("SocketOpts.MemberConfig.{key}"),
-        ["discovery-config", _] => format!("DiscoveryConfig.MemberConfig.{key}"),
-        ["discovery-config", _, _] => format!("ConfigSpec.MemberConfig.{key}"),
-        ["discovery-config", _, "secure", _] => format!("SecureConfig.MemberConfig.{key}"),
-        ["discovery-config", ..] => format!("AuthConfig.MemberConfig.{key}"),
+        ["socket-options", _] => format!("SocketOpts.Config.{key}"),
+        ["discovery-config", _] => format!("DiscoveryConfig.Config.{key}"),
+        ["discovery-config", _, _] => format!("ConfigSpec.Config.{key}"),
+        ["discovery-config", _, "secure", _] => format!("SecureConfig.Config.{key}"),
+        ["discovery-config", ..] => format!("AuthConfig.Config.{key}"),
         _ if translated || row.file == FileKey::CommaSeparated => {
             format!("configYAML.configJSON.{key}")
         }
-        _ => format!("configYAML.MemberConfig.{key}"),
+        _ => format!("configYAML.Config.{key}"),
     }
 }
 

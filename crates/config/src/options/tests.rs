@@ -612,38 +612,29 @@ fn refuses_values_of_the_wrong_type_with_etcds_texts() {
     let cases = [
         (
             "heartbeat-interval: x",
-            "string into Go struct field configYAML.MemberConfig.heartbeat-interval of type uint",
+            "string into Go struct field configYAML.Config.heartbeat-interval of type uint",
         ),
         (
             "grpc-keepalive-timeout: 10m",
-            "string into Go struct field configYAML.MemberConfig.grpc-keepalive-timeout of type time.Duration",
+            "string into Go struct field configYAML.Config.grpc-keepalive-timeout of type time.Duration",
         ),
-        ("name: [a]", "array into Go struct field configYAML.MemberConfig.name of type string"),
+        ("name: [a]", "array into Go struct field configYAML.Config.name of type string"),
         (
             "log-outputs: stderr",
-            "string into Go struct field configYAML.MemberConfig.log-outputs of type []string",
+            "string into Go struct field configYAML.Config.log-outputs of type []string",
         ),
-        (
-            "pre-vote: 'on'",
-            "string into Go struct field configYAML.MemberConfig.pre-vote of type bool",
-        ),
-        ("name: 3", "number into Go struct field configYAML.MemberConfig.name of type string"),
+        ("pre-vote: 'on'", "string into Go struct field configYAML.Config.pre-vote of type bool"),
+        ("name: 3", "number into Go struct field configYAML.Config.name of type string"),
         ("- a", "array into Go value of type embed.configYAML"),
         (
             "listen-peer-urls: [a]",
             "array into Go struct field configYAML.configJSON.listen-peer-urls of type string",
         ),
-        (
-            "pre-vote: maybe",
-            "string into Go struct field configYAML.MemberConfig.pre-vote of type bool",
-        ),
-        (
-            "max-wals: -1",
-            "number -1 into Go struct field configYAML.MemberConfig.max-wals of type uint",
-        ),
+        ("pre-vote: maybe", "string into Go struct field configYAML.Config.pre-vote of type bool"),
+        ("max-wals: -1", "number -1 into Go struct field configYAML.Config.max-wals of type uint"),
         (
             "max-wals: 1.5",
-            "number 1.5 into Go struct field configYAML.MemberConfig.max-wals of type uint",
+            "number 1.5 into Go struct field configYAML.Config.max-wals of type uint",
         ),
         (
             "client-transport-security:\n  cert-file: [1]",
