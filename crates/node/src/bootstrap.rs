@@ -171,7 +171,13 @@ impl Bootstrapper<'_> {
 
     /// Removes temporary files of an interrupted run. They only use space, so an error is logged.
     fn remove_leftovers(&self) {
-        match wal::snap::remove_temporary_files(&*self.environment.disk, &self.snap_dir) {
+        let disk = &*self.environment.disk;
+        // They belong to a running member if the db file is locked, which `open_db` will report.
+        let db = disk.open(&self.snap_dir.join("db"), env::Access::ReadWrite);
+        if db.as_ref().is_ok_and(|db| db.try_lock_db().is_err()) {
+            return;
+        }
+        match wal::snap::remove_temporary_files(disk, &self.snap_dir) {
             Ok(removed) if removed.is_empty() => {}
             Ok(removed) => tracing::info!(files = ?removed, "removed temporary files"),
             Err(error) => tracing::warn!(error = %error, "failed to remove temporary files"),

@@ -110,10 +110,15 @@ fn a_second_member_on_the_same_directory_is_refused() {
     let directory = TempDir::new("lock");
     let running = start(directory.path());
     let environment = Environment { disk: Arc::new(RealDisk), clock: Arc::new(RealClock::new()) };
+    let in_progress = directory.join("member/snap/tmp-snapshot");
+    std::fs::write(&in_progress, "").expect("the directory is writable");
     let refused = Running::start(environment, options(directory.path())).map(drop);
     let refused = refused.expect_err("the directory is locked").to_string();
     assert!(refused.starts_with("another process holds the lock on"), "{refused}");
+    assert!(in_progress.exists());
     running.stop().expect("the member stops cleanly");
+    drop(start(directory.path()));
+    assert!(!in_progress.exists());
 }
 
 /// Creates the user `root` with the role `root`, and enables auth.
