@@ -72,7 +72,7 @@ pub struct Connection {
 
 /// A bound socket that is not served yet: connections wait in its backlog. Needs no tokio runtime.
 #[derive(Debug)]
-pub struct BoundSocket(StdListener);
+pub struct BoundSocket(Option<StdListener>);
 
 #[derive(Debug)]
 enum StdListener {
@@ -104,6 +104,29 @@ impl Drop for SocketFile {
     }
 }
 
+impl Drop for BoundSocket {
+    fn drop(&mut self) {
+        if let Some(StdListener::Tcp(socket)) = &self.0 {
+            release_port(&socket.into());
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if let TokioListener::Tcp(socket) = &self.socket {
+            release_port(&socket.into());
+        }
+    }
+}
+
+/// Frees the port at once. Closing would not, while a child process that is being started has a
+/// copy of the descriptor.
+fn release_port(socket: &SockRef<'_>) {
+    // It fails only if the socket does not listen.
+    let _ = socket.shutdown(std::net::Shutdown::Both);
+}
+
 impl BoundSocket {
     /// Binds the URL's address. TLS is added to accepted connections, so https is treated like
     /// http.
@@ -115,20 +138,20 @@ impl BoundSocket {
             ("tcp", bind_tcp(&address, options))
         };
         match socket {
-            Ok(socket) => Ok(BoundSocket(socket)),
+            Ok(socket) => Ok(BoundSocket(Some(socket))),
             Err(reason) => Err(BindError { network, address, reason }),
         }
     }
 
     /// Returns the URL with which the socket was bound, with the actual port.
     pub fn bound_url(&self, url: &Url) -> io::Result<Url> {
-        let StdListener::Tcp(socket) = &self.0 else { return Ok(url.clone()) };
+        let Some(StdListener::Tcp(socket)) = &self.0 else { return Ok(url.clone()) };
         Ok(url.with_port_instead_of_0(&socket.local_addr()?.port().to_string()))
     }
 
     /// Starts to serve the socket on the current tokio runtime.
-    pub fn listen(self, limit: ConnectionLimit) -> io::Result<Listener> {
-        let socket = match self.0 {
+    pub fn listen(mut self, limit: ConnectionLimit) -> io::Result<Listener> {
+        let socket = match self.0.take().expect("only this function takes the socket") {
             StdListener::Tcp(socket) => TokioListener::Tcp(TcpListener::from_std(socket)?),
             StdListener::Unix(socket, file) => {
                 TokioListener::Unix(UnixListener::from_std(socket)?, file)
@@ -382,5 +405,20 @@ mod tests {
         assert_eq!(&received, b"hello");
         drop(listener);
         assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn a_dropped_socket_stops_listening_although_its_descriptor_has_a_copy() {
+        for is_served in [false, true] {
+            let url = Url::parse("http://127.0.0.1:0").unwrap();
+            let bound = BoundSocket::bind(&url, SocketOptions::default()).unwrap();
+            let Some(super::StdListener::Tcp(socket)) = &bound.0 else { panic!("not TCP") };
+            let copy = socket.try_clone().unwrap();
+            match is_served {
+                true => drop(bound.listen(ConnectionLimit::new(1)).unwrap()),
+                false => drop(bound),
+            }
+            assert_eq!(copy.accept().unwrap_err().kind(), std::io::ErrorKind::InvalidInput);
+        }
     }
 }
