@@ -29,22 +29,31 @@ impl Config {
         Self { settings: Settings::defaults() }.data_dir(data_dir)
     }
 
-    /// Returns options for tests: free ports of 127.0.0.1, and no syncs to the disk. A power
-    /// failure can destroy the data of such a member.
+    /// Returns options for tests: free ports of 127.0.0.1, cheap password hashes, and no syncs to
+    /// the disk. A power failure can destroy the data of such a member.
     pub fn for_tests(data_dir: impl AsRef<Path>) -> Self {
         const FREE_PORT: [&str; 1] = ["http://127.0.0.1:0"];
-        Self::new(data_dir).client_urls(FREE_PORT).peer_urls(FREE_PORT).unsafe_no_fsync(true)
+        Self::new(data_dir)
+            .client_urls(FREE_PORT)
+            .peer_urls(FREE_PORT)
+            .unsafe_no_fsync(true)
+            .option("bcrypt-cost", "4")
     }
 
     /// Reads a command line of etcd, without the program's name.
     pub fn from_flags(flags: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, Error> {
         let flags: Vec<OsString> = flags.into_iter().map(Into::into).collect();
         let settings = match parse(&flags) {
-            Parsed::Help => return Err(Error::Config("a member has no option --help".to_owned())),
             Parsed::Invalid(settings) => settings,
-            Parsed::Settings(mut settings, rest) => {
+            Parsed::Settings(mut settings, rest)
+                if !settings.check_only && !settings.flag("version") =>
+            {
                 settings.problems.extend(unexpected_argument(&flags, &rest));
                 settings
+            }
+            _ => {
+                let text = "--help, --version and --check-config are no options of a member";
+                return Err(Error::Config(text.to_owned()));
             }
         };
         let settings = Sources::read(*settings, &[]).settings;

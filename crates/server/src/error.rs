@@ -12,7 +12,7 @@ pub enum Error {
     /// An address cannot be bound or served.
     #[error("{0}")]
     Listen(String),
-    /// The member cannot form or join its cluster.
+    /// The member cannot form or join its cluster, or its files do not fit its options.
     #[error("{0}")]
     Bootstrap(String),
     /// The data directory is in use or damaged, or cannot be read or written.
@@ -61,7 +61,11 @@ pub(crate) fn as_kind<E: Into<anyhow::Error>>(kind: fn(String) -> Error) -> impl
     move |error| kind(text_of(&*error.into()))
 }
 
-/// Returns the texts of an error and of its causes.
+/// Returns the text of an error, with those of its causes that it does not include.
 fn text_of(error: &(dyn std::error::Error + 'static)) -> String {
-    anyhow::Chain::new(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    let causes = anyhow::Chain::new(error).map(ToString::to_string);
+    causes.fold(error.to_string(), |text, cause| match text.contains(&cause) {
+        true => text,
+        false => format!("{text}: {cause}"),
+    })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use config::{Listen, MemberConfig};
 use logging::Logger;
 use net::Url;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::block_on::block_on;
 use crate::error::as_kind;
@@ -19,7 +19,7 @@ use crate::{Config, Error, StopReason};
 /// The usual stack of a main thread. Loading nested v2 directories is recursive.
 const STACK_BYTES: usize = 8 << 20;
 
-/// A running member. Dropping it is like [`Member::blocking_stop`].
+/// A running member. Dropping it is like [`Member::blocking_stop`], but waits for no client.
 ///
 /// The `async` methods work with any executor. The `blocking_` ones need none, and may be called
 /// inside one too.
@@ -29,8 +29,8 @@ pub struct Member {
     config: Config,
     urls: Listen,
     phase: watch::Receiver<Phase>,
-    /// Dropped to stop the member.
-    keep_running: Option<oneshot::Sender<()>>,
+    /// See [`Owner::stop`].
+    stop: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -46,14 +46,17 @@ impl Member {
     /// may have port 0. They need different names and unused data directories.
     pub fn start_cluster(configs: impl IntoIterator<Item = Config>) -> Result<Vec<Self>, Error> {
         let members = configs.into_iter().map(bind).collect::<Result<Vec<_>, _>>()?;
-        let (mut names, mut cluster) = (BTreeSet::new(), Vec::new());
+        let (mut names, mut directories) = (BTreeSet::new(), BTreeSet::new());
+        let mut cluster = Vec::new();
         for (_, BoundMember { config, .. }) in &members {
-            let name = &config.name;
+            let (name, directory) = (&config.name, config.data_dir.display());
             if !names.insert(name) {
                 return Err(Error::Config(format!("two members have the name {name:?}")));
             }
+            if !directories.insert(&config.data_dir) {
+                return Err(Error::Config(format!("two members have the directory {directory}")));
+            }
             if has_wal(config) {
-                let directory = config.data_dir.display();
                 return Err(Error::Bootstrap(format!(
                     "{directory} has the data of a member: restart that with Member::start"
                 )));
@@ -72,11 +75,11 @@ impl Member {
     pub(crate) fn spawn(config: Config, bound: BoundMember) -> Result<Self, Error> {
         let urls = bound.listeners.urls.clone();
         let (phase_sender, phase) = watch::channel(Phase::Opening);
-        let (keep_running, stop) = oneshot::channel();
+        let (stop_sender, stop) = watch::channel(false);
         let thread = thread::Builder::new().name("member".to_owned()).stack_size(STACK_BYTES);
         let thread = thread.spawn(move || run(bound, Owner { phase: phase_sender, stop }));
         let thread = Some(thread.map_err(as_kind(Error::Internal))?);
-        Ok(Self { config, urls, phase, keep_running: Some(keep_running), thread })
+        Ok(Self { config, urls, phase, stop: stop_sender, thread })
     }
 
     /// Returns the options with the bound ports. They start this member again after its stop.
@@ -131,14 +134,15 @@ impl Member {
 
     /// Hands over the leadership, lets calls finish, and closes all sockets and files. Returns the
     /// earlier reason if the member has stopped by itself.
-    pub async fn stop(mut self) -> StopReason {
-        self.keep_running = None;
+    pub async fn stop(self) -> StopReason {
+        self.stop.send_replace(true);
         self.stopped().await
     }
 
     /// Like [`Member::stop`], but blocks the thread.
     pub fn blocking_stop(self) -> StopReason {
         let phase = self.phase.clone();
+        self.stop.send_replace(true);
         drop(self);
         phase.borrow().stop_reason()
     }
@@ -160,7 +164,8 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.keep_running = None;
+        // Clients that run on the blocked thread could not finish their calls.
+        self.stop.send_modify(|_| {});
         // A panic of the thread is reported as the reason of the stop.
         let _ = self.thread.take().map(JoinHandle::join);
     }

@@ -11,7 +11,7 @@ use logging::{Level, LogLine, Logger};
 use net::LocalAddress;
 use node::{Bootstrap, Environment, Fatal, Running};
 use tokio::runtime::Runtime;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::error::as_kind;
 use crate::failure_log::log_start_failure;
@@ -23,7 +23,7 @@ use crate::{Error, StopReason, audit_log, span_exporter};
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// Longest time to send finished responses after the member has failed.
+/// Longest time to send finished responses after the member has failed or was dropped.
 const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The phases of a member, in their order.
@@ -52,8 +52,8 @@ impl Phase {
 /// The channels to the [`Member`](crate::Member) that owns the thread.
 pub(crate) struct Owner {
     pub(crate) phase: watch::Sender<Phase>,
-    /// Closed when the member has to stop.
-    pub(crate) stop: oneshot::Receiver<()>,
+    /// Changes when the member has to stop. Its value says whether calls may finish first.
+    pub(crate) stop: watch::Receiver<bool>,
 }
 
 /// Runs a member on this thread until it stops. Logs the reason if that is a failure.
@@ -73,7 +73,7 @@ fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<St
     let found = runtime.block_on(async {
         tokio::select! {
             found = member.find_cluster() => found.map_err(StopReason::Failed),
-            _ = &mut owner.stop => Err(StopReason::Requested),
+            _ = owner.stop.changed() => Err(StopReason::Requested),
         }
     });
     match found {
@@ -123,7 +123,7 @@ fn run_parts(
         runtime.block_on(running.transfer_leadership());
     }
     log_for_each_address(logger, "stopping serving peer traffic", &peer_addresses);
-    server.stop(match is_requested {
+    server.stop(match is_requested && *owner.stop.borrow() {
         true => STOP_GRACE + Duration::from_millis(config.raft.election_timeout_ms) * 2,
         // Responses that are complete may still be sent; no other call will finish.
         false => RESPONSE_FLUSH_TIMEOUT,
@@ -179,7 +179,7 @@ async fn serve(
             Fatal::Removed => StopReason::Removed,
             fatal => StopReason::Failed(Error::from_fatal(fatal)),
         }),
-        _ = stop => Ok(StopReason::Requested),
+        _ = stop.changed() => Ok(StopReason::Requested),
         Err(error) = ready => Err(error),
     }
 }

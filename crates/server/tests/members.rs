@@ -136,6 +136,8 @@ fn a_cluster_on_free_ports_replicates_and_a_removed_member_says_so() {
     let error = Member::start_cluster(["c", "d"].map(config)).unwrap_err();
     assert!(matches!(error, Error::Bootstrap(text) if text.contains("has the data of a member")));
     assert!(matches!(Member::start_cluster(["d", "d"].map(config)), Err(Error::Config(_))));
+    let one_directory = [config("d"), config("d").name("e")];
+    assert!(matches!(Member::start_cluster(one_directory), Err(Error::Config(_))));
 }
 
 #[test]
@@ -166,6 +168,19 @@ fn a_member_can_be_stopped_while_its_discovery_service_is_silent() {
 }
 
 #[test]
+fn dropping_a_member_waits_for_no_client() {
+    let dir = TempDir::new("embedded");
+    // `stop` would wait for 105 seconds.
+    let config = Config::for_tests(dir.path()).election_timeout(Duration::from_secs(50));
+    let member = start(config.option("listen-client-http-urls", FREE_PORT));
+    let url = &member.client_http_urls()[0];
+    let _silent = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+    assert!(http(url, "GET /version", "").contains("etcdserver"));
+    let dropping = std::thread::spawn(move || drop(member));
+    wait_until("the member stops", || dropping.is_finished());
+}
+
+#[test]
 fn each_member_has_its_own_metrics() {
     let dir = TempDir::new("embedded");
     let config = |name| Config::for_tests(dir.join(name)).option("listen-metrics-urls", FREE_PORT);
@@ -191,7 +206,7 @@ fn failures_have_a_kind_and_leave_other_members_alone() {
     let Error::Config(text) = failure(wrong) else { panic!("not an error of the options") };
     assert!(text.contains("snapshot-count") && text.contains("\"many\""), "{text}");
     assert!(matches!(failure(config().election_timeout(Duration::ZERO)), Error::Config(_)));
-    for flag in ["--help", "--nonsense", "word", "--config-file=/dev/null/missing"] {
+    for flag in ["--help", "--version", "--nonsense", "word", "--config-file=/dev/null/missing"] {
         assert!(matches!(Config::from_flags([flag]), Err(Error::Config(_))), "{flag}");
     }
     assert!(matches!(failure(config().client_urls(running.client_urls())), Error::Listen(_)));

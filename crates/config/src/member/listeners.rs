@@ -24,8 +24,9 @@ impl Listen {
                  with HTTPS scheme"
             ));
         }
-        let is_client_address =
-            |url: &&Url| self.client.iter().any(|other| other.address() == url.address());
+        let is_client_address = |url: &&Url| {
+            url.port() != "0" && self.client.iter().any(|other| other.address() == url.address())
+        };
         if let Some(url) = self.client_http.iter().find(is_client_address) {
             errors.push(format!(
                 "cannot bind both --listen-client-urls and --listen-client-http-urls on the same \
