@@ -11,12 +11,16 @@ const KEEP_ALIVE: &str = "LeaseKeepAlive";
 pub(super) fn methods(set: &FileDescriptorSet) -> anyhow::Result<String> {
     let mut code = "use super::{Method, Rpc};\n".to_owned();
     for file in &set.file {
+        let package = match file.package() {
+            // Our file joins several packages of OpenTelemetry. This one has the service.
+            "opentelemetry" => "opentelemetry.proto.collector.trace.v1",
+            package => package,
+        };
         for service in &file.service {
             // It has a method `Watch`, too.
             let prefix = if service.name() == "Health" { "HEALTH_" } else { "" };
             for method in &service.method {
-                let (service, name) =
-                    (format!("{}.{}", file.package(), service.name()), method.name());
+                let (service, name) = (format!("{package}.{}", service.name()), method.name());
                 let constant = format!("{prefix}{}", constant_name(name));
                 let request = rust_type(method.input_type());
                 let reply = rust_type(method.output_type());

@@ -426,11 +426,15 @@ impl Rpc for crate::health::HealthListRequest {
     const PATH: &str = HEALTH_LIST.path;
 }
 
-/// The unary method `Export` of `opentelemetry.TraceService`.
+/// The unary method `Export` of `opentelemetry.proto.collector.trace.v1.TraceService`.
 pub const EXPORT: Method<
     crate::opentelemetry::ExportTraceServiceRequest,
     crate::opentelemetry::ExportTraceServiceResponse,
-> = Method::new("opentelemetry.TraceService", "Export", "/opentelemetry.TraceService/Export");
+> = Method::new(
+    "opentelemetry.proto.collector.trace.v1.TraceService",
+    "Export",
+    "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+);
 impl Rpc for crate::opentelemetry::ExportTraceServiceRequest {
     type Reply = crate::opentelemetry::ExportTraceServiceResponse;
     const PATH: &str = EXPORT.path;
