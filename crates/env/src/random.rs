@@ -1,4 +1,4 @@
-use std::io::{self, Read};
+use std::hash::{BuildHasher as _, RandomState};
 
 /// A random number generator (SplitMix64) whose numbers depend only on the seed. It is not suitable
 /// for secrets.
@@ -18,10 +18,9 @@ impl Random {
 
     /// Creates a generator with a random seed from the operating system. Only the start of a
     /// program calls this.
-    pub fn from_os() -> io::Result<Self> {
-        let mut seed = [0; 8];
-        std::fs::File::open("/dev/urandom")?.read_exact(&mut seed)?;
-        Ok(Self::new(u64::from_le_bytes(seed)))
+    pub fn from_os() -> Self {
+        // Its keys come from `getrandom`, which also works in a root without `/dev`.
+        Self::new(RandomState::new().hash_one(()))
     }
 
     /// Returns the next 64 random bits.

@@ -52,7 +52,7 @@ async fn start<L: DnsLookup>(
         return Err(CommandError::Stdout("no endpoints found\n".to_owned()));
     }
     let listener = listen(flags.text("listen-addr")).await?;
-    let random = Random::from_os().map_err(CommandError::stderr)?;
+    let random = Random::from_os();
     systemd::notify_ready(logger);
     let proxy =
         TcpProxy::new(logger.clone(), endpoints, flags.duration("retry-delay").to_std(), random);

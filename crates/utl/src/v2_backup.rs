@@ -155,7 +155,7 @@ fn write_log(
     snapshot: Option<Snapshot>,
     log: RecoveredLog,
 ) -> Result<(), Error> {
-    let mut random = Random::from_os()?;
+    let mut random = Random::from_os();
     let metadata =
         Metadata { node_id: Some(random.next_u64()), cluster_id: Some(random.next_u64()) };
     let mut wal = Wal::create(Arc::clone(disk), wal_dir, &metadata.encode_to_vec())?;

@@ -40,7 +40,7 @@ impl PartFile {
     }
 
     fn create_locked(target: &Path) -> io::Result<PartFile> {
-        let mut random = Random::from_os()?;
+        let mut random = Random::from_os();
         let mut retries = 0..3;
         loop {
             let name = format!("{}{:0RANDOM_DIGITS$x}{SUFFIX}", prefix(target), random.next_u64());
