@@ -182,7 +182,8 @@ impl ScriptTarget for Target<'_> {
             let is_ttl = |line: &&str| line.starts_with("TTL: ") && *line != "TTL: 0";
             let lines = text.lines().map(|line| if is_ttl(&line) { "TTL: *" } else { line });
             let mut lines: Vec<_> = lines.map(sorted_members).collect();
-            if has_any_order(&words) {
+            let is_help = text.contains("\nUSAGE:\n");
+            if has_any_order(&words) && !is_help {
                 lines.sort();
             }
             lines.join("\n")
