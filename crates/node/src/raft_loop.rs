@@ -188,6 +188,8 @@ impl RaftLoop {
         now: Duration,
     ) -> Self {
         let found = parts.raft.status().hard_state;
+        // The first entries of a new cluster are committed before the first step stores them.
+        let is_stored = (1..=parts.raft.storage().last_index().0).contains(&found.commit.0);
         let raft_loop = Self {
             seals: parts.state.views().backend.commits(),
             context,
@@ -216,7 +218,7 @@ impl RaftLoop {
             // The commit index comes from the db file, and the one in the log may be older. The
             // next start would ignore a snapshot beyond the one in the log, though its entries are
             // gone.
-            unwritten_hard_state: (found.commit.0 > 0).then_some(found),
+            unwritten_hard_state: is_stored.then_some(found),
             now,
             next_tick: now + options.tick,
             leases: LeaseSchedule::new(now),

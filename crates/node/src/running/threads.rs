@@ -100,6 +100,8 @@ fn run_raft_loop(driver: &Driver) {
     let context = &driver.context;
     context.raft_thread.set(std::thread::current()).expect("a member has one raft thread");
     let mut input = Input::default();
+    // A new member that is stopped at once stores its cluster, too.
+    driver.step(&mut driver.raft_loop(), &mut input);
     while !context.member_status.stopped.is_set() {
         let wake_at = {
             let mut raft_loop = driver.raft_loop();

@@ -53,6 +53,13 @@ fn put_acknowledged(member: &mut Stepped, clock: &ManualClock) -> i64 {
 }
 
 #[test]
+fn a_new_member_that_is_closed_before_its_first_step_starts_again() {
+    let (disk, clock) = (SimDisk::new(1), ManualClock::default());
+    bootstrap(&disk, &clock).close().expect("the member closes");
+    assert_eq!(put_acknowledged(&mut bootstrap(&disk, &clock), &clock), 2);
+}
+
+#[test]
 fn the_remaining_time_of_leases_is_checkpointed_if_enabled() {
     for enabled in [false, true] {
         let (disk, clock) = (SimDisk::new(1), ManualClock::default());
