@@ -108,8 +108,8 @@ impl GrpcClient {
     ) -> Result<Reply, Status> {
         let mut call = self.open(path).await?;
         // The message ends the stream at once: a server may reply before the client has closed it,
-        // and then ignores the rest.
-        call.body.send_data(frame(0, request)?, true).map_err(Status::unavailable)?;
+        // and then ignores the rest. If the stream has ended already, the reply says why.
+        let _ = call.body.send_data(frame(0, request)?, true);
         let reply = call.next().await?;
         call.finish().await?;
         reply.ok_or_else(|| Status { code: 13, message: "(OK without a reply)".to_owned() })

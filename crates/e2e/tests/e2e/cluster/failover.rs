@@ -75,7 +75,8 @@ fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
         let mut call = grpc.open_with(rpc::WATCH.path, &[("hasleader", "true")]).await?;
         let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
         let request = Some(RequestUnion::CreateRequest(create));
-        call.send(&WatchRequest { request_union: request })?;
+        // A refusal can end the stream first. The reply has its text.
+        let _ = call.send(&WatchRequest { request_union: request });
         let reply: Option<WatchResponse> = call.next().await?;
         assert!(reply.unwrap().created);
         call.cancel();
