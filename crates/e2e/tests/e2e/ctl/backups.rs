@@ -55,7 +55,8 @@ fn a_snapshot_is_saved_through_pipes_descriptors_and_links() {
         ("ctl snapshot save d", "is a directory"),
         ("ctl snapshot save out 2>&1 | cat >&2", "mixed into the snapshot"),
         ("echo old >s.db; ctl snapshot save out >>s.db", "not empty"),
-        ("exec 3> >(:); wait $!; ctl snapshot save out >&3", "broken pipe"),
+        // `wait` fails if bash has noticed the end of the process before.
+        ("exec 3> >(:); wait $! || :; ctl snapshot save out >&3", "broken pipe"),
         ("ln -s loop loop; ctl snapshot save loop", "symbolic links"),
     ] {
         let output = run(&member, dir.path(), script);
