@@ -56,13 +56,15 @@ impl Encoder {
     /// Appends the header that every response has as its first field.
     pub(crate) fn header(&mut self, header: &ResponseHeader) -> &mut Self {
         let ResponseHeader { cluster_id, member_id, revision, raft_term } = *header;
-        let fields = [cluster_id, member_id, revision as u64, raft_term];
-        let lens = fields.map(|value| if value == 0 { 0 } else { 1 + encoded_len_varint(value) });
-        self.begin_message(1, lens.iter().sum());
+        self.begin_message(1, header_len(header));
         self.uint64(1, cluster_id).uint64(2, member_id).int64(3, revision).uint64(4, raft_term)
     }
 
     fn varint(&mut self, mut value: u64) -> &mut Self {
+        if value < 0x80 {
+            self.out.push(value as u8);
+            return self;
+        }
         // One copy is faster than a check of the capacity for each byte.
         let (mut bytes, mut len) = ([0; MAX_VARINT_LEN], 1);
         for byte in &mut bytes {
@@ -101,6 +103,17 @@ impl AsMut<Vec<u8>> for Encoder {
 /// Returns the number of bytes that [`Encoder::bytes`] appends for a field number below 16.
 pub(crate) fn field_len(len: usize) -> usize {
     1 + encoded_len_varint(len as u64) + len
+}
+
+/// Returns the number of bytes that [`Encoder::uint64`] appends for a field number below 16.
+pub(crate) fn number_len(value: u64) -> usize {
+    if value == 0 { 0 } else { 1 + encoded_len_varint(value) }
+}
+
+/// Returns the length of an encoded header.
+pub(crate) fn header_len(header: &ResponseHeader) -> usize {
+    let ResponseHeader { cluster_id, member_id, revision, raft_term } = *header;
+    [cluster_id, member_id, revision as u64, raft_term].map(number_len).iter().sum()
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Metrics of calls and watches, with etcd's names.
 
+mod sharded_histogram;
+
 use std::sync::{Arc, OnceLock};
 
 use prometheus::core::Collector;
-use prometheus::{
-    Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets,
-};
+use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
 
 use crate::status::Code;
+use sharded_histogram::ShardedHistogram;
 
 /// Number of pairs of call kind and API version that are counted without a lookup by labels.
 const CACHED_CLIENT_COUNTERS: usize = 32;
@@ -41,13 +42,13 @@ pub(crate) struct WatchMetrics {
     /// Events sent to watchers.
     pub(crate) events: IntCounter,
     /// Time to send a batch of events to a client.
-    pub(crate) send: Histogram,
+    pub(crate) send: ShardedHistogram,
     /// `send` divided by the number of events.
-    pub(crate) send_event: Histogram,
+    pub(crate) send_event: ShardedHistogram,
     /// Time to handle a request on a watch stream.
-    pub(crate) control: Histogram,
+    pub(crate) control: ShardedHistogram,
     /// Time to send progress notifications.
-    pub(crate) progress: Histogram,
+    pub(crate) progress: ShardedHistogram,
 }
 
 impl WatchMetrics {
@@ -55,7 +56,7 @@ impl WatchMetrics {
         let buckets = exponential_buckets(0.001, 2.0, 14).expect("start and count are positive");
         let histogram = |name: &str, help: &str| {
             let opts = HistogramOpts::new(name, help).buckets(buckets.clone());
-            register_metric(registry, Histogram::with_opts(opts))
+            register_metric(registry, ShardedHistogram::new(&opts))
         };
         Self {
             events: register_counter(

@@ -347,7 +347,7 @@ impl WatchSession {
     }
 
     fn begin_response(&self, revision: i64, watch_id: i64) -> Encoder {
-        response::Head { header: self.header(revision), id: watch_id }.encode()
+        response::Head { header: self.header(revision), id: watch_id }.encode(0)
     }
 
     fn header(&self, revision: i64) -> ResponseHeader {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mvcc::{EventKind, WatchEvent};
 use proto::etcdserverpb::ResponseHeader;
 
-use crate::encode::{Encoder, field_len};
+use crate::encode::{Encoder, field_len, header_len, number_len};
 use crate::stream_reply::StreamReply;
 
 /// Field numbers of `WatchResponse`.
@@ -36,11 +36,15 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Begins a response with these fields.
-    pub(super) fn encode(&self) -> Encoder {
-        let mut response = Encoder::with_capacity(64);
+    /// Begins a response with these fields, and with room for `more_bytes` after them.
+    pub(super) fn encode(&self, more_bytes: usize) -> Encoder {
+        let mut response = Encoder::with_capacity(self.len() + more_bytes);
         response.header(&self.header).int64(field::WATCH_ID, self.id);
         response
+    }
+
+    fn len(&self) -> usize {
+        field_len(header_len(&self.header)) + number_len(self.id as u64)
     }
 }
 
@@ -52,10 +56,10 @@ pub(super) fn encode_events(
     max_fragment_bytes: usize,
     responses: &mut VecDeque<StreamReply>,
 ) {
-    let (head, mut rest) = (head.encode().finish(), events);
+    let mut rest = events;
     while !rest.is_empty() {
         let (events, later_events) = rest.split_at(count_fitting_events(rest, MAX_RESPONSE_BYTES));
-        encode_fragments(&head, events, max_fragment_bytes, responses);
+        encode_fragments(head, events, max_fragment_bytes, responses);
         rest = later_events;
     }
 }
@@ -66,7 +70,7 @@ fn count_fitting_events(events: &[WatchEvent<'_>], max_bytes: usize) -> usize {
     let (mut bytes, mut count) = (0, 0);
     let revision = |event: &WatchEvent<'_>| event.event.revision.main;
     for same_revision in events.chunk_by(|event, next| revision(event) == revision(next)) {
-        bytes += same_revision.iter().map(|event| field_len(event_len(event))).sum::<usize>();
+        bytes += events_len(same_revision);
         if bytes > max_bytes && count > 0 {
             break;
         }
@@ -77,35 +81,31 @@ fn count_fitting_events(events: &[WatchEvent<'_>], max_bytes: usize) -> usize {
 
 /// Encodes events as one response, or as several with the flag `fragment` on all but the last one.
 fn encode_fragments(
-    head: &[u8],
-    events: &[WatchEvent<'_>],
+    head: &Head,
+    mut events: &[WatchEvent<'_>],
     max_bytes: usize,
     responses: &mut VecDeque<StreamReply>,
 ) {
+    if events.len() < 2 || head.len() + events_len(events) < max_bytes {
+        return responses.push_back(encode_response(head, events, true));
+    }
     let event_lens: Vec<usize> = events.iter().map(|event| field_len(event_len(event))).collect();
-    let mut start = 0;
     for count in fragment_sizes(head.len(), &event_lens, max_bytes) {
-        let end = start + count;
-        let events_len: usize = event_lens[start..end].iter().sum();
-        let (fragment, is_last) = (&events[start..end], end == events.len());
-        responses.push_back(encode_response(head, fragment, events_len, is_last));
-        start = end;
+        let fragment;
+        (fragment, events) = events.split_at(count);
+        responses.push_back(encode_response(head, fragment, events.is_empty()));
     }
 }
 
-fn encode_response(
-    head: &[u8],
-    events: &[WatchEvent<'_>],
-    events_len: usize,
-    is_last: bool,
-) -> StreamReply {
+fn encode_response(head: &Head, events: &[WatchEvent<'_>], is_last: bool) -> StreamReply {
     let is_shared = |record: &Bytes| record.len() >= SHARED_RECORD_BYTES;
     let all_records = events.iter().flat_map(records).map(|(_, record)| record);
     let shared_len: usize = all_records.filter(|record| is_shared(record)).map(Bytes::len).sum();
-    let mut copied = Encoder::with_capacity(head.len() + FRAGMENT_LEN + events_len - shared_len);
+    // With the exact size, `Bytes` needs no second allocation.
+    let mut copied = head.encode(number_len(u64::from(!is_last)) + events_len(events) - shared_len);
     // The shared records, each with the number of copied bytes since the previous one.
     let (mut shared, mut cut_at) = (Vec::new(), 0);
-    copied.raw(head).bool(field::FRAGMENT, !is_last);
+    copied.bool(field::FRAGMENT, !is_last);
     for event in events {
         copied.begin_message(field::EVENTS, event_len(event));
         copied.uint64(1, u64::from(event.event.kind == EventKind::Delete));
@@ -132,9 +132,6 @@ fn records<'a>(event: &WatchEvent<'a>) -> impl Iterator<Item = (u64, &'a Bytes)>
 /// Returns the number of events in each fragment. A fragment is smaller than `max_bytes` or has a
 /// single event.
 fn fragment_sizes(head_len: usize, event_lens: &[usize], max_bytes: usize) -> Vec<usize> {
-    if event_lens.len() < 2 || head_len + event_lens.iter().sum::<usize>() < max_bytes {
-        return vec![event_lens.len()];
-    }
     let mut sizes = Vec::new();
     let (mut bytes, mut count) = (head_len + FRAGMENT_LEN, 0);
     for event_len in event_lens {
@@ -147,6 +144,11 @@ fn fragment_sizes(head_len: usize, event_lens: &[usize], max_bytes: usize) -> Ve
     }
     sizes.push(count);
     sizes
+}
+
+/// Returns the encoded length of events as fields of a response.
+fn events_len(events: &[WatchEvent<'_>]) -> usize {
+    events.iter().map(|event| field_len(event_len(event))).sum()
 }
 
 /// Returns the encoded length of a `mvccpb.Event`.
@@ -218,8 +220,8 @@ mod tests {
 
     #[test]
     fn fragments_stay_below_the_limit() {
-        assert_eq!(fragment_sizes(10, &[10, 10, 10], 41), [3]);
-        assert_eq!(fragment_sizes(10, &[10, 10, 10], 40), [2, 1], "40 bytes are not below 40");
+        assert_eq!(fragment_sizes(10, &[10, 10, 10], 43), [3]);
+        assert_eq!(fragment_sizes(10, &[10, 10, 10], 42), [2, 1], "42 bytes are not below 42");
         assert_eq!(fragment_sizes(10, &[10, 10, 10], 33), [2, 1]);
         assert_eq!(fragment_sizes(10, &[10, 10, 10], 32), [1, 1, 1], "`fragment` takes 2 bytes");
         assert_eq!(fragment_sizes(10, &[100], 20), [1]);
