@@ -56,7 +56,7 @@ impl NextSegment {
     }
 
     /// Returns a job that creates the next segment, or `None` if one exists or is being created.
-    pub(crate) fn start_job(&self) -> Option<NextSegmentJob> {
+    pub(crate) fn start_job(&self, needs_zeros: bool) -> Option<NextSegmentJob> {
         let mut slot = lock(&self.slot);
         if !matches!(*slot, Slot::Empty) {
             return None;
@@ -66,6 +66,7 @@ impl NextSegment {
             disk: Arc::clone(&self.disk),
             path: self.dir.join(PREALLOCATED_NAME),
             segment_bytes: self.segment_bytes,
+            zeroed_to: if needs_zeros { self.segment_bytes } else { 0 },
             slot: Arc::clone(&self.slot),
         })
     }
@@ -98,12 +99,13 @@ impl Drop for NextSegment {
 /// Creates the next segment and fills it with zeros. It may run on any thread.
 ///
 /// The zeros make later syncs faster: a sync that must also record that preallocated space is now
-/// in use takes half as long again.
+/// in use takes half as long again. They are left out if most of the log comes in large writes.
 #[derive(Debug)]
 pub struct NextSegmentJob {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     segment_bytes: u64,
+    zeroed_to: u64,
     slot: Arc<Mutex<Slot>>,
 }
 
@@ -132,11 +134,11 @@ impl NextSegmentJob {
         let file = preallocate(&*self.disk, &self.path, self.segment_bytes)?;
         let zeros = vec![0; CHUNK_BYTES];
         let mut offset = 0;
-        while offset < self.segment_bytes {
+        while offset < self.zeroed_to {
             if matches!(*lock(&self.slot), Slot::Closed) {
                 return Ok(None);
             }
-            let chunk = (self.segment_bytes - offset).min(CHUNK_BYTES as u64) as usize;
+            let chunk = (self.zeroed_to - offset).min(CHUNK_BYTES as u64) as usize;
             let written =
                 file.write_all_at(&zeros[..chunk], offset).and_then(|()| file.sync_data());
             if let Err(source) = written {
@@ -146,7 +148,7 @@ impl NextSegmentJob {
             offset += chunk as u64;
         }
         let path = self.path.clone();
-        Ok(Some(EmptySegment { file, path, zeroed_to: self.segment_bytes }))
+        Ok(Some(EmptySegment { file, path, zeroed_to: self.zeroed_to }))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::replay::{RecoveredLog, Replay, SnapshotId, valid_snapshots};
 use crate::segment::{self, SegmentName};
 
 /// The number of zeros written ahead of the log if no job has filled the whole segment with them.
+/// A write of this size is large: zeros would cost it more than they save.
 const ZERO_AHEAD_BYTES: usize = 256 << 10;
 static ZEROS: [u8; ZERO_AHEAD_BYTES] = [0; ZERO_AHEAD_BYTES];
 
@@ -91,6 +92,8 @@ struct Tail {
     offset: u64,
     /// The offset up to which zeros were written ahead of the records.
     zeroed_to: u64,
+    /// The bytes of the large writes since the segment was opened.
+    large_bytes: u64,
 }
 
 impl Wal {
@@ -143,7 +146,7 @@ impl Wal {
         let reserved = file.allocate(options.segment_bytes);
         reserved.map_err(Error::io("reserve space for", &path))?;
 
-        let tail = Tail { file: Arc::clone(&file), path, offset: 0, zeroed_to: 0 };
+        let tail = Tail { file: Arc::clone(&file), path, offset: 0, zeroed_to: 0, large_bytes: 0 };
         let locked = vec![LockedSegment { name, file }];
         let mut wal = Self::new(disk, dir, options, locked, tail, 0);
         wal.metadata = metadata.to_vec();
@@ -245,7 +248,7 @@ impl Wal {
             None => return Err(Error::NoSegments(dir.to_owned())),
         };
         let offset = decoder.offset();
-        let tail = Tail { file, path, offset, zeroed_to: offset };
+        let tail = Tail { file, path, offset, zeroed_to: offset, large_bytes: 0 };
         let mut wal = Self::new(disk, dir, options, locked, tail, decoder.crc());
         wal.metadata = recovered.metadata.to_vec();
         wal.hard_state = recovered.hard_state;
@@ -392,7 +395,8 @@ impl Wal {
     /// little should not write a whole segment of zeros at every start.
     pub fn next_segment_job(&self) -> Option<NextSegmentJob> {
         let due = self.tail.offset >= self.options.segment_bytes / 4;
-        if due { self.next.start_job() } else { None }
+        let needs_zeros = self.tail.large_bytes < self.tail.offset / 2;
+        if due { self.next.start_job(needs_zeros) } else { None }
     }
 
     /// Syncs the log and closes it.
@@ -421,7 +425,9 @@ impl Wal {
         tail.offset += bytes.len() as u64;
         self.written_bytes += bytes.len() as u64;
         let room = self.options.segment_bytes.saturating_sub(tail.offset);
-        if self.options.sync && tail.offset > tail.zeroed_to && room > 0 {
+        if bytes.len() >= ZERO_AHEAD_BYTES {
+            tail.large_bytes += bytes.len() as u64;
+        } else if self.options.sync && tail.offset > tail.zeroed_to && room > 0 {
             // A sync takes half as long again when it must also record that preallocated space is
             // in use. Zeros written ahead pay that cost once for many appends.
             let zeros = room.min(ZERO_AHEAD_BYTES as u64) as usize;
@@ -456,7 +462,8 @@ impl Wal {
         let name = SegmentName { sequence, index };
         let file = Arc::clone(&segment.file);
         self.locked.push(LockedSegment { name, file: segment.file });
-        self.tail = Tail { file, path: segment.path, offset: 0, zeroed_to: segment.zeroed_to };
+        let (path, zeroed_to) = (segment.path, segment.zeroed_to);
+        self.tail = Tail { file, path, offset: 0, zeroed_to, large_bytes: 0 };
         self.encoder.encode_crc();
         self.encoder.encode_metadata(&self.metadata);
         for entry in entries {

@@ -155,6 +155,22 @@ fn the_next_segment_can_be_created_ahead_of_time() {
 }
 
 #[test]
+fn the_next_segment_gets_zeros_only_after_small_appends() {
+    let writes_of_job = |entry_bytes: usize| {
+        let disk = disk(1);
+        let mut wal = create(&disk, small(4 << 20));
+        let data = vec![1; entry_bytes];
+        for index in 1..=(2 << 20) / entry_bytes {
+            let _ = wal.append(&[entry(1, index as u64, &data)], None).unwrap();
+        }
+        let before = disk.changes();
+        wal.next_segment_job().unwrap().run().unwrap();
+        disk.changes() - before
+    };
+    assert!(writes_of_job(128 << 10) >= writes_of_job(512 << 10) + 4);
+}
+
+#[test]
 fn a_reader_can_start_at_any_committed_snapshot() {
     let disk = disk(1);
     let mut wal = create(&disk, small(2000));
