@@ -144,6 +144,11 @@ impl Backend {
         PendingWrites { ops, bytes, blocks_compaction: retained_bytes >= MAX_RETAINED_BYTES }
     }
 
+    /// Returns the size of all writes that are not committed yet.
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.buffers().newest_first().map(|buffer| buffer.bytes).sum()
+    }
+
     /// Seals the active buffer, so that it can be committed. Returns false, and does nothing, if
     /// the buffer is empty or if the last sealed buffer is not committed yet.
     pub fn seal(&self) -> bool {

@@ -66,6 +66,18 @@ impl<'a> Maintenance<'a> {
         }
     }
 
+    /// Returns when less than `bytes` of the applied changes wait for a commit to the db file.
+    pub async fn wait_for_commits(self, bytes: usize) -> Result<(), Error> {
+        let mut commits = self.driver.workers.committer.commits();
+        while self.driver.views().backend.uncommitted_bytes() >= bytes {
+            if self.context.member_status.stopped.is_set() {
+                return Err(Error::Stopped);
+            }
+            commits.changed().await.map_err(|_| Error::Stopped)?;
+        }
+        Ok(())
+    }
+
     /// Takes a snapshot of the db file with everything applied by now.
     pub async fn db_snapshot(self) -> Result<DbSnapshot, Error> {
         self.flush().await?;

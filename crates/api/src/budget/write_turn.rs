@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use node::Node;
 use tokio::time::Instant;
 
@@ -18,6 +17,9 @@ use super::{Account, SMALL_BYTES, Share, Stage};
 const MIN_WRITE_BYTES: usize = 1 << 10;
 /// The bytes of small writes that may be in raft without having waited for their turn.
 const UNQUEUED_BYTES: usize = 1536 << 10;
+/// A write keeps its turn, and waits, while this many windows of applied writes are not committed
+/// to the db file. With the smallest window, one buffer is committed while the next one fills.
+const UNCOMMITTED_WINDOWS: usize = 4;
 
 /// The writes of a member that are in raft.
 #[derive(Debug)]
@@ -83,8 +85,12 @@ impl<'a> WriteTurn<'a> {
         else {
             return Ok(Self::Unlimited);
         };
+        let waiting = async {
+            share.granted().await;
+            node.maintenance().wait_for_commits(UNCOMMITTED_WINDOWS * writes.window_bytes()).await
+        };
         // Boxed, so that small writes do not need its memory.
-        Box::pin(node.within_request_timeout(share.granted().map(Ok))).await?;
+        Box::pin(node.within_request_timeout(waiting)).await?;
         Ok(Self::Queued { node, share, proposed_at: writes.start.elapsed() })
     }
 

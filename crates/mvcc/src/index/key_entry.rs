@@ -10,7 +10,7 @@ const MIN_EVICTABLE_LEN: usize = 96;
 /// The value of a longer encoding takes hardly longer to read from the db file than to send.
 const LARGE_LEN: usize = 128 << 10;
 /// The size of the cached values up to which such a value is cached, too.
-const MAX_BYTES_BESIDE_LARGE: usize = 64 << 20;
+const MAX_BYTES_BESIDE_LARGE: usize = 32 << 20;
 
 /// The revision of a change, with two flags stored in the low bits beside `sub`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

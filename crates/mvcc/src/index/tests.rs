@@ -329,7 +329,7 @@ fn large_values_are_cached_only_while_the_cache_is_small() {
         let fields = KvFields { key, value: &value, ..KvFields::default() };
         index.change(key, |_| Some((fields.encode(), Change::new(Revision::new(main, 0), false))));
     }
-    assert_eq!(index.cached_value_bytes() >> 20, 64);
+    assert_eq!(index.cached_value_bytes() >> 20, 32);
     let at = |key: &[u8]| index.get(key).expect("the key was written").at(101);
     assert!(matches!(at(&100_i64.to_be_bytes()), StateAt::ValueEvicted(..)));
     write(&mut index, b"small", 101, false);

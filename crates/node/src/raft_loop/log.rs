@@ -12,6 +12,9 @@ use crate::storage::snapshot::WrittenSnapshot;
 use crate::wire::{self, Payload};
 use crate::{Fatal, SERVER_VERSION};
 
+/// The size of the write buffer at which it is committed before its time. A sync of the log waits
+/// behind a commit on the same disk, and large writes wait for commits.
+const SEAL_BYTES: usize = 4 << 20;
 /// Number of syncs whose times are kept until their entries are applied.
 const MAX_DURABLE_TIMES: usize = 256;
 /// Applied entries that are kept in memory if there is no other member to send them to.
@@ -242,6 +245,7 @@ impl RaftLoop {
         let due = now >= self.next_seal
             || pending.blocks_compaction
             || pending.ops >= self.options.batch_limit
+            || pending.bytes >= SEAL_BYTES
             || self.outgoing_snapshots.needs_commit();
         if due && self.unwritten_hard_state.is_some() {
             self.write_log(&[], false)?;
