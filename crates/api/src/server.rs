@@ -20,6 +20,9 @@ use crate::service::Services;
 
 /// Upper limit of connections that a worker has not started to serve; more are closed at once.
 const INBOX_CONNECTIONS: usize = 4096;
+/// The output of a connection that may wait in the kernel. That would take megabytes of each, which
+/// no budget counts, until it drops the packets of all connections.
+const UNSENT_BYTES: u32 = 128 << 10;
 
 /// A socket that could not be served.
 #[derive(Debug, thiserror::Error)]
@@ -208,6 +211,7 @@ fn start_task<H: Host>(
             let Connection { stream, peer, permit } = connection;
             let Ok(stream) = stream.onto_current_runtime() else { return };
             let local = stream.local_address();
+            stream.limit_unsent_bytes(UNSENT_BYTES);
             let turns = peer.filter(|_| host.has_fair_scheduling());
             let turns = turns.map(|peer| addresses.turns_of(peer.ip()));
             let (host, mut stop) = (Arc::clone(host), stop.clone());

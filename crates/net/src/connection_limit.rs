@@ -26,13 +26,23 @@ pub fn descriptor_limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
+/// The size of the table of descriptors at the start. It takes 512 KiB of the kernel's memory.
+const TABLE_DESCRIPTORS: u64 = 1 << 16;
+
 /// Raises the soft limit of open files to the hard limit, as Go does for etcd. The usual soft limit
 /// of 1024 exists only for programs that call `select`.
+///
+/// Also enlarges the table of descriptors, so it is to be called before there is a second thread.
+/// From then on, each doubling of the table stops all threads that open something for a grace
+/// period of the kernel, which takes tens of milliseconds on a busy machine.
 pub fn raise_descriptor_limit() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
     }
+    let count = limit.maximum.map_or(TABLE_DESCRIPTORS, |it| it.min(TABLE_DESCRIPTORS));
+    // After a failure, the table grows when it must.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), count as i32 - 1);
     Ok(())
 }
 

@@ -57,6 +57,15 @@ impl Stream {
         }
     }
 
+    /// Makes writes to a TCP connection wait while the kernel has this many bytes that it cannot
+    /// send yet. Bytes that are on their way do not count, so distance costs no throughput.
+    pub fn limit_unsent_bytes(&self, bytes: u32) {
+        if let Stream::Tcp(stream) = self {
+            // The connection works without the limit.
+            let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+        }
+    }
+
     /// Returns the certificate that the other side of a TLS connection has presented.
     pub fn peer_certificate(&self) -> Option<CertificateInfo> {
         match self {
