@@ -82,6 +82,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
 pub trait File: Send + Sync + std::fmt::Debug {
     /// Reads up to `buf.len()` bytes at `offset`. Reads fewer only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Like [`File::read_at`], but fails with `WouldBlock` if the bytes are not in memory. It waits
+    /// for them if the file system cannot tell.
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read_at(buf, offset)
+    }
     /// Writes all of `bytes` at `offset`. The file grows if necessary, and gaps read as zeros.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes all written bytes and the length of the file durable.

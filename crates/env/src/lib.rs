@@ -11,7 +11,7 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `timed_disk`.
+//! `timed_disk`, `read_timeout`.
 
 mod bulk_writer;
 mod clock;
@@ -20,6 +20,7 @@ mod disk;
 mod failpoint;
 mod open_watch;
 mod random;
+mod read_timeout;
 mod real_disk;
 mod removed_files;
 mod scheduling;
@@ -34,6 +35,7 @@ pub use failpoint::failpoint;
 #[cfg(feature = "failpoints")]
 pub use failpoint::{configure_failpoint, failpoints};
 pub use random::Random;
+pub use read_timeout::with_read_timeout;
 pub use real_disk::RealDisk;
 pub use removed_files::{RemovedFiles, remove_file};
 pub use scheduling::{CpuUse, lower_priority};

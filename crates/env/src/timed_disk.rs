@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::{Access, Clock, Disk, DiskSpace, File, Ownership};
+use crate::{Access, Clock, Disk, DiskSpace, File, Ownership, read_timeout};
 
 /// A disk that passes all calls to another one, and knows its [`Disk::oldest_operation`].
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct PendingOperation {
     pub start: Duration,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct TimedFile {
     file: Arc<dyn File>,
     path: Arc<Path>,
@@ -124,6 +124,20 @@ impl TimedFile {
     fn track<T>(&self, name: &'static str, call: impl FnOnce() -> T) -> T {
         self.pending.track(name, Arc::clone(&self.path), call)
     }
+
+    /// Reads bytes that are not in memory, unless that takes longer than `timeout`.
+    fn read_within(&self, timeout: Duration, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let now = self.pending.clock.now();
+        let is_stalled = |it: &PendingOperation| it.name == "read" && it.start + timeout <= now;
+        if self.pending.slots().iter().flatten().any(is_stalled) {
+            return Err(read_timeout::stalled());
+        }
+        let (file, mut bytes) = (self.clone(), vec![0; buf.len()]);
+        let read = move || Ok((file.read_at(&mut bytes, offset)?, bytes));
+        let (count, bytes) = read_timeout::read_within(timeout, read)?;
+        buf.copy_from_slice(&bytes);
+        Ok(count)
+    }
 }
 
 impl File for TimedFile {
@@ -132,7 +146,15 @@ impl File for TimedFile {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.track("read", || self.file.read_at(buf, offset))
+        let Some(timeout) = read_timeout::of_this_thread() else {
+            return self.track("read", || self.file.read_at(buf, offset));
+        };
+        match self.track("read", || self.file.read_cached_at(buf, offset)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.read_within(timeout, buf, offset)
+            }
+            read => read,
+        }
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -166,8 +188,68 @@ impl File for TimedFile {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
-    use crate::{ManualClock, RealDisk};
+    use crate::{ManualClock, RealDisk, with_read_timeout};
+
+    /// A file whose first byte is in memory. Reads of others wait for a value.
+    #[derive(Debug)]
+    struct HangingFile(Mutex<mpsc::Receiver<u8>>);
+
+    impl File for HangingFile {
+        fn read_at(&self, buf: &mut [u8], _: u64) -> io::Result<usize> {
+            buf[0] = self.0.lock().unwrap().recv().map_err(io::Error::other)?;
+            Ok(1)
+        }
+        fn read_cached_at(&self, _: &mut [u8], offset: u64) -> io::Result<usize> {
+            if offset == 0 { Ok(1) } else { Err(io::ErrorKind::WouldBlock.into()) }
+        }
+        fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+            unreachable!()
+        }
+        fn sync_data(&self) -> io::Result<()> {
+            unreachable!()
+        }
+        fn len(&self) -> io::Result<u64> {
+            unreachable!()
+        }
+        fn set_len(&self, _: u64) -> io::Result<()> {
+            unreachable!()
+        }
+        fn allocate(&self, _: u64) -> io::Result<()> {
+            unreachable!()
+        }
+        fn try_lock_segment(&self) -> io::Result<()> {
+            unreachable!()
+        }
+        fn try_lock_db(&self) -> io::Result<()> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn a_thread_with_a_timeout_waits_only_once_for_a_disk_that_hangs() {
+        const HOUR: Duration = Duration::from_secs(3600);
+        let (clock, (values, received)) = (ManualClock::default(), mpsc::channel());
+        let TimedDisk { pending, .. } = TimedDisk::new(Arc::new(RealDisk), Arc::new(clock.clone()));
+        let file = Arc::new(HangingFile(Mutex::new(received)));
+        let file = TimedFile { file, path: Path::new("db").into(), pending };
+        let read = |timeout, offset| {
+            let mut byte = [0];
+            let read = with_read_timeout(Some(timeout), || file.read_at(&mut byte, offset));
+            read.map(|_| byte[0]).map_err(|error| error.kind())
+        };
+        values.send(7).unwrap();
+        assert_eq!(read(HOUR, 1), Ok(7));
+        assert_eq!(read(Duration::from_millis(1), 1), Err(io::ErrorKind::TimedOut));
+        while file.pending.slots().iter().all(Option::is_none) {
+            std::thread::yield_now();
+        }
+        clock.advance(HOUR);
+        assert_eq!(read(HOUR, 1), Err(io::ErrorKind::TimedOut));
+        assert_eq!(read(HOUR, 0), Ok(0));
+    }
 
     #[test]
     fn the_oldest_operation_is_pending_only_on_its_own_disk_and_until_it_returns() {

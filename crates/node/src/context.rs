@@ -57,6 +57,8 @@ pub(crate) struct Limits {
     pub(crate) request_bytes: usize,
     pub(crate) request_timeout: Duration,
     pub(crate) election_timeout: Duration,
+    /// The time for which a thread that serves clients waits for a read of the disk.
+    pub(crate) disk_read_timeout: Option<Duration>,
     /// Whether changes of the members that endanger the quorum are refused.
     pub(crate) strict_reconfig: bool,
     pub(crate) max_learners: usize,
@@ -67,6 +69,7 @@ impl Limits {
         Self {
             request_bytes: options.request_bytes,
             request_timeout: options.request_timeout(),
+            disk_read_timeout: options.protections.disk_stall_timeout,
             election_timeout: options.tick * options.election_ticks,
             strict_reconfig: options.strict_reconfig_check,
             max_learners: options.max_learners,

@@ -57,10 +57,13 @@ impl Driver {
     pub(crate) fn run_with_steps(&self, runtime: &Arc<Runtime>, until: impl Future<Output = ()>) {
         REQUEST.set(StepRequest { driver: self.address(), ..StepRequest::default() });
         let mut until = pin!(until);
-        while runtime.block_on(poll_fn(|cx| match take_request(cx.waker()) {
+        let mut is_step_next = poll_fn(|cx| match take_request(cx.waker()) {
             true => Poll::Ready(true),
             false => until.as_mut().poll(cx).map(|()| false),
-        })) {
+        });
+        // The reads of a step have no timeout: it cannot go on without them.
+        let timeout = self.context.limits.disk_read_timeout;
+        while env::with_read_timeout(timeout, || runtime.block_on(&mut is_step_next)) {
             self.step_if_free(|step| {
                 let (runtime, since) = (Arc::clone(runtime), self.context.now());
                 *self.inline_step.lock() = Some(LeftRuntime { runtime, since, takeover: None });
@@ -93,8 +96,10 @@ impl Driver {
         if left.takeover.is_none() && now >= left.since + TAKEOVER_AFTER {
             let (takeover, step_ended) = oneshot::channel();
             left.takeover = Some(takeover);
-            let runtime = Arc::clone(&left.runtime);
-            tokio::task::spawn_blocking(move || runtime.block_on(step_ended));
+            let (runtime, timeout) =
+                (Arc::clone(&left.runtime), self.context.limits.disk_read_timeout);
+            let run_tasks = move || runtime.block_on(step_ended);
+            tokio::task::spawn_blocking(move || env::with_read_timeout(timeout, run_tasks));
         }
     }
 
