@@ -535,7 +535,11 @@ impl Bootstrapper<'_> {
             limits: Limits::new(self.options),
             state_opener: self.opener,
             removed_files: Arc::clone(&self.removed_files),
-            request_ids: RequestIds::new(member_id, self.environment.clock.unix()),
+            request_ids: RequestIds::new(
+                member_id,
+                self.environment.clock.unix(),
+                self.options.process_id,
+            ),
             member_status: MemberStatus::default(),
             lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
