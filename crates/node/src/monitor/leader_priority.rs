@@ -9,6 +9,7 @@
 
 mod policy;
 
+use proto::etcdserverpb::AlarmType;
 use state::MemberId;
 use tokio::task::JoinSet;
 
@@ -63,11 +64,13 @@ async fn wait_for_favourite(driver: &Driver, policy: &mut Policy) -> u64 {
     }
 }
 
-/// Returns the other voters that are connected, without their progress.
+/// Returns the other voters that are connected and have no alarm CORRUPT, without their progress.
 fn connected_voters(driver: &Driver) -> Vec<Voter> {
     let Some(transport) = driver.context.peers.get() else { return Vec::new() };
     let members = driver.views().members.list();
     let others = members.iter().filter(|it| !it.is_learner && it.id.0 != driver.context.member_id);
+    let corrupt = driver.views().alarms.get(AlarmType::Corrupt);
+    let others = others.filter(|it| corrupt.iter().all(|alarm| alarm.member_id != it.id.0));
     let voter = |id| Some(Voter { id, connected_for: transport.active_for(id)?, matched: 0 });
     others.filter_map(|member| voter(member.id.0)).collect()
 }

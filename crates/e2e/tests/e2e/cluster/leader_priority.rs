@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use e2e::{ClientOptions, Cluster, Files, Server};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RangeRequest, StatusRequest};
 
 use super::FLAGS;
 use super::sick_disks::metric;
@@ -57,6 +58,20 @@ fn members_of_etcd_count_as_zero() {
     let cluster = start_with_low_first("priority-etcd", &Server::etcd());
     cluster.move_leader(0).unwrap();
     wait_for_transfer(&cluster);
+}
+
+#[test]
+fn a_member_with_the_alarm_corrupt_is_passed_over() {
+    let mut cluster = start_with_low_first("priority-corrupt", &Server::pintle());
+    cluster.add_flag(1, "--leader-priority=1");
+    cluster.restart(1).unwrap();
+    let member_id = cluster.call_until_ok(1, &StatusRequest {}).unwrap().header.unwrap().member_id;
+    let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
+    cluster.call_until_ok(0, &AlarmRequest { action, member_id, alarm }).unwrap();
+    // It forgets which members have led within the last minute.
+    cluster.restart(0).unwrap();
+    cluster.move_leader(0).unwrap();
+    assert_eq!(wait_for_transfer(&cluster), 2);
 }
 
 fn peer_status(cluster: &Cluster, at: usize) -> String {
