@@ -50,6 +50,18 @@ impl Reader {
         }
     }
 
+    /// Returns a checksum of each stored record up to a revision, in the order of their revisions.
+    pub fn record_checksums(&self, revision: i64) -> Result<Vec<(Revision, u32)>, Error> {
+        let (mut checksums, mut from) = (Vec::new(), Some(RecordKey::put(Revision::default())));
+        while let Some(start) = from {
+            let chunk = self.shared.backend.scan(start, revision, HASH_CHUNK)?;
+            let records = chunk.records.iter();
+            checksums.extend(records.map(|(key, value)| (key.revision, crc32c::crc32c(value))));
+            from = chunk.next;
+        }
+        Ok(checksums)
+    }
+
     /// Returns whether any key existed at a revision. This may look at all keys.
     pub fn has_keys_at(&self, revision: i64) -> Result<bool, Error> {
         let has_keys = self.shared.count_keys_at(revision) > 0;

@@ -54,7 +54,7 @@ pub use hash_kv::hash_kv;
 pub use key_usage::key_usage;
 pub use migrate::migrate;
 pub use program::{run, run_parsed, run_with};
-pub use restore::{OnCopied, RestoreOptions, restore};
+pub use restore::{OnCopied, RestoreOptions, restore, restore_beside_other_files};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};
 pub use takeover::check_takeover;
 pub use v2_backup::{V2Backup, back_up_v2};

@@ -36,7 +36,7 @@ use crate::defragment::COMMIT_BYTES;
 use crate::prepared_member::PREPARED_MEMBER;
 use crate::restore::{Steps, prepared_wal, restore_with};
 use crate::{DbOpener, Error, RecoverError, RestoreOptions};
-use choice::{Candidate, Choice, Loss};
+use choice::{Candidate, Choice, Difference, Loss};
 use replay::{Content, replay};
 use source::{Source, SourceDirs};
 use stored_log::StoredLog;
@@ -82,8 +82,8 @@ pub(crate) struct Survey {
     sources: Vec<Source>,
     /// One for each source.
     candidates: Vec<Candidate>,
-    /// Two sources with different committed entries, and the index of such an entry.
-    contradiction: Option<(usize, usize, u64)>,
+    /// The pairs of sources that differ in what they have committed.
+    contradictions: Vec<(usize, usize, Difference)>,
     plan: Result<Plan, RecoverError>,
 }
 
@@ -109,9 +109,9 @@ impl Survey {
             found.ok_or_else(|| RecoverError::NotASource { flag: "--from", dir: from.clone() })
         });
         let from = from.transpose()?;
-        let contradiction = choice::find_contradiction(&candidates);
+        let contradictions = choice::find_contradictions(&candidates);
         let plan = Err(RecoverError::NothingUsable);
-        let mut survey = Self { opener: opener.clone(), sources, candidates, contradiction, plan };
+        let mut survey = Self { opener: opener.clone(), sources, candidates, contradictions, plan };
         if from.is_none() && survey.has_different_histories() {
             survey.plan = Err(RecoverError::DifferentHistories);
         } else if let Some(choice) = choice::choose(&survey.candidates, from) {
@@ -122,14 +122,14 @@ impl Survey {
 
     fn has_different_histories(&self) -> bool {
         let has_marker = self.sources.iter().any(|source| source.has_another_history);
-        self.contradiction.is_some() || (has_marker && self.sources.len() > 1)
+        !self.contradictions.is_empty() || (has_marker && self.sources.len() > 1)
     }
 
     fn make_plan(&self, choice: Choice) -> Result<Plan, Error> {
         let source = &self.sources[choice.db];
         let content = match &source.content {
             Some(content) if choice.db == choice.log => content.clone(),
-            _ => source.preview(&self.opener, &self.chosen_log(choice)?)?,
+            _ => source.preview(&self.opener, &self.chosen_log(choice)?)?.1,
         };
         let chosen = &self.candidates[choice.log];
         let loss = choice::find_loss(&self.candidates, chosen, &content.configurations);
@@ -183,8 +183,8 @@ impl Survey {
         let chown_advice = chown_advice(&**disk, &new.data_dir, new.wal_dir.as_deref());
         let steps = Steps {
             segment_bytes: new.segment_bytes,
-            on_copied: &|_, _| {},
             update_db: &|backend| apply_log(backend, &log).map(Some),
+            ..Steps::default()
         };
         // Its log lines and warnings are about a snapshot. The report has those that apply.
         with_default(NoSubscriber::new(), || restore_with(disk, &options, steps))?;

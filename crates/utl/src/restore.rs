@@ -88,6 +88,14 @@ pub fn restore(
     restore_with_segments(disk, options, wal::Options::default().segment_bytes, on_copied)
 }
 
+/// The same as [`restore`], into a data directory that may have other files than a member.
+pub fn restore_beside_other_files(
+    disk: &Arc<dyn Disk>,
+    options: &RestoreOptions,
+) -> Result<Vec<String>, Error> {
+    restore_with(disk, options, Steps { allows_other_files: true, ..Steps::default() })
+}
+
 /// The same as [`restore`], with log segments of the given size.
 pub(crate) fn restore_with_segments(
     disk: &Arc<dyn Disk>,
@@ -95,7 +103,7 @@ pub(crate) fn restore_with_segments(
     segment_bytes: u64,
     on_copied: OnCopied<'_>,
 ) -> Result<Vec<String>, Error> {
-    restore_with(disk, options, Steps { segment_bytes, on_copied, update_db: &|_| Ok(None) })
+    restore_with(disk, options, Steps { segment_bytes, on_copied, ..Steps::default() })
 }
 
 /// The parts of a restore that its callers choose.
@@ -103,9 +111,22 @@ pub(crate) fn restore_with_segments(
 pub(crate) struct Steps<'a> {
     pub(crate) segment_bytes: u64,
     pub(crate) on_copied: OnCopied<'a>,
+    /// Whether the data directory may have files that belong to no member.
+    pub(crate) allows_other_files: bool,
     /// Changes and commits the copied db file, which still has its former members. Returns the keys
     /// of the v2 API for the new member.
     pub(crate) update_db: &'a dyn Fn(&Backend) -> Result<Option<V2Tree>, Error>,
+}
+
+impl Default for Steps<'_> {
+    fn default() -> Self {
+        Self {
+            segment_bytes: wal::Options::default().segment_bytes,
+            on_copied: &|_, _| {},
+            allows_other_files: false,
+            update_db: &|_| Ok(None),
+        }
+    }
 }
 
 /// The same as [`restore`], with these steps.
@@ -115,7 +136,7 @@ pub(crate) fn restore_with(
     steps: Steps<'_>,
 ) -> Result<Vec<String>, Error> {
     let cluster = NewCluster::new(options, &new_cluster::resolve)?;
-    let target = Target::check(&**disk, options)?;
+    let target = Target::check(&**disk, options, steps)?;
     refuse_damaged_db(disk, &options.snapshot)?;
     log_progress(options, "restoring snapshot");
     let chown = chown_advice(&**disk, &options.data_dir, options.wal_dir.as_deref());
@@ -169,12 +190,16 @@ struct Target {
 
 impl Target {
     /// Checks that there is no member yet.
-    fn check(disk: &dyn Disk, options: &RestoreOptions) -> Result<Self, Error> {
+    fn check(disk: &dyn Disk, options: &RestoreOptions, steps: Steps<'_>) -> Result<Self, Error> {
         let data_dir = options.data_dir.clone();
         let (prepared, wal_dir) = (data_dir.join(PREPARED_MEMBER), options.final_wal_dir());
         let inside_wal_dir = prepared_wal(&wal_dir.join(WAL));
         // An interrupted restore may have left its directories.
-        if !is_unused(disk, &data_dir, &[&prepared, &wal_dir, &prepared_wal(&wal_dir)]) {
+        let is_free = match steps.allows_other_files {
+            true => disk.exists(&data_dir.join(MEMBER)).is_ok_and(|exists| !exists),
+            false => is_unused(disk, &data_dir, &[&prepared, &wal_dir, &prepared_wal(&wal_dir)]),
+        };
+        if !is_free {
             return Err(explain_not_empty(disk, options).into());
         }
         let has_wal_dir = disk.exists(&wal_dir).map_err(Error::file("stat", &wal_dir))?;
@@ -189,6 +214,11 @@ impl Target {
             Err(_) if has_wal_dir => (inside_wal_dir, Some(wal_dir)),
             Err(_) => (prepared_wal(&wal_dir), Some(wal_dir)),
         };
+        if separate_wal.is_some()
+            && !is_unused(disk, &prepared_wal, &[&prepared_wal.join(FIRST_SEGMENT)])
+        {
+            return Err(RestoreError::WalDirExists(prepared_wal).into());
+        }
         let mut new_dirs = missing_dirs(disk, &data_dir)?;
         if let Some(dir) = &separate_wal {
             new_dirs.extend(missing_dirs(disk, parent(dir))?);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mvcc::Revision;
 use state::{EntryId, MemberId};
 
 /// The term of a log entry, and a checksum of its request.
@@ -36,6 +37,17 @@ pub(super) struct Candidate {
     /// Whether the log has all entries that its member has acknowledged to a leader.
     pub(super) is_log_intact: bool,
     pub(super) db: DbCondition,
+    /// `start` and `entries` with the older entries that the files still have.
+    pub(super) whole_log: Option<(EntryId, Vec<EntryDigest>)>,
+    /// The checksums of the committed records of keys, by ascending revision.
+    pub(super) records: Vec<(Revision, u32)>,
+}
+
+/// A place at which two sources differ although both have committed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Difference {
+    Entry { index: u64 },
+    Record { revision: i64 },
 }
 
 /// The sources of the new member, by their positions.
@@ -92,28 +104,52 @@ impl Candidate {
         indexes.find(|index| self.term_at(*index) == other.term_at(*index))
     }
 
+    /// Returns the longest known log of this source, without its other facts.
+    fn with_whole_log(&self) -> Self {
+        let own = || (self.start, self.entries.clone());
+        let (start, entries) = self.whole_log.clone().unwrap_or_else(own);
+        Self { start, entries, commit: self.commit, ..Self::default() }
+    }
+
+    /// Returns a revision of which both sources have a record, but not the same one. This also
+    /// works where the logs no longer overlap, and finds damage in db files without checksums.
+    fn find_other_record(&self, other: &Self) -> Option<Difference> {
+        let is_different = |(revision, checksum): &&(Revision, u32)| {
+            let found = other.records.binary_search_by_key(revision, |(revision, _)| *revision);
+            found.is_ok_and(|at| other.records[at].1 != *checksum)
+        };
+        let (revision, _) = self.records.iter().find(is_different)?;
+        Some(Difference::Record { revision: revision.main })
+    }
+
     /// Returns an index at which the committed entries of the two sources cannot be the same.
-    fn find_contradiction(&self, other: &Self) -> Option<u64> {
+    fn find_other_entry(&self, other: &Self) -> Option<Difference> {
         let (behind, ahead) =
             if self.commit <= other.commit { (self, other) } else { (other, self) };
         if behind.commit < ahead.start.index {
             // The logs do not overlap, but terms never decrease.
-            return (behind.term_at(behind.commit)? > ahead.start.term).then_some(behind.commit);
+            let is_newer = behind.term_at(behind.commit)? > ahead.start.term;
+            return is_newer.then_some(Difference::Entry { index: behind.commit });
         }
-        (behind.start.index.max(ahead.start.index)..=behind.commit).find(|index| {
+        let index = (behind.start.index.max(ahead.start.index)..=behind.commit).find(|index| {
             let entries = behind.entry(*index).zip(ahead.entry(*index));
             behind.term_at(*index) != ahead.term_at(*index)
                 || entries.is_some_and(|(one, other)| one != other)
-        })
+        })?;
+        Some(Difference::Entry { index })
     }
 }
 
-/// Returns two sources with different committed entries, and the index of such an entry.
-pub(super) fn find_contradiction(all: &[Candidate]) -> Option<(usize, usize, u64)> {
+/// Returns each pair of sources that differ, with the first such place.
+pub(super) fn find_contradictions(all: &[Candidate]) -> Vec<(usize, usize, Difference)> {
+    let logs: Vec<_> = all.iter().map(Candidate::with_whole_log).collect();
     let with_logs = || (0..all.len()).filter(|at| all[*at].member.is_some());
     let pairs = with_logs().flat_map(|one| with_logs().map(move |other| (one, other)));
-    let mut pairs = pairs.filter(|(one, other)| one < other);
-    pairs.find_map(|(one, other)| Some((one, other, all[one].find_contradiction(&all[other])?)))
+    let differences = pairs.filter(|(one, other)| one < other).filter_map(|(one, other)| {
+        let entry = logs[one].find_other_entry(&logs[other]);
+        Some((one, other, entry.or_else(|| all[one].find_other_record(&all[other]))?))
+    });
+    differences.collect()
 }
 
 /// Returns the newest log for which there is a usable db file, or the files of the source `from`.
@@ -181,6 +217,7 @@ mod tests {
             commit,
             is_log_intact: true,
             db: DbCondition::Intact,
+            ..Candidate::default()
         }
     }
 
@@ -231,7 +268,10 @@ mod tests {
 
     #[test]
     fn only_committed_entries_contradict_each_other() {
-        let find = |one, other| find_contradiction(&[one, other]).map(|(_, _, index)| index);
+        let find = |one, other| match find_contradictions(&[one, other])[..] {
+            [(0, 1, Difference::Entry { index })] => Some(index),
+            _ => None,
+        };
         assert_eq!(find(log(1, &[1, 2, 2], 3), log(2, &[1, 3], 1)), None);
         assert_eq!(find(log(1, &[1, 2, 2], 3), log(2, &[1, 3], 2)), Some(2));
         let mut other_request = log(2, &[1, 2], 2);
@@ -240,5 +280,15 @@ mod tests {
         let old = || after_snapshot(1000, 4, log(1, &[4], 1));
         assert_eq!(find(old(), log(2, &[1, 4], 2)), None);
         assert_eq!(find(old(), log(2, &[1, 5], 2)), Some(2), "a wiped cluster with a higher term");
+    }
+
+    #[test]
+    fn records_are_compared_where_both_sources_have_them() {
+        let with = |records: &[(i64, u32)]| Candidate {
+            records: records.iter().map(|(main, crc)| (Revision::new(*main, 0), *crc)).collect(),
+            ..log(1, &[1], 1)
+        };
+        let all = [with(&[(2, 2), (3, 3)]), with(&[(3, 3), (4, 4)]), with(&[(2, 2), (4, 0)])];
+        assert_eq!(find_contradictions(&all), [(1, 2, Difference::Record { revision: 4 })]);
     }
 }

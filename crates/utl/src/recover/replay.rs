@@ -18,6 +18,8 @@ const V2_HISTORY_LEN: usize = 1;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Content {
     pub(super) revision: i64,
+    /// The revision after the last entry that is known to be committed.
+    pub(super) committed_revision: i64,
     pub(super) membership: Membership,
     /// The members, including those that were removed by entries after the db file.
     pub(super) known_members: BTreeMap<MemberId, Member>,
@@ -38,9 +40,13 @@ pub(super) fn replay(
     let mut state = load(backend, log)?;
     let mut content = Content::default();
     content.record_members(&state);
+    content.committed_revision = state.views().reader.current_revision();
     let applied = state.applied().index;
     for entry in log.entries.iter().filter(|entry| entry.index() > applied) {
         state.apply_stored(entry)?;
+        if entry.index() <= log.commit {
+            content.committed_revision = state.views().reader.current_revision();
+        }
         if entry.r#type() != EntryType::EntryNormal {
             content.record_members(&state);
         }

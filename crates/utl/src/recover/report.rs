@@ -7,7 +7,7 @@ use print::recovery::{Directory, Recovery, Step};
 use proto::etcdserverpb::AlarmType;
 use state::{Member, MemberId};
 
-use super::choice::{DbCondition, Loss};
+use super::choice::{DbCondition, Difference, Loss};
 use super::replay::Content;
 use super::{Plan, Survey, Written};
 use crate::chown_advice::quote_for_shell;
@@ -16,16 +16,7 @@ impl Survey {
     /// Returns the report, with the next steps if a member was written.
     pub(crate) fn report(&self, written: Option<&Written>) -> Recovery {
         let mut findings: Vec<_> = self.sources.iter().flat_map(|it| it.findings.clone()).collect();
-        if let Some((one, other, index)) = self.contradiction {
-            let (one, other) = (self.path(one), self.path(other));
-            findings.push(Finding::warning(
-                format!(
-                    "{one} and {other} have different committed entries at index {index}: each \
-                     may have acknowledged writes that the other lacks"
-                ),
-                "compare them with `etcdutl dump-logs`, and see docs/another-history.md",
-            ));
-        }
+        findings.extend(self.contradictions.iter().map(|it| self.describe_contradiction(*it)));
         let mut steps = Vec::new();
         if let Ok(plan) = &self.plan {
             findings.extend([self.describe_choice(plan), self.describe_loss(plan)]);
@@ -79,6 +70,22 @@ impl Survey {
             damage: source.damage.clone(),
             used: used.filter(|(from, _)| *from == at).map(|(_, part)| part).collect(),
         }
+    }
+
+    fn describe_contradiction(&self, (one, other, at): (usize, usize, Difference)) -> Finding {
+        let both = format!("{} and {}", self.path(one), self.path(other));
+        let consequence = "each may have acknowledged writes that the other lacks";
+        let text = match at {
+            Difference::Entry { index } => {
+                format!("{both} have different committed entries at index {index}: {consequence}")
+            }
+            Difference::Record { revision } => format!(
+                "{both} have different keys at revision {revision}: one db file is damaged, or \
+                 {consequence}"
+            ),
+        };
+        let remedy = "compare them with `etcdutl dump-logs`, and see docs/another-history.md";
+        Finding::warning(text, remedy)
     }
 
     fn describe_choice(&self, Plan { choice, content, .. }: &Plan) -> Finding {
@@ -190,7 +197,11 @@ impl Survey {
                 joins,
             ),
         ];
-        steps.pop_if(|joins| joins.commands.is_empty());
+        if steps.pop_if(|joins| joins.commands.is_empty()).is_none() {
+            let text = "Add --join with the URLs of the others to the options of the first member. \
+                        Without it, that one forms a second cluster if it loses its data.";
+            steps.push(step(text, Vec::new()));
+        }
         steps
     }
 }

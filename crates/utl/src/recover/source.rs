@@ -8,7 +8,7 @@ use mvcc::Backend;
 use print::finding::Finding;
 use proto::etcdserverpb::AlarmType;
 use proto::raftpb::{Entry, EntryType};
-use state::{EntryId, Member};
+use state::{EntryId, Member, State};
 use wal::SnapshotId;
 
 use super::choice::{Candidate, DbCondition, EntryDigest};
@@ -142,6 +142,11 @@ impl Source {
             }
         }
         source.log_start = log.start;
+        if log.start.index > 0 && candidate.start.index == log.start.index {
+            // The histories may have parted before the last snapshot.
+            let (snap_dir, wal_dir) = (source.dirs.snap_dir(), &source.dirs.wal_dir);
+            candidate.whole_log = Some(digests(&log.extend_back(disk, &snap_dir, wal_dir)));
+        }
         source.judge(disk, &mut candidate);
         Ok((source, candidate))
     }
@@ -158,10 +163,14 @@ impl Source {
     }
 
     /// Returns the state after a log. The changes stay in memory.
-    pub(super) fn preview(&self, opener: &DbOpener, log: &StoredLog) -> Result<Content, Error> {
+    pub(super) fn preview(
+        &self,
+        opener: &DbOpener,
+        log: &StoredLog,
+    ) -> Result<(State, Content), Error> {
         let options = bolt::Options::default();
         let backend = Backend::open_image(&*opener.disk, &self.db_path, options, None)?;
-        Ok(replay(backend, log, |_| Ok(()))?.1)
+        replay(backend, log, |_| Ok(()))
     }
 
     /// Returns the record of its member, as far as its own files have it.
@@ -228,7 +237,7 @@ impl Source {
             entries,
             commit: log.commit.min(log.last().0),
             is_log_intact: log.damage.is_none(),
-            db: DbCondition::Unusable,
+            ..Candidate::default()
         };
         (log, candidate)
     }
@@ -275,7 +284,9 @@ impl Source {
             candidate.is_log_intact = false;
         }
         candidate.commit = candidate.commit.max(applied.index);
-        self.content = Some(self.preview(opener, log)?);
+        let (state, content) = self.preview(opener, log)?;
+        candidate.records = state.views().reader.record_checksums(content.committed_revision)?;
+        self.content = Some(content);
         Ok(())
     }
 
@@ -300,6 +311,7 @@ impl Source {
         let is_removed = candidate.member.is_some_and(|id| content.membership.is_removed(id));
         if is_blamed {
             self.warn("is from a member with the alarm CORRUPT: its keys may be wrong", "");
+            candidate.records.clear();
         }
         // A member that was wiped, and has started again with the same id, looks like this.
         let has_served = self.member(candidate).is_some_and(|it| !it.client_urls.is_empty());

@@ -55,7 +55,10 @@ impl StoredLog {
     pub(super) fn extend_back(self, disk: &dyn Disk, snap_dir: &Path, wal_dir: &Path) -> Self {
         let starts = snapshot_ids(disk, snap_dir, wal_dir).into_iter().rev();
         let mut logs = starts.flat_map(|id| Self::read_from(disk, snap_dir, wal_dir, id));
-        logs.find(|log| log.last() == self.last()).unwrap_or(self)
+        // Entries before a received snapshot may never have been committed.
+        let is_start = |it: &Entry| (it.index(), it.term()) == (self.start.index, self.start.term);
+        let is_same = |log: &Self| log.last() == self.last() && log.entries.iter().any(is_start);
+        logs.find(is_same).unwrap_or(self)
     }
 
     pub(super) fn read_from(

@@ -151,7 +151,7 @@ fn acknowledged_writes_are_lost_only_as_far_as_the_report_says() {
             let changes = disk.changes();
             let survey = take(&disk, &RecoverOptions { dirs, ..options(&[]) }).unwrap();
             let report = format!("seed {seed}\n{}", survey.report(None).simple(false));
-            assert!(disk.changes() == changes && survey.contradiction.is_none(), "{report}");
+            assert!(disk.changes() == changes && survey.contradictions.is_empty(), "{report}");
             let Ok(plan) = &survey.plan else { continue };
             let new_dir = format!("/new{round}");
             let (name, peer_urls) = (Some("new".to_owned()), Some("http://new:2380".to_owned()));
@@ -345,6 +345,40 @@ fn wiped_members_that_have_formed_a_cluster_with_the_same_ids_are_not_chosen_sil
 }
 
 #[test]
+fn histories_that_have_parted_before_the_last_snapshot_are_told_apart() {
+    // With many puts, the old segments of the log are gone, too.
+    for (puts, difference) in [(45, "different committed entries"), (3000, "different keys")] {
+        let mut cluster = Cluster::start(3, 1);
+        cluster.acknowledge_puts(5);
+        cluster.members.fill_with(|| None);
+        for at in [0, 1] {
+            cluster.disk.remove_dir_all(&dir(at)).unwrap();
+            cluster.restart(at);
+        }
+        cluster.run(60);
+        let first = cluster.member(0).member_id();
+        cluster.member(0).transfer(first);
+        cluster.run(8);
+        cluster.acknowledge_puts(puts);
+        let (code, text) = run(&cluster.kill().0, "recover /m0 /m2 --data-dir /new --yes");
+        assert!(code == 1 && text.contains(difference), "{text}");
+    }
+}
+
+#[test]
+fn damage_in_a_db_file_without_checksums_is_found_by_the_other_directories() {
+    let mut cluster = Cluster::start(3, 1);
+    cluster.acknowledge_puts(30);
+    cluster.run(30);
+    let (disk, _) = cluster.kill();
+    disk.remove_dir_all(&dir(0).join("member/pintle")).unwrap();
+    damage(&disk, 0, "/db", "key0001");
+    let (code, text) = run(&disk, "recover /m0 /m1 /m2 --data-dir /new");
+    assert!(code == 1 && text.contains("/m0 and /m2 have different keys at revision 3"), "{text}");
+    assert!(!text.contains("/m1 and /m2"), "{text}");
+}
+
+#[test]
 fn a_removed_member_is_a_valid_source_but_proves_nothing() {
     let mut cluster = Cluster::start(3, 1);
     cluster.acknowledge_puts(3);
@@ -369,6 +403,7 @@ fn bad_arguments_are_refused_and_nothing_is_written() {
     disk.create_dir_all(Path::new("/empty")).unwrap();
     disk.create_dir_all(Path::new("/x")).unwrap();
     disk.rename(Path::new("/m2/member"), Path::new("/x/member.tmp")).unwrap();
+    disk.create_dir_all(Path::new("/log.restore/precious")).unwrap();
     let changes = disk.changes();
     for (arguments, error) in [
         ("--yes", "requires the data directories"),
@@ -383,6 +418,7 @@ fn bad_arguments_are_refused_and_nothing_is_written() {
         ("/m0 /m1 --data-dir /m1", "not empty"),
         ("/m0 /m1 --data-dir /n -w fields", "not supported"),
         ("/m0 /m1 --data-dir /n --initial-advertise-peer-urls m0", "bad --name or"),
+        ("/m0 /m1 --data-dir /n --wal-dir /log", "wal-dir \"/log.restore\" exists"),
         ("/m0 /x/member.tmp --data-dir /x", "would be replaced by temporary files"),
     ] {
         let (code, text) = run(&disk, &format!("recover {arguments}"));
