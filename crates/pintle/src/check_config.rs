@@ -10,7 +10,7 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
 use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
-use server::program::check_certificates;
+use server::program::{check_certificates, check_healing_files};
 
 use crate::run::print;
 
@@ -114,6 +114,10 @@ fn problems(sources: &Sources, arguments: &[OsString]) -> Vec<Finding> {
     }));
     problems.extend(log_options::read(settings).err());
     problems.extend(startup_problems(settings));
+    // A start goes on without some of these files, and logs that.
+    if let (true, Ok(config)) = (problems.is_empty(), MemberConfig::new(settings, None)) {
+        problems.extend(check_healing_files(&config).into_iter().map(Finding::new));
+    }
     problems
 }
 
@@ -161,6 +165,7 @@ fn effective_value(settings: &Settings, name: &str) -> String {
         "advertise-client-urls" => {
             config().map(|config| Value::Urls(config.advertise.client).to_string())
         }
+        "auto-promote" => config().map(|config| config.healing.auto_promote.to_string()),
         "discovery-password" if settings.is_set(name) => Some("***".to_owned()),
         _ => None,
     };

@@ -230,6 +230,22 @@ fn check_config_prints_the_options_without_a_start() {
 }
 
 #[test]
+fn check_config_opens_the_files_of_joining() {
+    let check = |flags: &[&str]| run(&[&["--check-config", "--auto-rejoin"], flags].concat(), &[]);
+    assert!(text(&check(&[]).stdout).contains("  auto-promote=true\n"));
+    let file = TempFile::new("no-snapshot", "text");
+    for (flags, problem) in [
+        (&["--join-user=root", "--join-password-file=/nowhere"][..], "password-file /nowhere: No"),
+        (&["--join-cacert=/nowhere"], "cannot use --join-cert, --join-key or --join-cacert"),
+        (&["--initial-snapshot", file.path()], "it does not end with a checksum"),
+    ] {
+        let output = check(flags);
+        assert_eq!(output.status.code(), Some(1));
+        assert!(text(&output.stderr).contains(problem), "{output:?}");
+    }
+}
+
+#[test]
 fn help_uses_the_name_that_the_program_was_called_by() {
     let directory = TempDir::new("name");
     let name = directory.join("etcd");

@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::bail;
 use config::{ClusterState, MemberConfig};
 use logging::Logger;
-use node::rejoin::{Action, Answers, PeerStatus, Policy, Rejoin};
+use node::rejoin::{Action, Answers, DataState, PeerStatus, Policy, Rejoin};
 use node::{Bootstrap, Environment, Fatal};
 use peer::Dialer;
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,7 @@ impl Healer {
         environment: &Environment,
     ) -> anyhow::Result<Option<Self>> {
         let config = &member.config;
-        if !config.healing.asks_others && !config.healing.auto_promote {
+        if !config.healing.is_on() {
             return Ok(None);
         }
         Ok(Some(Self {
@@ -129,7 +129,9 @@ impl Healer {
                     Err(reason) => reason,
                 },
             };
-            room.set_reason(&reason);
+            let is_empty = self.rejoin.data_state() == DataState::Empty;
+            let may_form = is_empty && policy.initial_members.is_some();
+            room.set_reason(&reason, may_form && questions.is_unformed(&answers).await);
             log.pause(reason).await;
         }
     }
@@ -197,6 +199,17 @@ impl Healer {
         }
         Ok(())
     }
+}
+
+/// Returns the problems with the files that the options of joining name.
+pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
+    let admin = Admin::new(config, &config.tls.peer).map_err(|error| format!("{error:#}"));
+    let credentials = admin.and_then(|admin| admin.read_user());
+    // A member that has data ignores the snapshot.
+    let is_new = !config.data_dir.join("member").exists();
+    let snapshot = config.healing.initial_snapshot.as_deref().filter(|_| is_new);
+    let snapshot = snapshot.and_then(|path| initial_snapshot::check_file(path).err());
+    credentials.err().filter(|_| config.healing.is_on()).into_iter().chain(snapshot).collect()
 }
 
 async fn policy(

@@ -83,6 +83,11 @@ impl MemberListeners {
         Ok(())
     }
 
+    /// Closes the sockets of the metrics URLs, instead of serving them.
+    pub(crate) fn close_metrics(&mut self) {
+        self.metrics.clear();
+    }
+
     /// Serves members and metrics, which does not require a ready member. Returns the addresses of
     /// the peer listeners.
     pub(crate) fn serve_peers_and_metrics(

@@ -7,6 +7,7 @@ use logging::Logger;
 
 pub use crate::certificates::log_generated;
 use crate::failure_log::log_start_failure;
+pub use crate::healing::check_healing_files;
 pub use crate::listeners::check_certificates;
 use crate::start::BoundMember;
 use crate::{Config, Error, Member};
@@ -26,6 +27,5 @@ pub fn is_opening(member: &Member) -> bool {
 
 /// Returns whether a member with these settings may wait for others before it is ready.
 pub fn may_wait(settings: &Settings) -> bool {
-    MemberConfig::new(settings, None)
-        .is_ok_and(|config| config.healing.auto_promote || config.healing.asks_others)
+    MemberConfig::new(settings, None).is_ok_and(|config| config.healing.is_on())
 }

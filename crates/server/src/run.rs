@@ -138,6 +138,9 @@ fn run_parts(
     let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let server = Server::start(&services, cores).map_err(as_kind(Error::Internal))?;
+    if config.healing.metrics_only_while_waiting {
+        listeners.close_metrics();
+    }
     let probes = (!config.listen.metrics.is_empty()).then(|| Server::start_for_probes(&services));
     let probes = probes.transpose().map_err(as_kind(Error::Internal))?;
     let transport = peer::Transport::start(
@@ -233,7 +236,6 @@ async fn serve(
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
         listeners.serve_clients(logger, server).map_err(as_kind(Error::Listen))?;
-        warn_of_founder_options(config, logger, running);
         let healing = async {
             let Some((healer, dialer)) = healer else {
                 phase.send_replace(Phase::Ready);
@@ -246,6 +248,7 @@ async fn serve(
         tokio::select! {
             biased;
             healed = healing => rejoin_after(healed),
+            never = warn_of_founder_options(config, logger, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }
     };
@@ -271,16 +274,24 @@ fn rejoin_after(rollback: Result<(), Fatal>) -> Result<End, Error> {
     rollback.map(|()| End::Rejoin).map_err(|fatal| Error::from_fatal(&fatal))
 }
 
-/// Warns if a member of a larger cluster would form one of its own after a loss of its data.
-fn warn_of_founder_options(config: &MemberConfig, logger: &Logger, running: &Running) {
+/// Warns once there are other members, if this one would form a cluster of its own after a loss of
+/// its data.
+async fn warn_of_founder_options(
+    config: &MemberConfig,
+    logger: &Logger,
+    running: &Running,
+) -> std::convert::Infallible {
     if config.bootstrap.state != ClusterState::Existing
         && !config.healing.auto_rejoin
         && bootstrap::names_only_itself(config)
-        && running.node().membership().list().len() > 1
     {
+        while running.node().membership().list().len() == 1 {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
         let line = logger.warn("this member would form a second cluster if its data were lost");
         line.text("remedy", "set --join to the URLs of the other members").send();
     }
+    std::future::pending().await
 }
 
 fn stop_reason(failure: &Fatal) -> StopReason {

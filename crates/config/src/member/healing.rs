@@ -26,8 +26,17 @@ pub struct Healing {
     pub insecure_skip_verify: bool,
     /// The snapshot from which a new cluster is formed.
     pub initial_snapshot: Option<PathBuf>,
+    /// Whether the metrics URLs are closed when the member no longer waits.
+    pub metrics_only_while_waiting: bool,
     /// Whether a member without data asks the others before it starts, and waits for them.
     pub asks_others: bool,
+}
+
+impl Healing {
+    /// Returns whether the member calls the others to join, or to be promoted.
+    pub fn is_on(&self) -> bool {
+        self.asks_others || self.auto_promote
+    }
 }
 
 pub(super) fn healing(settings: &Settings) -> Healing {
@@ -50,6 +59,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         cacert: settings.path("join-cacert"),
         insecure_skip_verify: settings.flag("join-insecure-skip-tls-verify"),
         initial_snapshot: path("initial-snapshot"),
+        metrics_only_while_waiting: settings.flag("metrics-only-while-waiting"),
         asks_others,
     }
 }

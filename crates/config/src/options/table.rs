@@ -537,6 +537,12 @@ pub const OPTIONS: &[OptionRow] = &[
     extension("join-insecure-skip-tls-verify", BOOL, "false", "Join: accept any certificate."),
     extension("initial-snapshot", PATH, "", "Snapshot to restore if this member forms a cluster."),
     extension(
+        "metrics-only-while-waiting",
+        BOOL,
+        "false",
+        "Close --listen-metrics-urls when the member has found its cluster.",
+    ),
+    extension(
         "leader-priority",
         INT,
         "0",

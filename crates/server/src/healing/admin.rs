@@ -55,7 +55,7 @@ impl Admin {
     }
 
     /// Reads the password anew, so that it can be changed while the member runs.
-    fn read_user(&self) -> Result<Option<User>, String> {
+    pub(super) fn read_user(&self) -> Result<Option<User>, String> {
         let Some((name, file)) = &self.user else { return Ok(None) };
         Ok(Some(User { name: name.clone(), password: read_password(file)? }))
     }

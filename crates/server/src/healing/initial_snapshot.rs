@@ -1,6 +1,6 @@
 //! `--initial-snapshot`: the snapshot from which all initial members form their cluster.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,8 +14,6 @@ use crate::bootstrap::ClusterSpec;
 
 /// The size of the SHA-256 at the end of a snapshot.
 const CHECKSUM_BYTES: i64 = 32;
-/// The directory in the data directory in which the snapshot is restored.
-const STAGING_DIR: &str = "initial-snapshot.tmp";
 
 pub(super) struct InitialSnapshot {
     path: PathBuf,
@@ -32,16 +30,11 @@ impl InitialSnapshot {
     }
 
     pub(super) fn restore(self, config: &MemberConfig, logger: &Logger) -> anyhow::Result<()> {
+        check_file(&self.path).map_err(anyhow::Error::msg)?;
         let shown = self.path.display().to_string();
-        // A restore needs an empty directory, and `--auto-tls` has put certificates into this one.
-        // With a separate log, only the restore itself can resume after a crash.
-        let staging = config.wal_dir.is_none().then(|| config.data_dir.join(STAGING_DIR));
-        if let Some(staging) = staging.as_ref().filter(|it| it.exists()) {
-            fs::remove_dir_all(staging).with_context(|| format!("remove {}", staging.display()))?;
-        }
         let options = utl::RestoreOptions {
             snapshot: self.path,
-            data_dir: staging.clone().unwrap_or_else(|| config.data_dir.clone()),
+            data_dir: config.data_dir.clone(),
             wal_dir: config.wal_dir.clone(),
             name: config.name.clone(),
             initial_cluster: self.cluster.members,
@@ -51,25 +44,25 @@ impl InitialSnapshot {
             bump_revision: utl::SAFE_BUMP,
         };
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let warnings = utl::restore(&disk, &options, &|_, _| {});
+        // `--auto-tls` has put certificates into the data directory.
+        let warnings = utl::restore_beside_other_files(&disk, &options);
         for warning in
             warnings.with_context(|| format!("cannot restore --initial-snapshot {shown}"))?
         {
             logger.warn("restored the initial snapshot").text("warning", warning).send();
         }
-        staging.map_or(Ok(()), |staging| {
-            move_member(&staging, &config.data_dir).with_context(|| {
-                format!("cannot move the restored member from {}", staging.display())
-            })
-        })
+        Ok(())
     }
 }
 
-/// Moves the directory `member` in one step, and removes the directory that it was in.
-fn move_member(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from.join("member"), to.join("member"))?;
-    fs::remove_dir(from)?;
-    File::open(to)?.sync_all()
+/// Checks that the file can be read and ends with a checksum.
+pub(super) fn check_file(path: &Path) -> Result<(), String> {
+    let problem = match File::open(path).and_then(|file| file.metadata()) {
+        Ok(file) if utl::has_checksum(file.len()) => return Ok(()),
+        Ok(_) => "it does not end with a checksum: it is cut off, or is not from `snapshot save`",
+        Err(error) => &error.to_string(),
+    };
+    Err(format!("cannot restore --initial-snapshot {}: {problem}", path.display()))
 }
 
 /// Returns the first half of the checksum at the end of a snapshot.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::MemberConfig;
 use env::{Disk as _, RealDisk};
 use net::Url;
-use node::rejoin::{Answer, Answers, MemberList, Quorum};
+use node::rejoin::{Answer, Answers, DataState, MemberList, Quorum};
 use peer::{Dialer, cluster_info, member_status};
 use tokio::task::JoinSet;
 
@@ -16,6 +16,8 @@ use crate::bootstrap;
 
 /// The disk space that a new member needs beside its db file: two segments of the log.
 const LOG_BYTES: u64 = 128 << 20;
+/// A closed port refuses a connection within this time.
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The URLs to ask first, and the way to reach them.
 pub(super) struct Questions<'a> {
@@ -52,7 +54,7 @@ impl<'a> Questions<'a> {
         let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();
         at_urls.extend(self.ask(admin, listed).await.0);
         let quorum = match choose_cluster(&at_urls, cluster_id, &errors) {
-            Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists).await,
+            Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,
             Err(reason) => Err(reason),
         };
         Answers { at_urls, quorum }
@@ -91,20 +93,43 @@ impl<'a> Questions<'a> {
         (answers, errors)
     }
 
+    /// Returns whether no cluster can be serving: all members that answer are empty, and the ports
+    /// of the others, of which there is at least one, are closed. Silence does not count as that.
+    pub(super) async fn is_unformed(&self, answers: &Answers) -> bool {
+        let is_empty = |it: &Answer| it.status.is_some_and(|it| it.state == DataState::Empty);
+        let has_answered = |url: &&String| answers.at_urls.iter().any(|it| it.url == **url);
+        let missing: Vec<_> = self.other_urls.iter().filter(|url| !has_answered(url)).collect();
+        if missing.is_empty() || !answers.at_urls.iter().all(is_empty) {
+            return false;
+        }
+        for url in missing {
+            if !is_port_closed(url).await {
+                return false;
+            }
+        }
+        true
+    }
+
     async fn ask_quorum(
         &self,
         admin: &mut Admin,
         cluster_id: u64,
         lists: &[&MemberList],
+        answers: &[Answer],
     ) -> Result<Quorum, String> {
         let members = lists.iter().flat_map(|list| &list.members);
         let list = admin.confirm_members(cluster_id, members, &self.own_urls).await?;
-        let obstacle = self.check_fit(admin, &list).await.err();
+        let obstacle = self.check_fit(admin, &list, answers).await.err();
         Ok(Quorum { list, obstacle })
     }
 
     /// Checks what would keep this member from getting a new id and its data.
-    async fn check_fit(&self, admin: &mut Admin, list: &MemberList) -> Result<(), String> {
+    async fn check_fit(
+        &self,
+        admin: &mut Admin,
+        list: &MemberList,
+        answers: &[Answer],
+    ) -> Result<(), String> {
         let is_local = |url: &String| Url::parse(url).is_ok_and(|url| is_loopback(url.hostname()));
         let mut listed_urls = list.members.iter().flat_map(|member| &member.peer_urls);
         if self.own_urls.iter().all(is_local) && !listed_urls.any(is_local) {
@@ -126,7 +151,13 @@ impl<'a> Questions<'a> {
                 cli::human_bytes(space.available_bytes)
             ));
         }
-        bootstrap::check_versions(self.config, &self.dialer, list, &self.own_urls).await
+        // Each question to a member that hangs would take seconds.
+        let mut answering = list.clone();
+        answering.members.retain(|member| {
+            answers.iter().any(|it| it.list.is_some() && member.peer_urls.contains(&it.url))
+        });
+        let asked = if answering.members.is_empty() { list } else { &answering };
+        bootstrap::check_versions(self.config, &self.dialer, asked, &self.own_urls).await
     }
 }
 
@@ -142,6 +173,12 @@ async fn ask_peer(dialer: &Dialer, url: &str, timeout: Duration) -> Result<Answe
         Err(error) => return Err(format!("{url}: {error}")),
     };
     Ok(Answer { url: url.to_owned(), status, list })
+}
+
+async fn is_port_closed(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
+    let connected = tokio::time::timeout(REFUSAL_TIMEOUT, net::Stream::connect(&url)).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
 }
 
 pub(super) fn member_list(

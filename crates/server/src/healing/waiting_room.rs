@@ -18,6 +18,8 @@ use crate::listeners::{MemberListeners, SocketKind};
 
 /// The time limit of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The query with which `/readyz` passes while the member waits only for members that do not run.
+const UNFORMED_QUERY: &str = "allow_unformed=true";
 const METRICS: &str = "# HELP pintle_member_waiting Whether this member waits to join its cluster.
 # TYPE pintle_member_waiting gauge
 pintle_member_waiting 1
@@ -34,12 +36,14 @@ struct State {
     /// `None` once the member starts.
     status: Option<PeerStatus>,
     reason: String,
+    /// Whether all initial members that run are empty, and another one does not run.
+    is_unformed: bool,
 }
 
 impl WaitingRoom {
     pub(super) fn open(listeners: &MemberListeners, status: PeerStatus) -> anyhow::Result<Self> {
         let reason = "it asks the other members".to_owned();
-        let state = watch::Sender::new(State { status: Some(status), reason });
+        let state = watch::Sender::new(State { status: Some(status), reason, is_unformed: false });
         let mut room = Self { state, peers_and_metrics: JoinSet::new(), clients: JoinSet::new() };
         for (socket, security, kind) in listeners.sockets() {
             // Probes then use HTTP/1. gRPC clients get an error, and try another member.
@@ -76,14 +80,18 @@ impl WaitingRoom {
         self.state.send_modify(|state| state.status = Some(status));
     }
 
-    pub(super) fn set_reason(&self, reason: &str) {
-        self.state.send_modify(|state| reason.clone_into(&mut state.reason));
+    pub(super) fn set_reason(&self, reason: &str, is_unformed: bool) {
+        self.state.send_modify(|state| {
+            reason.clone_into(&mut state.reason);
+            state.is_unformed = is_unformed;
+        });
     }
 
     /// Leaves the other sockets to the member, which serves clients only when it has its data.
     pub(super) fn keep_client_urls(mut self) -> Self {
         self.peers_and_metrics.abort_all();
-        self.state.send_replace(State { status: None, reason: "it is starting".to_owned() });
+        let reason = "it is starting".to_owned();
+        self.state.send_replace(State { status: None, reason, is_unformed: false });
         self
     }
 }
@@ -105,15 +113,18 @@ async fn serve_connection(
 }
 
 fn respond<B>(request: &Request<B>, kind: SocketKind, state: &State) -> Response<String> {
-    let is_serializable = request.uri().query().is_some_and(|it| it.contains("serializable=true"));
+    let has_query = |text| request.uri().query().is_some_and(|query| query.contains(text));
     let (code, body) = match (kind == SocketKind::Peer, request.uri().path(), &state.status) {
         (true, member_status::PATH, Some(status)) => {
             (StatusCode::OK, member_status::encode(status))
         }
         (false, "/livez", _) => (StatusCode::OK, "ok\n".to_owned()),
+        (false, "/readyz", _) if state.is_unformed && has_query(UNFORMED_QUERY) => {
+            (StatusCode::OK, format!("there is no cluster yet: {}\n", state.reason))
+        }
         (false, "/metrics", _) => (StatusCode::OK, METRICS.to_owned()),
         // The liveness probe of older versions of kubeadm.
-        (false, "/health", _) if is_serializable => {
+        (false, "/health", _) if has_query("serializable=true") => {
             (StatusCode::OK, r#"{"health":"true","reason":""}"#.to_owned())
         }
         _ => {

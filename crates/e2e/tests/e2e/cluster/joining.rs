@@ -29,6 +29,8 @@ fn members_that_start_with_pauses_form_one_cluster_from_the_same_snapshot() {
         for (at, missing) in [(2, "m0, m1"), (0, "m1"), (1, "")] {
             if restores {
                 cluster.add_flag(at, &format!("--initial-snapshot={}", snapshot.display()));
+                // This puts certificates into the data directory before the restore.
+                cluster.add_flag(at, "--auto-tls");
             }
             cluster.restart_empty(at).unwrap();
             if !missing.is_empty() {
@@ -54,7 +56,6 @@ fn two_members_join_a_founder_at_once_and_it_cannot_found_again() {
     }
     assert_whole(&cluster);
 
-    cluster.restart(0).unwrap();
     wait_for_log(&cluster, 0, "would form a second cluster");
     cluster.add_flag(0, "--auto-rejoin");
     cluster.restart_empty(0).unwrap();
