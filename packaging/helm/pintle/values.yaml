@@ -51,6 +51,7 @@ auth:
       filename: jwt-token.pem
       # Default: a generated key.
       existingSecret: ""
+    # These two are for jwt.
     signMethod: RS256
     ttl: 10m
   client:
@@ -99,7 +100,7 @@ configuration: ""
 extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
-# Replaces the command of the chart.
+# Replaces the command of the chart, which is what enables authentication and healing.
 command: []
 # Without command: further flags of the server.
 args: []

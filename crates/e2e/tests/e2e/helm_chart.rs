@@ -112,6 +112,7 @@ fn contradictory_values_are_named() {
         ("configuration=nothing", "configuration is not a YAML map"),
         // These are found by the schema.
         ("replicaCount=three", "replicaCount"),
+        ("replicaCount=null", "replicaCount"),
         ("auth.token.type=jwtt", "auth/token/type"),
         ("auth.rbac.rootPassword=a ", "rootPassword"),
     ];
@@ -231,10 +232,50 @@ fn pods_without_volumes_form_a_cluster_after_an_upgrade_and_are_ready_only_with_
     pods.upgrade(&values);
     (0..2).for_each(|at| pods.start(at));
     for at in 0..2 {
-        pods.wait_until_ready(at);
+        pods.wait_for(at, &["sh", "/scripts/pod.sh", "ctl", "member", "list"], |it| it.code == 0);
+        pods.wait_for_readiness(at, true);
         // The server that enables authentication serves its own pod only, and logs only warnings.
         assert!(pods.log(at).contains("authentication is enabled"), "{}", pods.log(at));
     }
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_volume_of_another_cluster_is_not_taken_for_that_of_a_removed_member() {
+    let values = |count| [QUICK, "--set=auth.rbac.create=false", count];
+    let mut pods = Pods::install("helm-other-cluster", &values("--set=replicaCount=2"));
+    (0..2).for_each(|at| pods.start(at));
+    pods.wait_for_members(2);
+    (0..2).for_each(|at| pods.delete_pod(at));
+    pods.delete_volume(0);
+    pods.upgrade(&values("--set=replicaCount=1"));
+    pods.start(0);
+    pods.wait_for_members(1);
+    pods.upgrade(&values("--set=replicaCount=2,initialClusterState=existing"));
+    pods.start(1);
+    pods.wait_for_log(1, "It may be the only right copy");
+    assert!(pods.volume("data-etcd-1").join("data/member/wal").exists());
+}
+
+/// After an installation with a wrong image, Kubernetes replaces the pods from the highest one down,
+/// each when the previous one is ready.
+#[test]
+#[ignore = "needs Helm"]
+fn an_upgrade_replaces_all_pods_that_never_ran() {
+    let mut pods = Pods::install("helm-never-ran", &[QUICK]);
+    pods.upgrade(&[QUICK]);
+    pods.start(2);
+    pods.wait_for_readiness(2, true);
+    // A pod that does not answer may belong to a cluster that serves clients.
+    let silent = pods.silence(0);
+    pods.wait_for_readiness(2, false);
+    drop(silent);
+    for at in [2, 1] {
+        pods.wait_for_readiness(at, true);
+        pods.start(at - 1);
+    }
+    pods.wait_for_members(3);
+    (0..3).for_each(|at| pods.wait_for_readiness(at, true));
 }
 
 #[test]

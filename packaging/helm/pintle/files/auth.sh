@@ -19,7 +19,7 @@ enable_auth() {
     local_url=$url
     export ETCD_LISTEN_CLIENT_URLS="$url" ETCD_LOG_LEVEL=warn
     # Probes must not find a member ready that clients cannot reach.
-    unset ETCD_LISTEN_METRICS_URLS
+    export ETCD_METRICS_ONLY_WHILE_WAITING=true
     exec_etcd "$@"
   ) &
   etcd_pid=$!

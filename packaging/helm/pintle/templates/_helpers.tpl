@@ -202,7 +202,7 @@ nodeAffinity:
           {{ $name }}: {{- include "pintle.render" (list (index . 0) $custom) | nindent 12 }}
 {{- else if $probe.enabled }}
           {{ $name }}:
-            httpGet: { path: {{ index . 2 }}, port: metrics }
+            httpGet: { path: {{ index . 2 | quote }}, port: metrics }
             {{- omit $probe "enabled" | toYaml | nindent 12 }}
 {{- end }}
 {{- end -}}

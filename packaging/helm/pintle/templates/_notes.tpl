@@ -26,12 +26,22 @@ WARNING: authentication is off (auth.rbac.create). Everybody who reaches the clu
 
 An even number of members tolerates no more failures than one member less.
 {{- end }}
+{{- if and .Values.command .Values.auth.rbac.create }}
+
+WARNING: `command` replaces the script that enables authentication. In a new cluster, everybody can
+read and write until you call `etcdctl auth enable`.
+{{- end }}
+{{- if and .Values.auth.client.secureTransport (hasKey (include "pintle.clientEnv" . | fromYaml) "ETCDCTL_INSECURE_SKIP_TLS_VERIFY") }}
+
+WARNING: without auth.client.caFilename, pods and jobs do not verify the members to which they send
+the password of root.
+{{- end }}
 {{- include "pintle.readExisting" . }}
 {{- with .existing.statefulSet }}
 {{- if and .spec.replicas (not (dig "status" "readyReplicas" 0 .)) }}
 
-No pod was ready before this upgrade. Kubernetes replaces one pod and waits until it is ready, which
-it cannot be without the others. Replace them all:
+No pod was ready before this upgrade. If they have data, or had no node, Kubernetes replaces one pod
+and waits until it is ready, which it cannot be without the others. Replace them all then:
 
   kubectl -n {{ $namespace }} delete pod -l {{ range $at, $label := keys $.existing.selector | sortAlpha }}{{ if $at }},{{ end }}{{ $label }}={{ get $.existing.selector $label }}{{ end }}
 {{- end }}

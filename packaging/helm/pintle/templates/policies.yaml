@@ -50,11 +50,11 @@ spec:
           {{- end }}
         {{- end }}
       {{- end }}
-    {{- if $.Values.metrics.enabled }}
+    {{- if and $.Values.metrics.enabled (eq (include "pintle.metricsPort" $) "metrics") }}
     {{- /* Probes come from the pod's node, which needs no rule. */}}
     # Prometheus.
     - ports:
-        - port: {{ index $.Values.containerPorts (include "pintle.metricsPort" $) }}
+        - port: {{ $.Values.containerPorts.metrics }}
     {{- end }}
     {{- with .extraIngress }}
     {{- include "pintle.render" (list $ .) | nindent 4 }}

@@ -103,7 +103,7 @@ spec:
             {{- end }}
           {{- if not .Values.diagnosticMode.enabled }}
           {{- include "pintle.probe" (list . "liveness" "/livez") }}
-          {{- include "pintle.probe" (list . "readiness" "/readyz") }}
+          {{- include "pintle.probe" (list . "readiness" "/readyz?allow_unformed=true") }}
           {{- include "pintle.probe" (list . "startup" "/livez") }}
           {{- end }}
           {{- with .Values.lifecycleHooks }}

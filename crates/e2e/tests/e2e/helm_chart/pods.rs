@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -173,17 +173,27 @@ impl Pods {
         assert!(ended.is_some(), "pod {ordinal} runs:\n{}", self.logs());
     }
 
-    /// Waits until the readiness probe of a pod succeeds.
-    pub(super) fn wait_until_ready(&self, ordinal: usize) {
-        let is_ready = || {
-            let mut stream =
-                TcpStream::connect(("127.0.0.1", self.ports[&(ordinal, 9090)])).ok()?;
-            stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: pod\r\n\r\n").ok()?;
-            let mut status = [0; 12];
-            stream.read_exact(&mut status).ok()?;
-            status.ends_with(b" 200").then_some(())
-        };
-        assert!(e2e::wait_until(TIMEOUT, is_ready).is_some(), "not ready:\n{}", self.logs());
+    /// Returns whether the readiness probe of a pod succeeds, or `None` if it gets no answer.
+    fn is_ready(&self, ordinal: usize) -> Option<bool> {
+        let pod = &find(&self.objects, "StatefulSet", "etcd")["spec"]["template"]["spec"];
+        let path = pod["containers"][0]["readinessProbe"]["httpGet"]["path"].as_str().unwrap();
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports[&(ordinal, 9090)])).ok()?;
+        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: pod\r\n\r\n").as_bytes()).ok()?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).ok()?;
+        Some(status.ends_with(b" 200"))
+    }
+
+    /// Waits until the readiness probe of a pod has this result.
+    pub(super) fn wait_for_readiness(&self, ordinal: usize, expected: bool) {
+        let found =
+            e2e::wait_until(TIMEOUT, || self.is_ready(ordinal).filter(|it| *it == expected));
+        assert!(found.is_some(), "ready is not {expected}:\n{}", self.logs());
+    }
+
+    /// Opens the peer port of a pod that does not run. It answers nothing, as if it were cut off.
+    pub(super) fn silence(&self, ordinal: usize) -> TcpListener {
+        TcpListener::bind(("127.0.0.1", self.ports[&(ordinal, 2380)])).unwrap()
     }
 
     pub(super) fn log(&self, ordinal: usize) -> String {

@@ -88,6 +88,20 @@ fn the_port_without_tls_is_opened_only_on_request() {
     assert_eq!(open_in(&objects), [false, false]);
     let endpoint = &find(&objects, "PodMonitor", "etcd")["spec"]["podMetricsEndpoints"][0];
     assert_eq!([&endpoint["port"], &endpoint["tlsConfig"]["serverName"]], ["client", "etcd"]);
+
+    let objects = chart.render(&[outside, tls, "--set=networkPolicy.allowExternal=false"]);
+    let rules = find(&objects, "NetworkPolicy", "etcd")["spec"]["ingress"].as_array().unwrap();
+    assert!(rules.iter().all(|rule| rule["from"].is_array()), "{rules:?}");
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn values_that_weaken_authentication_get_a_warning() {
+    let chart = Chart::find("helm-warnings");
+    assert!(!chart.notes(&["--set=auth.client.secureTransport=true"]).contains("WARNING"));
+    let own = "--set=auth.client.secureTransport=true,auth.client.existingSecret=own";
+    assert!(chart.notes(&[own]).contains("WARNING: without auth.client.caFilename"));
+    assert!(chart.notes(&["--set=command[0]=etcd"]).contains("WARNING: `command`"));
 }
 
 #[test]
