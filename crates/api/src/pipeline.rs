@@ -97,12 +97,13 @@ impl Call {
         let pipeline = H::as_ref(&host);
         let _timer = pipeline.durations.as_ref().map(|durations| durations.start(self.row));
         let (caller, span) = trace::begin(self, pipeline, caller);
-        let user = authenticate(pipeline, &caller).await;
+        // These steps are boxed, so that a stream does not keep their memory.
+        let user = Box::pin(authenticate(pipeline, &caller)).await;
         let audit = audit::begin(self, pipeline, &caller, user, None);
         let (client, name) = (pipeline.authorizer.client_of(&caller), (self.service, self.method));
         let (requests, replies) = record_stream(&pipeline.load, client, name, requests, replies);
-        let outcome = match pipeline.authorizer.authorize(&caller, self.service, self.method).await
-        {
+        let authorized = pipeline.authorizer.authorize(&caller, self.service, self.method);
+        let outcome = match Box::pin(authorized).await {
             Ok(()) => handler(Arc::clone(&host), caller, requests, replies).await,
             Err(status) => Err(status),
         };

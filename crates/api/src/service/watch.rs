@@ -57,7 +57,8 @@ pub(super) async fn watch(
         .await?;
         let (started, duration_kind) = (Instant::now(), DurationKind::of(&input));
         match input {
-            Input::Request(Some(request)) => session.handle_request(request?).await?,
+            // Boxed, so that a stream needs its memory only meanwhile.
+            Input::Request(Some(request)) => Box::pin(session.handle_request(request?)).await?,
             // The watchers stay after the client has closed its half of the stream.
             Input::Request(None) => session.requests_ended = true,
             Input::Watchers(WatchNext::Batch(batch)) => {
