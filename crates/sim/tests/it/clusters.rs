@@ -67,6 +67,11 @@ fn clusters_recover_from_random_faults() {
 }
 
 #[test]
+fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
+    assert_eq!(run_all([6253], plan).1, [""; 0]);
+}
+
+#[test]
 fn a_cluster_without_faults_keeps_its_leader() {
     let plan = ClusterPlan { scenario: Scenario::NoFaults, ..ClusterPlan::default() };
     let (_, failed) = run_all(0..5, |_| plan);
