@@ -18,12 +18,6 @@ pub(super) struct LeaderCheck {
     is_confirmed: bool,
 }
 
-impl LeaderCheck {
-    pub(super) fn round_confirmed(&mut self, number: u64) {
-        self.is_confirmed |= self.round == Some(number);
-    }
-}
-
 impl RaftLoop {
     /// Returns whether the log has the entries of a new cluster, and none of a leader. The first
     /// leader has the term 2.
@@ -58,6 +52,17 @@ impl RaftLoop {
             let _ = self.parts.raft.read_index(round_context(*round));
         }
         is_refused
+    }
+
+    /// Notices the answer to that question. Raft would drop it if the leader has joined the cluster
+    /// in the lost part of the log.
+    pub(super) fn note_confirmation(&mut self, message: &Message<Payload>) {
+        if let (Some(round), Body::ReadIndexResp { context, .. }) =
+            (self.leader_check.round, &message.body)
+            && message.term >= self.parts.raft.status().hard_state.term
+        {
+            self.leader_check.is_confirmed |= context.encoded == round_context(round).encoded;
+        }
     }
 
     /// Looks, as the leader, for responses that a member with an intact log cannot send.

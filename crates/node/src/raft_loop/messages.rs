@@ -76,6 +76,7 @@ impl RaftLoop {
         if matches!(message.body, Body::Propose { .. }) && !self.accepts_proposals() {
             return self.hold_forwarded(message);
         }
+        self.note_confirmation(&message);
         let (from, name) = (message.from, message.body.name());
         let vote_message = VoteMessage::of(&message.body);
         if matches!(vote_message, Some(VoteMessage::PreVote(_))) && self.is_election_pending() {

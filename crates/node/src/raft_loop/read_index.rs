@@ -116,7 +116,6 @@ impl RaftLoop {
     pub(super) fn round_confirmed(&mut self, index: u64, context: &[u8]) {
         let Ok(number) = context.try_into().map(u64::from_be_bytes) else { return };
         self.pending_reads.confirmed(index, number);
-        self.leader_check.round_confirmed(number);
         if self.context.lessor.lock().round_confirmed(number) {
             self.context.lessor.changed.notify_waiters();
         }

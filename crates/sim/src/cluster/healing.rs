@@ -73,6 +73,9 @@ pub fn run_healing(
     done.map_err(|(checker, what)| Violation { seed, action, checker, what })
 }
 
+/// The number of exchanges of messages after which they must have ended, without time passing.
+const MAX_EXCHANGES: u64 = 10_000;
+
 struct Run {
     random: Random,
     digest: Digest,
@@ -220,7 +223,7 @@ impl Run {
             self.sites[at].write(key, InternalRaftRequest { put: Some(put), ..Default::default() });
         }
         // With few exchanges, a fault can hit between the messages of an election or a commit.
-        let exchanges = if self.has_faults { 1 + self.random.below(6) } else { u64::MAX };
+        let exchanges = if self.has_faults { 1 + self.random.below(6) } else { MAX_EXCHANGES };
         for _ in 0..exchanges {
             let mut has_sent = false;
             for at in 0..self.sites.len() {
@@ -228,10 +231,10 @@ impl Run {
                 has_sent |= self.send(at)?;
             }
             if !has_sent {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
+        ensure(self.has_faults, Checker::Raft, || "the members never stop sending".to_owned())
     }
 
     fn step(&mut self, at: usize) -> CheckResult {

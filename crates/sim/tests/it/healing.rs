@@ -42,6 +42,11 @@ fn no_second_cluster_forms_while_one_member_keeps_its_data() {
 }
 
 #[test]
+fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
+    run_healing(887, Losses::Minority, None).unwrap();
+}
+
+#[test]
 fn planted_bugs_are_detected() {
     for (bug, losses, checker) in [
         (HealingBug::SilenceMeansEmpty, Losses::Majority, Checker::State),
