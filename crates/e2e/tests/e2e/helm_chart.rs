@@ -257,8 +257,8 @@ fn a_volume_of_another_cluster_is_not_taken_for_that_of_a_removed_member() {
     assert!(pods.volume("data-etcd-1").join("data/member/wal").exists());
 }
 
-/// After an installation with a wrong image, Kubernetes replaces the pods from the highest one down,
-/// each when the previous one is ready.
+/// After an installation with a wrong image, Kubernetes replaces the pods from the highest one
+/// down, each when the previous one is ready.
 #[test]
 #[ignore = "needs Helm"]
 fn an_upgrade_replaces_all_pods_that_never_ran() {

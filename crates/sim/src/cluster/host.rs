@@ -172,7 +172,7 @@ impl Host {
             RecordingDisk::new(self.disk.clone(), digest.clone(), removed_segments, unsynced);
         self.clock.set(now);
         self.incarnation += 1;
-        self.options.process_id = env::Random::new(self.incarnation as u64).next_u64();
+        self.options.process_id = env::Random::new(self.incarnation).next_u64();
         self.steps_to_v2_comparison = 0;
         let clock = Arc::new(self.clock.member_clock());
         let environment = Environment { disk: Arc::new(self.recording_disk.clone()), clock };
