@@ -5,6 +5,7 @@
 
 pub mod auth;
 mod auto_compaction;
+mod backups;
 pub mod check;
 mod healing;
 mod listeners;
@@ -23,6 +24,7 @@ use crate::options::feature_gates::FeatureGates;
 use crate::options::{Settings, Source};
 
 pub use auto_compaction::AutoCompaction;
+pub use backups::Backups;
 pub use healing::Healing;
 pub use tls::{DiscoveryTls, Tls};
 
@@ -48,6 +50,7 @@ pub struct MemberConfig {
     pub advertise: Advertise,
     pub bootstrap: BootstrapConfig,
     pub healing: Healing,
+    pub backups: Backups,
     pub raft: Raft,
     pub storage: Storage,
     pub limits: Limits,
@@ -336,6 +339,7 @@ impl MemberConfig {
             bootstrap: bootstrap(settings, &name, &advertise.peer),
             advertise,
             healing: healing::healing(settings),
+            backups: backups::backups(settings)?,
             raft: raft(settings),
             storage: storage(settings),
             limits: limits(settings),

@@ -11,6 +11,7 @@ mod diagnose;
 mod elect;
 mod endpoint;
 mod get;
+mod history;
 mod lease;
 mod lock;
 mod maintenance;
@@ -26,6 +27,7 @@ mod signals;
 mod takeover;
 mod top;
 mod txn;
+mod undelete;
 mod user;
 mod v2_keys;
 mod version;
@@ -79,6 +81,8 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             get::COMMAND,
             put::COMMAND,
             del::COMMAND,
+            undelete::COMMAND,
+            history::COMMAND,
             txn::COMMAND,
             compaction::COMMAND,
             alarm::COMMAND,

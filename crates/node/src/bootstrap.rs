@@ -541,6 +541,7 @@ impl Bootstrapper<'_> {
                 self.options.process_id,
             ),
             member_status: MemberStatus::default(),
+            backup_roles: Default::default(),
             lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
             slow_apply_log: SlowApplyLog {

@@ -47,6 +47,8 @@ pub(crate) struct Context {
     pub(crate) slow_apply_log: SlowApplyLog,
     pub(crate) peers: PeersHandle,
     pub(crate) v2_members: V2Members,
+    /// The part that this member plays for each target of backups, for other members.
+    pub(crate) backup_roles: std::sync::Mutex<std::collections::BTreeMap<String, String>>,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
 }

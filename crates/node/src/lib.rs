@@ -33,6 +33,7 @@
 //! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
 mod auth;
+mod backups;
 mod bootstrap;
 mod context;
 mod driver;
@@ -58,6 +59,7 @@ mod v2;
 mod wire;
 
 pub use auth::Auth;
+pub use backups::{Backups, PendingImage};
 pub use error::{Error, Fatal};
 pub use leases::Leases;
 pub use maintenance::Maintenance;
@@ -69,9 +71,10 @@ pub use observability::request_text::text;
 pub use options::{AutoCompaction, Bootstrap, Environment, Feature, Options, Protections};
 pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
+pub use raft_loop::Tap;
 pub use reads::{RangeRead, Reads};
 pub use running::Running;
-pub use state::{AuthInfo, Member, MemberId, Rejected, RequiredPermission};
+pub use state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission};
 pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;

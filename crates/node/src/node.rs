@@ -57,6 +57,11 @@ impl Node {
         V2::new(&self.driver)
     }
 
+    /// Returns the handle for backups.
+    pub fn backups(&self) -> crate::Backups<'_> {
+        crate::Backups::new(&self.driver)
+    }
+
     /// Returns the handle for the status of this member: leader, alarms and sizes.
     pub fn status(&self) -> Status<'_> {
         Status::new(&self.driver)

@@ -44,6 +44,7 @@ use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
+pub use apply::Tap;
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 use history::History;
@@ -189,6 +190,8 @@ pub(crate) struct RaftLoop {
     seals: u64,
     /// The raft snapshot that is due once the last sealed buffer is committed.
     sealed: Option<DueSnapshot>,
+    /// Set if the member makes backups.
+    tap: Option<Tap>,
     /// Whether a step has failed. The state may then be inconsistent, so no other step runs.
     failed: bool,
 }
@@ -240,6 +243,7 @@ impl RaftLoop {
             next_seal: now + options.batch_interval,
             auto_compaction: None,
             sealed: None,
+            tap: None,
             failed: false,
         };
         raft_loop.update_peers();

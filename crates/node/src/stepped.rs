@@ -129,6 +129,18 @@ impl Stepped {
         outcomes
     }
 
+    /// Has the member call a tap after each entry from now on.
+    pub fn set_tap(&mut self, tap: crate::Tap) {
+        self.raft_loop.set_tap(|_| tap);
+    }
+
+    /// Asks for an image of the state, which a step takes after the next commit.
+    pub fn request_image(&mut self) -> crate::PendingImage {
+        let (command, image) = crate::PendingImage::new();
+        self.input.commands.push(command);
+        image
+    }
+
     /// Seals the buffer of applied changes. Returns whether there were any.
     pub fn seal(&mut self) -> bool {
         self.raft_loop.flush(None).is_ok_and(|flush| flush.sealed)

@@ -1,5 +1,6 @@
 //! `GET /pintle/status`, the only route of the peer URLs that etcd does not have.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node::PeerPriority;
@@ -15,6 +16,8 @@ pub const PATH: &str = "/pintle/status";
 const STATES: [(DataState, &str); 3] =
     [(DataState::Empty, "empty"), (DataState::Fresh, "fresh"), (DataState::Member, "member")];
 
+type BackupRoles = BTreeMap<String, String>;
+
 /// The response. Ids are hexadecimal.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -25,20 +28,27 @@ struct StatusJson {
     has_keys: bool,
     priority: i64,
     max_learners: usize,
-    /// The last two fields are missing while the member waits.
+    /// The last fields are missing while the member waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     declines_leadership: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     log_sync_micros: Option<u64>,
+    /// Its role for each target of backups, by a hash of the target's URL.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    backups: BackupRoles,
 }
 
 /// Returns the body of the response.
 pub fn encode(status: &PeerStatus) -> String {
-    encode_with(status, None)
+    encode_with(status, None, BackupRoles::new())
 }
 
-/// Like [`encode`], with the fitness of a running member to lead.
-pub(crate) fn encode_with(status: &PeerStatus, fitness: Option<PeerPriority>) -> String {
+/// Like [`encode`], with the fitness of a running member to lead, and its part in backups.
+pub(crate) fn encode_with(
+    status: &PeerStatus,
+    fitness: Option<PeerPriority>,
+    backups: BackupRoles,
+) -> String {
     let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners } = *status;
     let json = StatusJson {
         process_id: format!("{process_id:x}"),
@@ -49,6 +59,7 @@ pub(crate) fn encode_with(status: &PeerStatus, fitness: Option<PeerPriority>) ->
         max_learners,
         declines_leadership: fitness.map(|it| it.declines),
         log_sync_micros: fitness.and_then(|it| it.sync_duration.as_micros().try_into().ok()),
+        backups,
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
 }
@@ -93,6 +104,18 @@ pub async fn fetch(
     }
 }
 
+/// Returns the part in backups of the member at a peer URL, if it answers and is of this cluster.
+pub async fn fetch_backup_roles(
+    dialer: &Dialer,
+    url: &str,
+    timeout: Duration,
+    cluster_id: u64,
+) -> Option<BackupRoles> {
+    let response = cluster_info::fetch(dialer, url, PATH, timeout).await.ok()?;
+    let json: StatusJson = serde_json::from_slice(response.body()).ok()?;
+    (json.cluster_id? == format!("{cluster_id:x}")).then_some(json.backups)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,7 +138,8 @@ mod tests {
         assert!(decode_priority(waiting.as_bytes(), 0xa1).unwrap().declines);
         let sync_duration = Duration::from_micros(70);
         let fitness = Some(PeerPriority { priority: 3, declines: false, sync_duration });
-        let running = encode_with(&decode(waiting.as_bytes()).unwrap(), fitness);
+        let running =
+            encode_with(&decode(waiting.as_bytes()).unwrap(), fitness, BackupRoles::new());
         assert_eq!(decode_priority(running.as_bytes(), 0xa1), fitness);
         assert_eq!(decode_priority(running.as_bytes(), 0xa2), None);
     }

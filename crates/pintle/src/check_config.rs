@@ -10,7 +10,7 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
 use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
-use server::program::{check_certificates, check_healing_files};
+use server::program::{check_backups, check_certificates, check_healing_files};
 
 use crate::run::print;
 
@@ -135,6 +135,7 @@ pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
         config.listen.check(&config.tls).err(),
         config.auth.token_options().err().map(|error| error.to_string()),
         check_certificates(&config).err().map(|error| error.to_string()),
+        check_backups(&config).err(),
     ];
     errors.into_iter().flatten().map(Finding::new).collect()
 }

@@ -86,6 +86,11 @@ impl Findings {
         self.0.iter().any(|finding| finding.severity == Severity::Error)
     }
 
+    /// Returns a line for each finding.
+    pub(crate) fn lines(&self) -> String {
+        self.0.iter().map(|finding| format!("{finding}\n")).collect()
+    }
+
     pub(crate) fn json_array(&self) -> String {
         json::array(self.0.iter().map(|finding| {
             Object::new()
@@ -102,7 +107,7 @@ impl Printable for Findings {
         if self.0.is_empty() {
             return "no problems found\n".to_owned();
         }
-        self.0.iter().map(|finding| format!("{finding}\n")).collect()
+        self.lines()
     }
 
     fn fields(&self, _hex: bool) -> Option<String> {

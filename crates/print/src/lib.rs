@@ -14,6 +14,7 @@
 //! | [`snapshot`] | results of etcdutl |
 //! | [`finding`] | problems of a cluster or a data directory, with remedies |
 //! | [`recovery`] | the directories that are left after a lost quorum |
+//! | [`backup`], [`key_history`] | the content of continuous backups, and old versions of keys |
 //! | [`key_usage`] | the largest prefixes of a store |
 //! | [`top`] | the load of clients and prefixes |
 //! | [`progress`] | the progress of long commands, on a terminal |
@@ -21,10 +22,12 @@
 //! This crate does not depend on sockets, files or command lines.
 
 pub mod auth;
+pub mod backup;
 pub mod cluster;
 pub mod endpoint;
 pub mod finding;
 pub mod json;
+pub mod key_history;
 pub mod key_usage;
 pub mod kubernetes;
 pub mod kv;

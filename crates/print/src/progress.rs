@@ -61,6 +61,11 @@ impl Progress {
         self.bar.inc(amount);
     }
 
+    /// Sets the expected amount.
+    pub fn set_total(&self, total: u64) {
+        self.bar.set_length(total);
+    }
+
     /// Sets the amount that is done.
     pub fn set(&self, amount: u64) {
         self.bar.set_position(amount);

@@ -25,6 +25,7 @@
 #![warn(missing_docs)]
 
 mod audit_log;
+mod backups;
 mod block_on;
 mod bootstrap;
 mod certificates;

@@ -13,6 +13,7 @@ use node::{Environment, Fatal, Running};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use crate::backups::Backups;
 use crate::error::as_kind;
 use crate::failure_log::log_start_failure;
 use crate::healing::Healer;
@@ -129,13 +130,15 @@ fn run_parts(
     mut healer: Option<&mut Healer>,
     owner: &mut Owner,
 ) -> Result<End, Error> {
-    let BoundMember { config, listeners, logger, .. } = member;
+    let BoundMember { config, listeners, logger, program, .. } = member;
     owner.phase.send_replace(Phase::Joining);
     log_listen_urls(config, logger, running.node().header().member_id);
     let services = Services::new(running.node().clone(), limits(config), access(config), auth);
     running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;
+    let backups = Backups::start(config, logger, (running.node(), &dialer), program.as_ref());
+    let backups = backups.map_err(as_kind(Error::Config))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let server = Server::start(&services, cores).map_err(as_kind(Error::Internal))?;
     if config.healing.metrics_only_while_waiting {
@@ -174,7 +177,7 @@ fn run_parts(
         // Responses that are complete may still be sent; no other call will finish.
         false => RESPONSE_FLUSH_TIMEOUT,
     });
-    drop(probes);
+    drop((backups, probes));
     transport.stop();
     log_for_each_address(logger, "stopped serving peer traffic", &peer_addresses);
     drop((peers, services, audit_log, spans));

@@ -23,15 +23,20 @@ pub(crate) struct BoundMember {
     pub(crate) logger: Logger,
     /// The random number by which other members tell this one from others with the same options.
     pub(crate) process_id: u64,
+    /// The program `pintle`, if the member runs in that and not in another one.
+    pub(crate) program: Option<std::path::PathBuf>,
 }
 
 impl BoundMember {
     /// Looks at the data directory, and binds the addresses of checked settings. Logs its error.
     pub(crate) fn new(settings: &Settings, logger: Logger) -> Result<Self, Error> {
         let config = prepare(&logger, settings)?;
+        let checked = crate::backups::open_stores(&config).map_err(Error::Config);
+        checked.inspect_err(|error| log_start_failure(&logger, error))?;
         let listeners =
             bind(&logger, &config).inspect_err(|error| log_start_failure(&logger, error))?;
-        Ok(Self { config, listeners, logger, process_id: env::Random::from_os().next_u64() })
+        let process_id = env::Random::from_os().next_u64();
+        Ok(Self { config, listeners, logger, process_id, program: None })
     }
 
     /// Finds the cluster to form or join, and the way to dial its members. Logs its error.

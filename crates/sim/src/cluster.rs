@@ -12,9 +12,10 @@
 //!
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
-//! `lease_holder`, `slow_disks`, `member_changes`, `final_checks`. `rollbacks` and `healing` are
-//! simulations of their own.
+//! `lease_holder`, `slow_disks`, `member_changes`, `final_checks`, `backups`. `rollbacks` and
+//! `healing` are simulations of their own.
 
+mod backups;
 mod client_workload;
 mod clients;
 mod clock;
@@ -46,6 +47,8 @@ use crate::digest::Digest;
 use crate::v2_watcher::V2Watcher;
 use crate::v2_workload::V2Workload;
 use crate::violation::{CheckResult, Checker, Violation, ensure};
+use backups::Backups;
+pub use backups::{BackupReport, run_backups};
 use clients::{Client, ClientHistory};
 use committed_state::CommittedState;
 use event_queue::{Event, EventQueue, HostIndex, SentSnapshot};
@@ -137,6 +140,7 @@ struct Cluster {
     clients: Vec<Client>,
     holder: LeaseHolder,
     slow_disks: Option<SlowDisks>,
+    backups: Option<Backups>,
     history: ClientHistory,
     watches: Vec<ClusterWatcher>,
     v2: V2History,
@@ -195,6 +199,7 @@ impl Cluster {
             clients,
             holder: LeaseHolder::default(),
             slow_disks: None,
+            backups: None,
             history: ClientHistory::default(),
             watches: (0..3).map(|_| ClusterWatcher::new(&mut random)).collect(),
             v2,
@@ -452,6 +457,7 @@ impl Cluster {
         self.deliver_results(host)?;
         self.poll_renewals(host)?;
         self.poll_watchers(host)?;
+        self.ship_backups(host);
         self.schedule_step(host);
         Ok(())
     }

@@ -44,6 +44,8 @@ pub enum Checker {
     Linearizable,
     /// Watchers of a cluster receive every event once and in order.
     Watch,
+    /// A backup restores each point that it claims, to the state of that point.
+    Backup,
     /// A healthy leader stays leader.
     Stable,
 }

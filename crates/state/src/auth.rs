@@ -67,6 +67,11 @@ impl Auth {
         self.read().password(name)
     }
 
+    /// Returns the stored hash of a user's password, also while auth is disabled; empty for none.
+    pub fn stored_password(&self, name: &str) -> Bytes {
+        self.read().user(name).map(|user| user.password.clone()).unwrap_or_default()
+    }
+
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, AuthStore> {
         self.shared.store.read().unwrap_or_else(PoisonError::into_inner)
     }

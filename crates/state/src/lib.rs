@@ -35,6 +35,7 @@ mod auth;
 mod error;
 mod go_json;
 mod ids;
+mod image;
 mod lease;
 mod members;
 mod nested_txn;
@@ -53,6 +54,7 @@ pub use apply::{ApplyResult, ConfChangeResult, Effect};
 pub use auth::{Auth, AuthInfo, RequiredPermission};
 pub use error::{Error, Rejected};
 pub use ids::{LeaseId, MemberId};
+pub use image::{Image, SnapshotInfo};
 pub use lease::{Lease, LeaseExpiry, LeaseExpiryOptions, Leases, Renewal, min_lease_ttl};
 pub use members::{
     Attributes, ClusterFileError, ConfChangeContext, ConfChangeKind, CorrectedMember, Downgrade,

@@ -1,5 +1,6 @@
 //! The commands, and their table.
 
+mod backup;
 mod check;
 mod completion;
 mod defrag;
@@ -33,6 +34,7 @@ type Run = fn(&mut Context<'_>) -> Result<(), Failure>;
 
 /// The flags of `snapshot restore`.
 pub const RESTORE_FLAGS: &[Flag] = restore::COMMAND.flags;
+pub use backup::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
 pub use restore::SAFE_BUMP;
 
 /// The flag of commands that read a whole data directory.
@@ -61,6 +63,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             check::COMMAND,
             salvage::COMMAND,
             recover::COMMAND,
+            backup::COMMAND,
             Command { usage: "help [command]", short: "Explains a command", ..Command::EMPTY },
         ],
         ..Command::EMPTY

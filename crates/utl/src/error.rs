@@ -36,6 +36,12 @@ pub enum Error {
     /// The log or a snapshot file cannot be read or written.
     #[error(transparent)]
     Wal(#[from] wal::Error),
+    /// A continuous backup cannot be read or restored.
+    #[error(transparent)]
+    Backup(#[from] backup::Error),
+    /// The URL, the key file or the destination of a continuous backup cannot be used.
+    #[error("{0}")]
+    BadBackup(String),
     /// Pages of the db file are damaged.
     #[error("snapshot file integrity check failed. {} errors found.\n{}", .0.len(), lines(.0))]
     Damaged(Vec<bolt::Problem>),

@@ -20,6 +20,7 @@
 //! `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `key_usage`, `error`; `program`,
 //! `commands/`.
 
+mod backups;
 mod check;
 mod checksum;
 mod chown_advice;
@@ -44,9 +45,10 @@ mod snapshot_status;
 mod takeover;
 mod v2_backup;
 
+pub use backups::Backup;
 pub use check::check;
 pub use checksum::{ChecksumVerifier, has_checksum};
-pub use commands::{RESTORE_FLAGS, SAFE_BUMP};
+pub use commands::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, RESTORE_FLAGS, SAFE_BUMP};
 pub use db_opener::DbOpener;
 pub use defragment::defragment;
 pub use error::{Error, MigrationError, RecoverError, RestoreError};

@@ -34,7 +34,7 @@ use tracing::subscriber::{NoSubscriber, with_default};
 use crate::chown_advice::chown_advice;
 use crate::defragment::COMMIT_BYTES;
 use crate::prepared_member::PREPARED_MEMBER;
-use crate::restore::{Steps, prepared_wal, restore_with};
+use crate::restore::{Steps, copy_db, prepared_wal, restore_with};
 use crate::{DbOpener, Error, RecoverError, RestoreOptions};
 use choice::{Candidate, Choice, Difference, Loss};
 use replay::{Content, replay};
@@ -181,11 +181,13 @@ impl Survey {
         }
         let log = self.chosen_log(plan.choice)?;
         let chown_advice = chown_advice(&**disk, &new.data_dir, new.wal_dir.as_deref());
-        let steps = Steps {
-            segment_bytes: new.segment_bytes,
-            update_db: &|backend| apply_log(backend, &log).map(Some),
-            ..Steps::default()
+        let make_db = |path: &Path| {
+            let backend = copy_db(disk, path, &options, &|_, _| {})?;
+            let v2_tree = apply_log(&backend, &log)?;
+            Ok((backend, Some(v2_tree)))
         };
+        let steps =
+            Steps { segment_bytes: new.segment_bytes, make_db: Some(&make_db), ..Steps::default() };
         // Its log lines and warnings are about a snapshot. The report has those that apply.
         with_default(NoSubscriber::new(), || restore_with(disk, &options, steps))?;
         Ok(Written { options, chown_advice })

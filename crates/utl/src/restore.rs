@@ -106,6 +106,10 @@ pub(crate) fn restore_with_segments(
     restore_with(disk, options, Steps { segment_bytes, on_copied, ..Steps::default() })
 }
 
+/// Writes a db file, which still has its former members, to a path. Returns it, and the keys of the
+/// v2 API for the new member.
+pub(crate) type MakeDb<'a> = &'a dyn Fn(&Path) -> Result<(Backend, Option<V2Tree>), Error>;
+
 /// The parts of a restore that its callers choose.
 #[derive(Clone, Copy)]
 pub(crate) struct Steps<'a> {
@@ -113,9 +117,8 @@ pub(crate) struct Steps<'a> {
     pub(crate) on_copied: OnCopied<'a>,
     /// Whether the data directory may have files that belong to no member.
     pub(crate) allows_other_files: bool,
-    /// Changes and commits the copied db file, which still has its former members. Returns the keys
-    /// of the v2 API for the new member.
-    pub(crate) update_db: &'a dyn Fn(&Backend) -> Result<Option<V2Tree>, Error>,
+    /// Writes the db file in place of a copy of the snapshot.
+    pub(crate) make_db: Option<MakeDb<'a>>,
 }
 
 impl Default for Steps<'_> {
@@ -124,7 +127,7 @@ impl Default for Steps<'_> {
             segment_bytes: wal::Options::default().segment_bytes,
             on_copied: &|_, _| {},
             allows_other_files: false,
-            update_db: &|_| Ok(None),
+            make_db: None,
         }
     }
 }
@@ -151,6 +154,11 @@ pub(crate) fn restore_with(
     warnings.extend(chown);
     log_progress(options, "restored snapshot");
     Ok(warnings)
+}
+
+/// Fails if the directories of the new member are in use.
+pub(crate) fn check_destination(disk: &dyn Disk, options: &RestoreOptions) -> Result<(), Error> {
+    Target::check(disk, options, Steps::default()).map(drop)
 }
 
 /// Fails if the snapshot is the db file of a stopped member, and does not match its checksums.
@@ -238,10 +246,10 @@ impl Target {
         let snap_dir = self.prepared.join(SNAP);
         disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
         let db = snap_dir.join(DB);
-        let RestoreOptions { snapshot, skip_hash_check, .. } = options;
-        snapshot_copy::copy(&**disk, snapshot, &db, *skip_hash_check, steps.on_copied)?;
-        let backend = open_copy(disk, &db, options)?;
-        let v2_tree = (steps.update_db)(&backend)?;
+        let (backend, v2_tree) = match steps.make_db {
+            Some(make_db) => make_db(&db)?,
+            None => (copy_db(disk, &db, options, steps.on_copied)?, None),
+        };
         let warnings = adapt_db(backend, options, cluster)?;
         let members = &cluster.members;
         let data = match v2_tree {
@@ -331,11 +339,14 @@ fn explain_not_empty(disk: &dyn Disk, options: &RestoreOptions) -> RestoreError 
     RestoreError::DataDirNotEmpty(data_dir)
 }
 
-fn open_copy(
+/// Copies the snapshot to a path, and opens the copy.
+pub(crate) fn copy_db(
     disk: &Arc<dyn Disk>,
     path: &Path,
     options: &RestoreOptions,
+    on_copied: OnCopied<'_>,
 ) -> Result<Backend, Error> {
+    snapshot_copy::copy(&**disk, &options.snapshot, path, options.skip_hash_check, on_copied)?;
     // One commit needs few pages. But the search for free ones also finds damage, which the
     // checksum has excluded if there is one.
     let free_pages = match options.skip_hash_check {

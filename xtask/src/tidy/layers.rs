@@ -16,7 +16,7 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 30] = [
+const CRATES: [Crate; 32] = [
     row(8, "bench", &[]),
     row(8, "e2e", &[]),
     row(8, "oracle", &[]),
@@ -30,12 +30,14 @@ const CRATES: [Crate; 30] = [
     // It sends requests to members through `client`.
     row(6, "proxy", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(6, "config", &[]),
+    // It uses `node` only for the trial start of `check`.
+    row(6, "utl", &["raft"]),
     // These crates serve clients and members. They do not access the storage directly.
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(5, "peer", &["bolt", "mvcc", "state"]),
-    // It uses `node` only for the trial start of `check`.
-    row(5, "utl", &["raft"]),
+    row(5, "targets", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
+    row(4, "backup", &["raft", "wal"]),
     row(4, "net", &["proto", "env", "raft", "wal", "bolt", "mvcc", "state"]),
     row(4, "node", &[]),
     row(4, "print", &["raft", "wal", "bolt", "mvcc", "state"]),

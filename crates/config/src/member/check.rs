@@ -6,7 +6,7 @@ use cli::GoDuration;
 use logging::Logger;
 use net::{check_advertised, check_bindable};
 
-use super::{PROGRESS_INTERVAL_MIN, advertised_client_urls, healing, initial_cluster};
+use super::{PROGRESS_INTERVAL_MIN, advertised_client_urls, backups, healing, initial_cluster};
 use crate::options::{Finding, Settings, Source, advice};
 
 /// Errors and warnings found in the options.
@@ -103,6 +103,8 @@ const CHECKS: &[Check] = &[
     Check::Problem(&["max-learners"], max_learners),
     Check::Problem(&["experimental-v2-history"], v2_history),
     Check::Problem(&["disk-stall-timeout"], |settings| negative(settings, "disk-stall-timeout")),
+    Check::Problem(&["backup-url"], |settings| backups::urls(settings).err()),
+    Check::Problem(&backups::RANGED_OPTIONS, backups::out_of_range),
     Check::Problem(&["scrub-interval"], |settings| negative(settings, "scrub-interval")),
     Check::Problem(
         &["join-user", "join-password-file", "join-cert", "join-key"],

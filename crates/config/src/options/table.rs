@@ -548,6 +548,26 @@ pub const OPTIONS: &[OptionRow] = &[
         "0",
         "Members with a higher priority are preferred as leader.",
     ),
+    extension("backup-url", LIST, "", "Targets of continuous backups, separated by commas.")
+        .second_line("Each is file:///DIR, s3://BUCKET/PATH, az://... or gs://...")
+        .comma_separated(),
+    extension("backup-key-file", PATH, "", "File with keys; the first one encrypts the backups."),
+    extension("backup-log-interval", DURATION, "1s", "Interval of uploads of new entries."),
+    extension("backup-full-interval", DURATION, "6h0m0s", "Interval of uploads of a full copy."),
+    extension(
+        "backup-retention",
+        DURATION,
+        "168h0m0s",
+        "Time for which any moment can be restored; 0 deletes no backup.",
+    ),
+    extension("backup-keep-daily", UINT, "30", "Number of days that keep one full copy."),
+    extension("backup-buffer-bytes", UINT, "67108864", "Memory for entries that await an upload."),
+    extension(
+        "backup-verify-interval",
+        DURATION,
+        "24h0m0s",
+        "Time between two rehearsals of a restore; 0 disables them.",
+    ),
     extension(
         "disk-stall-timeout",
         DURATION,

@@ -11,6 +11,7 @@
 //! appends its findings; [`findings`] calls all of them.
 
 mod access;
+mod backups;
 mod certificates;
 mod hashes;
 mod key_usage;
@@ -108,6 +109,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = members::findings(cluster);
     findings.extend(hashes::finding(cluster));
     findings.extend(storage::findings(cluster));
+    findings.extend(backups::findings(cluster));
     findings.extend(certificates::findings(cluster));
     findings.extend(access::findings(cluster));
     findings

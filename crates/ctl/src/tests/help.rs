@@ -7,8 +7,10 @@ use crate::commands::PROGRAM;
 const OWN: &[&str] = &[
     "context",
     "diagnose",
+    "history",
     "takeover",
     "top",
+    "undelete",
     "--drain",
     "--kill-on-loss",
     "--resync",

@@ -16,14 +16,19 @@ use std::collections::BTreeMap;
 use crate::takeover::documented_commands::code_blocks;
 
 /// The named code blocks of a guide.
-struct Guide {
+pub(crate) struct Guide {
     blocks: BTreeMap<String, String>,
     unused: RefCell<Vec<String>>,
 }
 
 impl Guide {
     fn read(page: &str) -> Self {
-        let blocks = code_blocks(&format!("guides/{page}")).into_iter();
+        Self::read_page(&format!("guides/{page}"))
+    }
+
+    /// Reads any page in `docs`.
+    pub(crate) fn read_page(page: &str) -> Self {
+        let blocks = code_blocks(page).into_iter();
         let named = |(info, text): (String, _)| Some((info.split_once(' ')?.1.to_owned(), text));
         let blocks: BTreeMap<_, _> = blocks.filter_map(named).collect();
         let unused = RefCell::new(blocks.keys().cloned().collect());
@@ -31,13 +36,13 @@ impl Guide {
     }
 
     /// Returns the text of a block.
-    fn block(&self, name: &str) -> &str {
+    pub(crate) fn block(&self, name: &str) -> &str {
         self.unused.borrow_mut().retain(|it| it != name);
         self.blocks.get(name).unwrap_or_else(|| panic!("the guide has no block {name:?}"))
     }
 
     /// Asserts that a test has used each block.
-    fn assert_complete(&self) {
+    pub(crate) fn assert_complete(&self) {
         assert_eq!(*self.unused.borrow(), [""; 0], "blocks that were not tested");
     }
 }

@@ -9,6 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server};
+use serde_json::{Value, json};
+
+use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
 
 /// Time limit of the client, and of each of its milestones.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -38,6 +41,35 @@ fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
     for at in cluster.running() {
         eprintln!("calls to m{at}: {}", calls_by_method(cluster.member(at)));
     }
+}
+
+#[test]
+#[ignore = "needs kube-apiserver"]
+fn kube_apiserver_continues_on_a_restored_backup() {
+    let (backup, folder) = (Backup::in_directory(), e2e::TempDir::new("kubernetes-certs"));
+    let authority = CertificateAuthority::new(folder.path()).unwrap();
+    authority.issue("server", 10).unwrap();
+    authority.issue("client", 11).unwrap();
+    let flags = [flags(&authority), vec![backup.flag(), QUICK_UPLOADS.to_owned()]].concat();
+    let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+    let mut cluster = Cluster::start("kubernetes", &[&Server::pintle()], &flags).unwrap();
+    let apiserver = Programs::find().start_apiserver(&cluster, &authority);
+    apiserver.create_config_map("before");
+    let revision = cluster.revision(0).unwrap();
+    apiserver.create_config_map("after");
+    apiserver.wait_for_config_maps(&["after", "before"]);
+    wait_for(cluster.member(0), "last_revision", revision);
+
+    cluster.kill(0).unwrap();
+    cluster.wipe(0).unwrap();
+    let data_dir = format!("--data-dir={}", cluster.member(0).data_dir().display());
+    let peer_url = format!("--initial-advertise-peer-urls={}", cluster.peer_url(0));
+    let point = format!("--to-revision={revision}");
+    backup.json("restore", &[&data_dir, "--name=m0", &peer_url, &point]);
+    cluster.restart(0).unwrap();
+    apiserver.wait_for_config_maps(&["before"]);
+    apiserver.create_config_map("restored");
+    apiserver.wait_for_config_maps(&["before", "restored"]);
 }
 
 /// Output of the client at the end of each part.
@@ -165,6 +197,35 @@ impl Programs {
 }
 
 impl KubeApiserver {
+    /// Sends a request for the config maps of the default namespace.
+    fn call(&self, query: &str, arguments: &[&str]) -> Option<Value> {
+        let [ca, certificate, key] = &self.certificates;
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "--cacert", ca, "--cert", certificate, "--key", key]);
+        curl.args(arguments)
+            .arg(format!("{}/api/v1/namespaces/default/configmaps{query}", self.url));
+        serde_json::from_slice(&curl.output().unwrap().stdout).ok()
+    }
+
+    fn create_config_map(&self, name: &str) {
+        let body = json!({ "metadata": { "name": name } }).to_string();
+        let created = e2e::wait_until(CLIENT_TIMEOUT, || {
+            let reply = self.call("", &["-H", "Content-Type: application/json", "-d", &body])?;
+            (reply["kind"] == "ConfigMap" || reply["reason"] == "AlreadyExists").then_some(())
+        });
+        assert!(created.is_some(), "{}", self.log_tail());
+    }
+
+    /// Waits until the cache of kube-apiserver has exactly these.
+    fn wait_for_config_maps(&self, names: &[&str]) {
+        let listed = e2e::wait_until(CLIENT_TIMEOUT, || {
+            let list = self.call("?resourceVersion=0", &[])?;
+            let found = list["items"].as_array()?.iter().map(|it| it["metadata"]["name"].as_str());
+            found.flatten().eq(names.iter().copied()).then_some(())
+        });
+        assert!(listed.is_some(), "{names:?}\n{}", self.log_tail());
+    }
+
     fn log_tail(&self) -> String {
         let log = self.process.stderr();
         let lines: Vec<_> = log.lines().collect();

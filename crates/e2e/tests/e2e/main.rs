@@ -4,6 +4,7 @@
 mod advisories;
 mod audit;
 mod auth;
+mod backups;
 mod boundary_values;
 mod clients;
 mod cluster;

@@ -18,13 +18,22 @@ use crate::{Error, Fatal};
 /// Time for which a removed member continues, so that others receive its last messages.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
+/// A function that the raft loop calls after each newly applied entry. It must not wait.
+pub type Tap = Box<dyn FnMut(proto::raftpb::Entry, &state::State) + Send>;
+
 impl RaftLoop {
     pub(super) fn apply(&mut self, apply: StorageApply<Payload>) -> Result<(), Fatal> {
         let StorageApply { entries, ticket } = apply;
         let first = entries.first().map(|entry| entry.id.index);
         let last = entries.last().map(|entry| entry.id.index);
         for entry in entries {
+            let is_tapped =
+                self.tap.is_some() && entry.id.index.0 > self.parts.state.applied().index;
+            let stored = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;
+            if let (Some(tap), Some(stored)) = (&mut self.tap, stored) {
+                tap(stored, &self.parts.state);
+            }
         }
         self.parts.raft.on_apply_done(ticket).map_err(|error| Fatal::Raft(error.to_string()))?;
         if let (Some(first), Some(last)) = (first, last) {
@@ -35,6 +44,10 @@ impl RaftLoop {
             self.compact_log()?;
         }
         Ok(())
+    }
+
+    pub(crate) fn set_tap(&mut self, make_tap: impl FnOnce(&state::Views) -> Tap) {
+        self.tap = Some(make_tap(self.parts.state.views()));
     }
 
     fn apply_entry(&mut self, entry: Entry<Payload>) -> Result<(), Fatal> {
@@ -265,6 +278,12 @@ impl RaftLoop {
         }
         Ok(())
     }
+}
+
+fn stored_form(entry: &Entry<Payload>) -> proto::raftpb::Entry {
+    let (kind, data) = wire::entry_data(&entry.body);
+    let (index, term) = (Some(entry.id.index.0), Some(entry.id.term.0));
+    proto::raftpb::Entry { index, term, r#type: Some(kind.into()), data: Some(data) }
 }
 
 fn is_auth_change(effect: &Effect) -> bool {

@@ -83,6 +83,7 @@ impl RaftLoop {
         self.parts.wal.release_lock_to(index);
         self.parts.snapshots.last_index = index;
         self.sealed = None;
+        self.cancel_outgoing_snapshots();
         self.auto_compaction = None;
         self.seals = self.parts.state.views().backend.commits();
         self.follow_up.commit = false;

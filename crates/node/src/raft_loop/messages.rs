@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
+use state::{Image, SnapshotInfo};
+use tokio::sync::oneshot;
 
 use super::RaftLoop;
 use super::failover::VoteMessage;
 use crate::raft_loop::queue::PeerEvent;
-use crate::storage::snapshot::{SnapshotInfo, SnapshotMessage};
+use crate::storage::snapshot::SnapshotMessage;
 use crate::wire::{self, Payload};
 use crate::{DbSnapshot, Fatal, Peer};
 
@@ -20,6 +22,8 @@ const KEEP_LOG_AFTER_SNAPSHOT: Duration = Duration::from_secs(30);
 pub(super) struct OutgoingSnapshots {
     /// Members whose snapshot waits for a commit of the db file.
     waiting: Vec<NodeId>,
+    /// Backups that wait for the same.
+    images: Vec<oneshot::Sender<Image>>,
     /// Contents of the db file after the commit that is under way.
     sealed: Option<SnapshotInfo>,
     /// Members that are being sent a snapshot.
@@ -39,7 +43,11 @@ impl OutgoingSnapshots {
 
     /// Returns whether a snapshot waits for a commit of the db file that has not begun.
     pub(super) fn needs_commit(&self) -> bool {
-        !self.waiting.is_empty() && self.sealed.is_none()
+        self.is_awaited() && self.sealed.is_none()
+    }
+
+    fn is_awaited(&self) -> bool {
+        !self.waiting.is_empty() || !self.images.is_empty()
     }
 }
 
@@ -147,9 +155,16 @@ impl RaftLoop {
         self.context.metrics.heartbeat_failures.inc();
     }
 
+    /// Has an image of the state sent after the next commit of the db file.
+    pub(crate) fn request_image(&mut self, answer: oneshot::Sender<Image>) {
+        self.outgoing_snapshots.images.push(answer);
+        // One that is sealed already may lack what the caller has seen.
+        self.outgoing_snapshots.sealed = None;
+    }
+
     /// Records what the db file will hold after the next commit, if a member needs a snapshot.
     pub(super) fn prepare_outgoing_snapshots(&mut self) {
-        let waiting = !self.outgoing_snapshots.waiting.is_empty();
+        let waiting = self.outgoing_snapshots.is_awaited();
         self.outgoing_snapshots.sealed =
             waiting.then(|| SnapshotInfo::of(&self.parts.state)).flatten();
     }
@@ -157,6 +172,10 @@ impl RaftLoop {
     /// Sends the snapshots that waited for the commit that is now done.
     pub(super) fn send_snapshots(&mut self) {
         let Some(sealed) = self.outgoing_snapshots.sealed.take() else { return };
+        for answer in self.outgoing_snapshots.images.drain(..) {
+            // The caller may have gone away.
+            let _ = answer.send(Image::new(sealed.clone(), &self.parts.state));
+        }
         let status = self.parts.raft.status();
         let (from, term) = (status.id, status.hard_state.term);
         for to in std::mem::take(&mut self.outgoing_snapshots.waiting) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use env::{Disk, RemovedFiles};
 use proto::{raftpb, walpb};
-use state::{EntryId, MemberId, State};
+use state::{MemberId, SnapshotInfo, State};
 use wal::Wal;
 
 use crate::Fatal;
@@ -55,33 +55,6 @@ const REPLACED_DB_DELAY: Duration = Duration::from_secs(1);
 /// members may write many of them.
 const V2_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Contents of a `.snap` file.
-#[derive(Debug, Clone)]
-pub(crate) struct SnapshotInfo {
-    applied: EntryId,
-    conf_state: raftpb::ConfState,
-    v2_tree: v2store::Snapshot,
-}
-
-impl SnapshotInfo {
-    /// Returns those of the current state, or `None` if it has no raft configuration.
-    pub(crate) fn of(state: &State) -> Option<Self> {
-        let conf_state = state.conf_state()?.clone();
-        let v2_tree = state.views().v2_tree.snapshot();
-        Some(Self { applied: state.applied(), conf_state, v2_tree })
-    }
-
-    /// Encodes the snapshot. This takes long if there are many keys of the v2 API.
-    fn to_snapshot(&self) -> raftpb::Snapshot {
-        let metadata = raftpb::SnapshotMetadata {
-            conf_state: Some(self.conf_state.clone()),
-            index: Some(self.applied.index),
-            term: Some(self.applied.term),
-        };
-        raftpb::Snapshot { data: Some(self.v2_tree.encode().into()), metadata: Some(metadata) }
-    }
-}
-
 /// The `MsgSnap` that precedes the db file for a member that is too far behind.
 #[derive(Debug)]
 pub struct SnapshotMessage {
@@ -99,7 +72,7 @@ impl SnapshotMessage {
 
     /// Returns the index of the snapshot.
     pub fn index(&self) -> u64 {
-        self.info.applied.index
+        self.info.applied().index
     }
 
     /// Encodes the message. This takes long if there are many keys of the v2 API.

@@ -98,7 +98,8 @@ impl Cluster {
         let moves = self.random.chance(1, 3);
         let pause = Duration::from_millis(200 + self.random.below(3000));
         self.events.schedule_after(pause, Event::V2Watch { watcher });
-        let watch = &mut self.v2.watchers[watcher];
+        // Backups go on after the watchers were checked.
+        let Some(watch) = self.v2.watchers.get_mut(watcher) else { return Ok(()) };
         if watch.watcher.is_connected() && !moves || !self.hosts[at].is_running() {
             return Ok(());
         }

@@ -42,6 +42,12 @@ impl Metrics {
         label_value(&self.samples.iter().find(|sample| sample.name == name)?.labels, label)
     }
 
+    /// Returns the values of a metric, each with the value of a label.
+    pub(super) fn values_by(&self, name: &str, label: &str) -> Vec<(&str, f64)> {
+        let samples = self.samples.iter().filter(|sample| sample.name == name);
+        samples.filter_map(|it| Some((label_value(&it.labels, label)?, it.value))).collect()
+    }
+
     /// Returns whether the member runs pintle.
     pub(in crate::commands) fn is_pintle(&self) -> bool {
         self.samples.iter().any(|sample| sample.name.starts_with("pintle_"))

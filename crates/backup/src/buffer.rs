@@ -1,0 +1,156 @@
+//! The applied entries that wait for their upload to one target.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::Clock;
+use proto::raftpb::{Entry, EntryType};
+use state::{State, Views};
+
+use crate::UnixMillis;
+use crate::secrets::without_secrets;
+use crate::segment::Record;
+
+/// The time for which a member that does not ship keeps entries. It uploads them first when it
+/// takes over, which closes the gap.
+const STANDBY_TIME: Duration = Duration::from_secs(30);
+/// The number of older entries that it keeps too, so that its run overlaps the previous one.
+const OVERLAP_ENTRIES: usize = 16;
+/// The memory of an entry beside its data.
+const OVERHEAD_BYTES: usize = 128;
+/// A clock that is set back by more than this ends the run, whose times cannot follow it.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
+
+/// A queue of at most `max_bytes`, plus one entry. Clones refer to the same queue.
+#[derive(Debug, Clone)]
+pub struct Buffer {
+    queue: Arc<Mutex<Queue>>,
+    clock: Arc<dyn Clock>,
+    max_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    records: VecDeque<Record>,
+    bytes: usize,
+    /// Whether a run takes the records. If the queue is full, the newest ones are dropped then, so
+    /// that the run gets as far as it can. Otherwise the oldest ones are.
+    is_shipped: bool,
+    last_time: UnixMillis,
+}
+
+/// Returns the function that a member calls after each entry, from the state of `views` on.
+pub fn tap(buffers: Vec<Buffer>, views: &Views) -> impl FnMut(Entry, &State) + Send + use<> {
+    let mut auth_revision = views.auth.revision();
+    move |mut entry, state| {
+        let Views { auth, reader, .. } = state.views();
+        let before = std::mem::replace(&mut auth_revision, auth.revision());
+        if let (EntryType::EntryNormal, Some(data)) = (entry.r#type(), &entry.data)
+            && let Some(harmless) = without_secrets(data, auth, auth_revision != before)
+        {
+            entry.data = Some(harmless);
+        }
+        buffers.iter().for_each(|buffer| buffer.push(entry.clone(), reader.current_revision()));
+    }
+}
+
+impl Buffer {
+    pub fn new(clock: Arc<dyn Clock>, max_bytes: usize) -> Self {
+        Self { queue: Arc::default(), clock, max_bytes }
+    }
+
+    fn push(&self, entry: Entry, revision: i64) {
+        let mut queue = self.queue();
+        let time = queue.stamp(&*self.clock);
+        let expired = time.minus(STANDBY_TIME);
+        while !queue.is_shipped
+            && (queue.bytes >= self.max_bytes
+                || queue.records.get(OVERLAP_ENTRIES).is_some_and(|it| it.time < expired))
+            && queue.pop().is_some()
+        {}
+        if queue.bytes < self.max_bytes || queue.records.is_empty() {
+            let record = Record { entry, revision, time };
+            queue.bytes += cost(&record);
+            queue.records.push_back(record);
+        }
+    }
+
+    /// Returns the time of this moment in a run. It is not before that of any entry so far.
+    pub(crate) fn stamp(&self) -> UnixMillis {
+        self.queue().stamp(&*self.clock)
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    /// Returns the memory of the entries.
+    pub(crate) fn bytes(&self) -> usize {
+        self.queue().bytes
+    }
+
+    /// Returns whether so many entries wait that their upload must not.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.bytes() >= self.max_bytes / 2
+    }
+
+    pub(crate) fn is_clock_set_back(&self) -> bool {
+        self.queue().last_time.minus(MAX_CLOCK_LEAD) > UnixMillis::new(self.clock.unix())
+    }
+
+    /// Keeps the newest consecutive entries for a run whose first base is at `base_index`. Returns
+    /// the index of the first entry of the run.
+    pub(crate) fn begin_run(&self, base_index: u64) -> u64 {
+        let is_clock_set_back = self.is_clock_set_back();
+        let mut queue = self.queue();
+        let last = queue.records.back().map_or(0, |record| record.entry.index());
+        if is_clock_set_back || last < base_index {
+            *queue = Queue::default();
+        }
+        while let Some(first) = queue.records.front().map(|record| record.entry.index())
+            && first + queue.records.len() as u64 != last + 1
+        {
+            queue.pop();
+        }
+        queue.is_shipped = true;
+        let first = queue.records.front().map_or(u64::MAX, |record| record.entry.index());
+        first.min(base_index + 1)
+    }
+
+    pub(crate) fn end_run(&self) {
+        self.queue().is_shipped = false;
+    }
+
+    /// Removes consecutive entries from `first_index` on, until they have `max_bytes`.
+    pub(crate) fn take(&self, first_index: u64, max_bytes: usize) -> Vec<Record> {
+        let (mut queue, mut records, mut bytes) = (self.queue(), Vec::new(), 0);
+        while bytes < max_bytes
+            && let Some(front) = queue.records.front()
+            && front.entry.index() == first_index + records.len() as u64
+        {
+            bytes += front.encoded_len();
+            records.extend(queue.pop());
+        }
+        records
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    fn stamp(&mut self, clock: &dyn Clock) -> UnixMillis {
+        self.last_time = self.last_time.max(UnixMillis::new(clock.unix()));
+        self.last_time
+    }
+
+    fn pop(&mut self) -> Option<Record> {
+        self.records.pop_front().inspect(|record| self.bytes -= cost(record))
+    }
+}
+
+fn cost(record: &Record) -> usize {
+    record.entry.data().len() + OVERHEAD_BYTES
+}

@@ -1,0 +1,109 @@
+//! The target `file://`.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::{Access, Disk};
+
+use crate::{ListedObject, Target};
+
+/// The end of the name of a file that is being written.
+pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
+/// The levels of directories and files below a listed directory: run, base or log, object.
+const DEPTH: usize = 3;
+
+/// A directory whose files are the objects.
+#[derive(Debug, Clone)]
+pub struct Directory {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+}
+
+impl Directory {
+    /// The directory is created by the first upload.
+    pub fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
+        Self { disk, path }
+    }
+
+    /// Creates a directory and those above it, durably.
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        let Some(parent) = dir.parent().filter(|_| !self.disk.exists(dir).unwrap_or(false)) else {
+            return Ok(());
+        };
+        self.create_dir(parent)?;
+        self.disk.create_dir_all(dir)?;
+        self.disk.sync_dir(parent)
+    }
+
+    fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let file = self.disk.open(path, Access::Create)?;
+        file.set_len(0)?;
+        file.write_all_at(bytes, 0)?;
+        file.sync_data()
+    }
+
+    fn add_files(&self, name: String, depth: usize, all: &mut Vec<ListedObject>) -> io::Result<()> {
+        let listed =
+            if depth < DEPTH { Some(self.disk.list(&self.path.join(&name))) } else { None };
+        match listed {
+            Some(Ok(children)) => {
+                let mut names = children.iter().map(|child| format!("{name}/{child}"));
+                return names.try_for_each(|name| self.add_files(name, depth + 1, all));
+            }
+            Some(Err(error)) if error.kind() == ErrorKind::NotFound => {}
+            Some(Err(error)) if error.kind() != ErrorKind::NotADirectory => return Err(error),
+            _ => all.push(ListedObject { name, time: None }),
+        }
+        Ok(())
+    }
+}
+
+impl Target for Directory {
+    fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        let path = self.path.join(name);
+        let dir = path.parent().unwrap_or(&self.path);
+        self.create_dir(dir)?;
+        let temporary = self.path.join(format!("{name}{TEMPORARY_SUFFIX}"));
+        self.write(&temporary, &bytes).inspect_err(|_| {
+            // It would keep a full disk full.
+            let _ = self.disk.remove_file(&temporary);
+        })?;
+        self.disk.rename(&temporary, &path)?;
+        self.disk.sync_dir(dir)
+    }
+
+    fn get(&self, name: &str) -> io::Result<Bytes> {
+        let file = self.disk.open(&self.path.join(name), Access::Read)?;
+        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+        file.read_exact_at(&mut bytes, 0)?;
+        Ok(bytes.into())
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>> {
+        let mut all = Vec::new();
+        self.add_files(directory.to_owned(), 0, &mut all)?;
+        Ok(all)
+    }
+
+    fn delete(&self, names: &[String]) -> io::Result<()> {
+        for name in names {
+            match self.disk.remove_file(&self.path.join(name)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        let dirs = names.iter().flat_map(|name| Path::new(name).ancestors().skip(1).take(2));
+        // A directory comes before the one that contains it.
+        for dir in dirs.collect::<BTreeSet<_>>().into_iter().rev().map(|dir| self.path.join(dir)) {
+            match self.disk.list(&dir) {
+                Ok(names) if names.is_empty() => self.disk.remove_dir_all(&dir)?,
+                Ok(_) => self.disk.sync_dir(&dir)?,
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}

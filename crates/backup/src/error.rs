@@ -1,0 +1,91 @@
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::{Point, Position, RunId, UnixMillis};
+
+/// The reason why a backup cannot be written, read or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The target has refused a request, or cannot be reached.
+    #[error("cannot {action} {name}: {source}")]
+    Target { action: &'static str, name: String, source: io::Error },
+    /// An object that another one needs does not exist.
+    #[error("the object {0} is missing")]
+    Missing(String),
+    /// The numbers of a run's segments have a hole.
+    #[error("the segments {first} to {last} of the run {run} are missing")]
+    MissingSegments { run: RunId, first: u64, last: u64 },
+    /// An object does not have the content that was written under its name.
+    #[error("the object {name} is damaged: {problem}")]
+    Damaged { name: String, problem: &'static str },
+    /// None of the keys is the one with which an object was encrypted.
+    #[error("the object {0} is encrypted with a key that is not in --backup-key-file")]
+    UnknownKey(String),
+    /// A later release has written an object.
+    #[error("the object {name} has the format {format}: use a newer version of pintle")]
+    NewerFormat { name: String, format: u8 },
+    /// The replay of an entry has led to another revision than on the member.
+    #[error(
+        "entry {index} leads to revision {found}, but led to {expected} on the member: use pintle \
+         {version}, which has written this backup"
+    )]
+    OtherRevision { index: u64, expected: i64, found: i64, version: String },
+    /// A base differs from the result of the previous base and the log.
+    #[error("the {part} in {name} differ from those after the log before it")]
+    OtherState { name: String, part: &'static str },
+    /// There is no complete base.
+    #[error("there is no complete backup: check the URL")]
+    Empty,
+    /// No run has this id.
+    #[error("there is no run {0:?}: `backup list` shows the runs")]
+    UnknownRun(String),
+    /// No base and log lead to the point.
+    #[error("{point} cannot be restored; the nearest points are: {}", join(nearest))]
+    NotRestorable { point: Point, nearest: Vec<Position> },
+    /// No base and log lead to the entries that some member had at a time.
+    #[error(
+        "the state at {time} cannot be restored, because the member that has uploaded it was behind; \
+         the nearest point is {nearest}"
+    )]
+    Behind { time: UnixMillis, nearest: Position },
+    /// Runs of different clusters or histories have the point.
+    #[error("these runs have different data for {point}; choose one with --run: {}", join(runs))]
+    Ambiguous { point: Point, runs: Vec<String> },
+    /// A local file cannot be written.
+    #[error("cannot write {}: {source}", path.display())]
+    File { path: PathBuf, source: io::Error },
+    /// The db file of a base cannot be opened.
+    #[error(transparent)]
+    Open(#[from] bolt::OpenError),
+    /// A db file cannot be read or written.
+    #[error(transparent)]
+    Db(#[from] bolt::Error),
+    /// The keys of a db file cannot be read.
+    #[error(transparent)]
+    Keys(#[from] mvcc::Error),
+    /// A state cannot be loaded, or an entry cannot be applied.
+    #[error(transparent)]
+    State(#[from] state::Error),
+}
+
+impl Error {
+    pub(crate) fn damaged(name: &impl ToString, problem: &'static str) -> Self {
+        Self::Damaged { name: name.to_string(), problem }
+    }
+
+    pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::File { path: path.to_owned(), source }
+    }
+
+    /// Returns the name of the object that is missing or damaged, if that is the error.
+    pub fn bad_object(&self) -> Option<&str> {
+        match self {
+            Self::Missing(name) | Self::Damaged { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+}
+
+fn join(items: &[impl ToString]) -> String {
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}

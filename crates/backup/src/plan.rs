@@ -1,0 +1,239 @@
+//! The choice of the base and the entries for a point.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use crate::manifest::Manifest;
+use crate::routes::History;
+use crate::segment::{self, Record};
+use crate::{BaseName, Error, Position, Route, Routes, RunId, SegmentName, UnixMillis};
+
+/// A state to restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Point {
+    Newest,
+    /// The state after the entry that has made this revision.
+    Revision(i64),
+    /// The state after all entries that any shipping member had applied at this time.
+    Time(UnixMillis),
+}
+
+/// The objects that lead to a point.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub base: BaseName,
+    pub segments: Vec<SegmentName>,
+    /// The replay stops after the entry with this index.
+    pub end: Position,
+}
+
+impl fmt::Display for Point {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Newest => write!(out, "the newest state"),
+            Self::Revision(revision) => write!(out, "revision {revision}"),
+            Self::Time(time) => write!(out, "the state at {time}"),
+        }
+    }
+}
+
+impl Route {
+    /// Returns the plan that replays all of it.
+    pub fn whole(&self) -> Plan {
+        Plan { base: self.base, segments: self.segments.clone(), end: self.end }
+    }
+
+    /// Returns whether its base or one of its segments is from this run.
+    pub fn has_run(&self, id: RunId) -> bool {
+        self.base.run == id || self.segments.iter().any(|segment| segment.run == id)
+    }
+
+    /// Returns the plan up to a point, if it has that.
+    fn until(&self, end: Position) -> Option<Plan> {
+        let count = match end.index.checked_sub(self.base.position.index)? {
+            0 => 0,
+            _ => self.segments.iter().position(|segment| segment.end.index >= end.index)? + 1,
+        };
+        Some(Plan { base: self.base, segments: self.segments[..count].to_vec(), end })
+    }
+
+    /// Returns whether it ends with data that a later route lacks. A restore begins with a lower
+    /// index too, but in another cluster and with a higher revision.
+    fn has_more_than(&self, later: &Route) -> bool {
+        let is_restored = later.base.run.cluster_id != self.base.run.cluster_id
+            && later.end.revision > self.end.revision;
+        self.end.revision > later.end.revision || (self.end.index > later.end.index && !is_restored)
+    }
+}
+
+impl Routes<'_> {
+    /// Returns the plan for a point, by the routes of one run if there is one.
+    pub fn plan(&self, point: Point, run: Option<RunId>) -> Result<Plan, Error> {
+        let routes = self.all.iter().filter(|route| run.is_none_or(|id| route.has_run(id)));
+        let routes: Vec<_> = routes.collect();
+        if routes.is_empty() {
+            return Err(Error::Empty);
+        }
+        let plan = match point {
+            Point::Newest => self.plan_newest(&routes, run)?,
+            Point::Revision(revision) => self.plan_revision(&routes, revision)?,
+            Point::Time(time) => self.plan_time(&routes, time)?,
+        };
+        plan.ok_or_else(|| Error::NotRestorable { point, nearest: nearest(&routes, point) })
+    }
+
+    /// Returns the highest revision that any object names.
+    pub fn highest_revision(&self) -> i64 {
+        let ends = self.catalog.runs.iter().filter_map(|run| run.end());
+        ends.map(|end| end.revision).max().unwrap_or(0)
+    }
+
+    fn plan_newest(&self, routes: &[&Route], only: Option<RunId>) -> Result<Option<Plan>, Error> {
+        let by_time = routes.iter().max_by_key(|route| (route.end.time, route.end.index));
+        let Some(mut best) = by_time.copied() else { return Ok(None) };
+        let ends = routes.iter().copied().filter(|route| route.next.is_none());
+        for other in ends.clone() {
+            // The member with the later clock may have been behind.
+            if other.end.index > best.end.index
+                && (other.last_run() == best.last_run() || self.is_same(best, other)?)
+            {
+                best = other;
+            }
+        }
+        let mut rivals = vec![best];
+        for other in ends.filter(|other| other.last_run() != best.last_run()) {
+            let is_at_same_time = other.end.time > best.last_run().start;
+            if other.has_more_than(best) || (is_at_same_time && self.differ(best, other)?) {
+                rivals.push(other);
+            }
+        }
+        if rivals.len() > 1 {
+            return Err(ambiguous(Point::Newest, &rivals));
+        }
+        let end = best.end;
+        let runs = self.catalog.runs.iter().filter(|run| only.is_none_or(|id| id == run.id));
+        let mut ends = runs.filter_map(|run| Some((run.id, run.end()?)));
+        let has_newer_objects = ends.any(|(id, last)| {
+            (id == best.last_run() && last.index > end.index) || last.revision > end.revision
+        });
+        Ok((!has_newer_objects).then(|| best.whole()))
+    }
+
+    fn plan_revision(&self, routes: &[&Route], revision: i64) -> Result<Option<Plan>, Error> {
+        let point = Point::Revision(revision);
+        let mut found: Option<(&Route, Plan, Record)> = None;
+        let has_entry =
+            |it: &&&Route| (it.base.position.revision + 1..=it.end.revision).contains(&revision);
+        for route in routes.iter().rev().filter(has_entry) {
+            let at = route.segments.partition_point(|segment| segment.end.revision < revision);
+            let records = segment::read(self.store, &route.segments[at])?;
+            let Some(record) = records.into_iter().find(|it| it.revision == revision) else {
+                continue;
+            };
+            match &found {
+                None => found = route.until(record.position()).map(|plan| (*route, plan, record)),
+                Some((_, _, first)) if first.entry == record.entry => {}
+                Some((first, ..)) => return Err(ambiguous(point, &[first, route])),
+            }
+        }
+        let at_bases = routes.iter().filter(|route| route.base.position.revision == revision);
+        let at_base = at_bases.clone().next().map(|route| {
+            let (base, end) = (route.base, route.base.position);
+            (*route, Plan { base, segments: Vec::new(), end })
+        });
+        let Some((chosen, plan)) = found.map(|(route, plan, _)| (route, plan)).or(at_base) else {
+            return Ok(None);
+        };
+        for other in at_bases {
+            let (ours, theirs) = (self.run(chosen.base.run), self.run(other.base.run));
+            let is_other_cluster = ours.id.cluster_id != theirs.id.cluster_id;
+            let is_undone = ours.is_undone_by(theirs) || theirs.is_undone_by(ours);
+            if is_other_cluster || (is_undone && !self.is_same(chosen, other)?) {
+                return Err(ambiguous(point, &[chosen, other]));
+            }
+        }
+        Ok(Some(plan))
+    }
+
+    fn plan_time(&self, routes: &[&Route], time: UnixMillis) -> Result<Option<Plan>, Error> {
+        let has_time =
+            |route: &&&Route| (route.base.position.time..=route.end.time).contains(&time);
+        let mut spanning = routes.iter().rev().filter(has_time);
+        let Some(route) = spanning.next() else { return Ok(None) };
+        for other in spanning {
+            if other.last_run() != route.last_run() && self.differ(route, other)? {
+                return Err(ambiguous(Point::Time(time), &[route, other]));
+            }
+        }
+        let own = self.run(route.last_run());
+        let in_log = self.last_point(&route.segments, time)?;
+        let base = route.base.position;
+        let (mut end, mut witness) =
+            (in_log.filter(|it| it.index > base.index).unwrap_or(base), own);
+        // Its member may have been behind at that time, and another one not.
+        for run in self.catalog.runs.iter().filter(|run| run.id.cluster_id == own.id.cluster_id) {
+            let known = match self.last_point(&run.segments, time) {
+                Err(error) if error.bad_object().is_some() => None,
+                known => known?.filter(|known| known.index > end.index),
+            };
+            let Some(known) = known else { continue };
+            let index = known.index.min(own.end().map_or(0, |end| end.index));
+            if run.id == own.id || matches!(self.compare(own, run, index)?, History::Same(_)) {
+                (end, witness) = (known, run);
+            }
+        }
+        let next = |route: &&Route| self.all.iter().find(|it| Some(it.base) == route.next);
+        let of_witness = routes.iter().rev().copied().filter(|it| it.has_run(witness.id));
+        let mut ways = std::iter::successors(Some(*route), next).chain(of_witness);
+        let plan = ways.find_map(|route| route.until(Position { time, ..end }));
+        plan.map(Some).ok_or(Error::Behind { time, nearest: route.end })
+    }
+
+    /// Returns the last point in these segments that is not after a time.
+    fn last_point(&self, log: &[SegmentName], time: UnixMillis) -> Result<Option<Position>, Error> {
+        let at = log.iter().position(|segment| segment.end.time > time).unwrap_or(log.len());
+        let records = log.get(at).map(|name| segment::read(self.store, name)).transpose()?;
+        let within = records.iter().flatten().map(Record::position).filter(|it| it.time <= time);
+        Ok(log[..at].last().map(|it| it.end).into_iter().chain(within).max_by_key(|it| it.index))
+    }
+
+    /// Checks that the manifest of a base can be read, and that all its parts are listed.
+    pub fn check_base(&self, base: &BaseName) -> Result<(), Error> {
+        let listed = self.run(base.run).parts.get(&base.position.index);
+        let mut parts = (0..Manifest::read(self.store, base)?.parts()).map(|it| base.part(it));
+        let missing = parts.find(|part| listed.is_none_or(|listed| !listed.contains(part)));
+        missing.map_or(Ok(()), |part| Err(Error::Missing(part)))
+    }
+
+    fn history(&self, one: &Route, other: &Route) -> Result<History, Error> {
+        let index = one.end.index.min(other.end.index);
+        self.compare(self.run(one.last_run()), self.run(other.last_run()), index)
+    }
+
+    fn is_same(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+        Ok(matches!(self.history(one, other)?, History::Same(_)))
+    }
+
+    fn differ(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+        Ok(self.history(one, other)? == History::Different)
+    }
+}
+
+fn ambiguous(point: Point, routes: &[&Route]) -> Error {
+    let mut ends: Vec<_> = routes.iter().map(|route| (route.last_run(), route.end)).collect();
+    ends.sort_by_key(|(_, end)| Reverse(end.time));
+    let runs = ends.iter().map(|(run, end)| format!("{run}, up to {end}"));
+    Error::Ambiguous { point, runs: runs.collect() }
+}
+
+/// Returns the last restorable point before this one, and the first one after it.
+fn nearest(routes: &[&Route], point: Point) -> Vec<Position> {
+    let offset = |it: &Position| match point {
+        Point::Newest => i128::from(it.time.0) - i128::from(u64::MAX),
+        Point::Revision(revision) => i128::from(it.revision) - i128::from(revision),
+        Point::Time(time) => i128::from(it.time.0) - i128::from(time.0),
+    };
+    let points = || routes.iter().flat_map(|route| [route.base.position, route.end]);
+    let before = points().filter(|it| offset(it) < 0).max_by_key(offset);
+    before.into_iter().chain(points().filter(|it| offset(it) > 0).min_by_key(offset)).collect()
+}

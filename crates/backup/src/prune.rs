@@ -1,0 +1,125 @@
+//! Chooses the objects to delete.
+//!
+//! The guarantee: whichever of them are deleted so far, these can still be restored: each point
+//! within the retention, the newest two bases with their logs, all runs of other clusters, and the
+//! end of each run after which the cluster came back with less data, or that no other one
+//! continues.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::routes::History;
+use crate::{BaseName, Error, Route, Routes, Run, RunId, UnixMillis};
+
+const DAY_MILLIS: u64 = 24 * 3600 * 1000;
+/// The least age at which objects that belong to no base are deleted. Its upload may still go on.
+const UPLOAD_TIME: Duration = Duration::from_millis(DAY_MILLIS);
+
+/// The backups to keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Retention {
+    /// Each point of this time before the newest upload. Zero keeps everything.
+    pub time: Duration,
+    /// The last base of each of this many days on which there is one.
+    pub daily_bases: usize,
+}
+
+/// Returns the names of the objects of a cluster that are no longer needed, in groups. Manifests
+/// come first, so that no base is listed that lacks a part. Fails if a base within the retention is
+/// incomplete, since an older one has to replace it.
+pub fn find_expired(
+    routes: &Routes<'_>,
+    cluster_id: u64,
+    retention: Retention,
+) -> Result<Vec<Vec<String>>, Error> {
+    let catalog = routes.catalog;
+    let own: Vec<_> = routes.all.iter().filter(|it| it.base.run.cluster_id == cluster_id).collect();
+    let mut own: Vec<_> = own.into_iter().map(|route| (end_time(routes, route), route)).collect();
+    own.sort_by_key(|(_, route)| base_time(routes, &route.base));
+    let now = own.iter().map(|(time, _)| *time).max();
+    let Some(now) = now.filter(|_| !retention.time.is_zero()) else { return Ok(Vec::new()) };
+    let (cutoff, upload_cutoff) =
+        (now.minus(retention.time), now.minus(retention.time.max(UPLOAD_TIME)));
+    let runs = || catalog.runs.iter().filter(|run| run.id.cluster_id == cluster_id);
+    let (undone, mut kept) = (catalog.undone_runs(cluster_id), Vec::new());
+    for (at, (time, route)) in own.iter().enumerate() {
+        if *time >= cutoff || at + 2 >= own.len() {
+            routes.check_base(&route.base)?;
+        } else if route.next.is_some() || is_continued(routes, route, &undone)? {
+            continue;
+        }
+        kept.push(*route);
+    }
+    let day = |base| base_time(routes, base).0 / DAY_MILLIS;
+    let daily: BTreeMap<_, _> = own.iter().map(|(_, it)| (day(&it.base), it.base)).collect();
+    let mut bases: Vec<_> = daily.into_values().rev().take(retention.daily_bases).collect();
+    // The base that shows a loss is kept too, or the next prune would not know.
+    bases.extend(kept.iter().map(|route| route.base).chain(undone.iter().map(|(_, base)| *base)));
+    let needed = kept.iter().flat_map(|route| route.segments.iter().chain(&route.evidence));
+    let needed: BTreeSet<_> = needed.map(|segment| (segment.run, segment.sequence)).collect();
+    let (mut manifests, mut rest) = (Vec::new(), Vec::new());
+    for run in runs() {
+        let expired: Vec<_> = run.bases.iter().filter(|base| !bases.contains(base)).collect();
+        manifests.extend(expired.iter().map(ToString::to_string));
+        let last_upload = run.segments.last().map(|it| catalog.upload_time(it, it.end.time));
+        let is_over = last_upload.unwrap_or(run.id.start) < upload_cutoff;
+        for (index, parts) in &run.parts {
+            let has_index = |base: &BaseName| base.position.index == *index;
+            let is_superseded = run.bases.last().is_some_and(|last| last.position.index > *index);
+            let is_left_over = !run.bases.iter().any(has_index) && (is_over || is_superseded);
+            if is_left_over || expired.iter().copied().any(has_index) {
+                rest.extend_from_slice(parts);
+            }
+        }
+        rest.extend(run.temporary.iter().filter(|_| is_over).cloned());
+        // Without a base, the run may still get one. Its log stays free of holes.
+        let cutoff =
+            if run.bases.is_empty() && !run.parts.is_empty() { upload_cutoff } else { cutoff };
+        let segments = run.segments.iter().take_while(|it| {
+            !needed.contains(&(it.run, it.sequence))
+                && catalog.upload_time(it, it.end.time) < cutoff
+        });
+        rest.extend(segments.map(ToString::to_string));
+    }
+    Ok(vec![manifests, rest])
+}
+
+/// Returns the names of all objects of a run, in groups as [`find_expired`] does.
+pub fn find_objects_of_run(run: &Run) -> Vec<Vec<String>> {
+    let segments = run.segments.iter().map(ToString::to_string);
+    let others = run.parts.values().flatten().chain(&run.temporary).cloned();
+    vec![run.bases.iter().map(ToString::to_string).collect(), others.chain(segments).collect()]
+}
+
+/// Returns whether the data at the end of a route lives on in another run. One that ran at the same
+/// time may be of another cluster with the same id.
+fn is_continued(
+    routes: &Routes<'_>,
+    route: &Route,
+    undone: &[(RunId, BaseName)],
+) -> Result<bool, Error> {
+    let run = routes.run(route.last_run());
+    if undone.iter().any(|(id, _)| *id == run.id) {
+        return Ok(false);
+    }
+    let has_later_base = run.bases.last().is_some_and(|it| it.position.index > route.end.index);
+    if has_later_base || routes.catalog.successor(run).is_some() {
+        return Ok(true);
+    }
+    for other in routes.catalog.runs.iter().filter(|other| other.id != run.id) {
+        if matches!(routes.compare(run, other, route.end.index)?, History::Same(_)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn base_time(routes: &Routes<'_>, base: &BaseName) -> UnixMillis {
+    routes.catalog.upload_time(base, base.position.time)
+}
+
+/// Returns the time of the last upload of a route.
+fn end_time(routes: &Routes<'_>, route: &Route) -> UnixMillis {
+    let log = route.segments.last().map(|it| routes.catalog.upload_time(it, it.end.time));
+    base_time(routes, &route.base).max(log.unwrap_or_default())
+}

@@ -1,0 +1,140 @@
+//! Makes a state from a base and entries, with the code by which a member applies them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use env::{Access, BulkWriter, Disk};
+use mvcc::Backend;
+use proto::Message as _;
+use proto::raftpb::Snapshot;
+use state::{ReplayedState, State};
+
+use crate::manifest::Manifest;
+use crate::{BaseName, Error, Plan, Position, Store, segment};
+
+/// The size of the changes after which they are committed, which limits the memory.
+const COMMIT_BYTES: usize = 32 << 20;
+
+/// Is called for each object that has been read, with the number of those so far and of all.
+pub type Progress<'a> = &'a dyn Fn(u64, u64);
+
+/// The place of the db file of a replay. A file that is there is overwritten.
+#[derive(Debug, Clone, Copy)]
+pub struct DbFile<'a> {
+    pub disk: &'a Arc<dyn Disk>,
+    pub path: &'a Path,
+    /// Whether it is deleted afterwards, so that it needs no syncs.
+    pub is_scratch: bool,
+}
+
+/// A state that is being restored.
+pub struct Replay<'a> {
+    store: &'a Store,
+    plan: &'a Plan,
+    manifest: Manifest,
+    state: State,
+    progress: Progress<'a>,
+}
+
+impl<'a> Replay<'a> {
+    /// Downloads and loads the base of a plan.
+    pub fn begin(
+        store: &'a Store,
+        plan: &'a Plan,
+        db: DbFile<'_>,
+        progress: Progress<'a>,
+    ) -> Result<Self, Error> {
+        let manifest = Manifest::read(store, &plan.base)?;
+        let total = manifest.parts() + plan.segments.len() as u64;
+        let snapshot = download(store, &plan.base, &manifest, db, &|done| progress(done, total))?;
+        let options = bolt::Options {
+            grow_bytes: 0,
+            no_sync: db.is_scratch,
+            free_pages: bolt::FreePageSearch::Branches,
+            ..bolt::Options::default()
+        };
+        let backend = Backend::open(Arc::clone(db.disk), db.path, options)?;
+        let mut state = State::open(backend, manifest.state_options())?;
+        let damaged = |problem| Error::damaged(&plan.base, problem);
+        let (cluster_id, history_len) = (plan.base.run.cluster_id, manifest.v2_history_len);
+        let tree = Snapshot::decode(&snapshot[..]).ok();
+        let tree =
+            tree.and_then(|it| ReplayedState::at_snapshot(&it, cluster_id, history_len).ok());
+        state.complete(tree.ok_or_else(|| damaged("its keys of the v2 API cannot be read"))?);
+        let Position { index, revision, .. } = plan.base.position;
+        if (state.applied().index, state.views().reader.current_revision()) != (index, revision) {
+            return Err(damaged("its db file does not have the index and revision in its name"));
+        }
+        Ok(Self { store, plan, manifest, state, progress })
+    }
+
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Applies the entries up to the end of the plan, and calls `after_entry` after each. Returns
+    /// the state, which is committed to the db file.
+    pub fn finish(
+        mut self,
+        mut after_entry: impl FnMut(&State, Position) -> Result<(), Error>,
+    ) -> Result<State, Error> {
+        let (Plan { segments, end, .. }, store) = (self.plan, self.store);
+        let names: Vec<_> = segments.iter().map(ToString::to_string).collect();
+        let (parts, total) = (self.manifest.parts(), self.manifest.parts() + names.len() as u64);
+        for ((name, content), done) in segments.iter().zip(store.read_all(&names)).zip(parts + 1..)
+        {
+            let wanted = self.state.applied().index + 1..=end.index;
+            for record in segment::decode(name, content?)? {
+                if wanted.contains(&record.entry.index()) {
+                    self.apply(&record)?;
+                    after_entry(&self.state, record.position())?;
+                }
+            }
+            (self.progress)(done, total);
+        }
+        self.commit()?;
+        Ok(self.state)
+    }
+
+    fn apply(&mut self, record: &segment::Record) -> Result<(), Error> {
+        self.state.apply_stored(&record.entry)?;
+        let (expected, found) = (record.revision, self.state.views().reader.current_revision());
+        if found != expected {
+            let (index, version) = (record.entry.index(), self.manifest.version.clone());
+            return Err(Error::OtherRevision { index, expected, found, version });
+        }
+        if self.state.views().backend.pending().bytes >= COMMIT_BYTES {
+            self.commit()?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self) -> Result<(), Error> {
+        self.state.seal();
+        Ok(self.state.views().backend.commit_sealed().map(drop)?)
+    }
+}
+
+/// Writes the db file of a base, and returns its encoded snapshot.
+fn download(
+    store: &Store,
+    base: &BaseName,
+    manifest: &Manifest,
+    DbFile { disk, path, .. }: DbFile<'_>,
+    progress: &dyn Fn(u64),
+) -> Result<Vec<u8>, Error> {
+    let file = disk.open(path, Access::Create).map_err(Error::file(path))?;
+    // A full disk is noticed here and not after minutes.
+    file.set_len(0).and_then(|()| file.allocate(manifest.db_bytes)).map_err(Error::file(path))?;
+    let (mut db, mut snapshot) = (BulkWriter::new(file), Vec::new());
+    let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
+    for (number, part) in (0..).zip(store.read_all(&names)) {
+        match number < manifest.db_parts() {
+            true => db.write_all(&part?).map_err(Error::file(path))?,
+            false => snapshot.extend_from_slice(&part?),
+        }
+        progress(number + 1);
+    }
+    db.finish().map_err(Error::file(path))?;
+    Ok(snapshot)
+}

@@ -1,0 +1,185 @@
+//! The ways from each base through the log.
+
+use crate::segment::{self, Record};
+use crate::{BaseName, Catalog, Error, Position, Run, RunId, SegmentName, Store};
+
+/// A base with the consecutive segments after it, up to the next base.
+#[derive(Debug, Clone)]
+pub struct Route {
+    pub base: BaseName,
+    /// They may overlap, and belong to runs that continue that of the base.
+    pub segments: Vec<SegmentName>,
+    /// The last point that can be restored by it.
+    pub end: Position,
+    /// The base whose index it reaches.
+    pub next: Option<BaseName>,
+    /// The segments which show that another run continues it.
+    pub(crate) evidence: Vec<SegmentName>,
+}
+
+/// Points that can all be restored: those of routes that each reach the next one.
+#[derive(Debug, Clone)]
+pub struct Range {
+    /// The run of the first base, and those that continue it.
+    pub runs: Vec<RunId>,
+    pub start: Position,
+    pub end: Position,
+    pub bases: usize,
+}
+
+/// The routes of a target.
+#[derive(Debug)]
+pub struct Routes<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) catalog: &'a Catalog,
+    /// One for each complete base, the oldest first.
+    pub all: Vec<Route>,
+}
+
+/// The result of comparing the logs of two runs.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum History {
+    /// They have the same request, and the same entries after it, in these segments.
+    Same(Vec<SegmentName>),
+    Different,
+    Unknown,
+}
+
+impl<'a> Routes<'a> {
+    /// Finds the routes. It reads only the segments in which one run may continue another.
+    pub fn find(store: &'a Store, catalog: &'a Catalog) -> Result<Self, Error> {
+        let mut routes = Self { store, catalog, all: Vec::new() };
+        for run in &catalog.runs {
+            for base in &run.bases {
+                let route = routes.route_from(run, *base)?;
+                routes.all.push(route);
+            }
+        }
+        routes.all.sort_by_key(|route| (route.base.position.time, route.base.position.index));
+        Ok(routes)
+    }
+
+    /// Returns the restorable ranges, the oldest first.
+    pub fn ranges(&self) -> Vec<Range> {
+        let mut ranges: Vec<(Range, Option<BaseName>)> = Vec::new();
+        for Route { base, segments, end, next, .. } in &self.all {
+            let at =
+                ranges.iter().position(|(_, next)| *next == Some(*base)).unwrap_or_else(|| {
+                    let start = base.position;
+                    ranges.push((Range { runs: Vec::new(), start, end: *end, bases: 0 }, None));
+                    ranges.len() - 1
+                });
+            let (range, awaited) = &mut ranges[at];
+            range.runs.extend([base.run].into_iter().chain(segments.iter().map(|it| it.run)));
+            range.runs.sort();
+            range.runs.dedup();
+            // The log may end between its last entry before a base and the time of that base.
+            *awaited = next.filter(|next| next.position.time <= end.time);
+            (range.end, range.bases) = (*end, range.bases + 1);
+        }
+        ranges.into_iter().map(|(range, _)| range).collect()
+    }
+
+    pub(crate) fn run(&self, id: RunId) -> &'a Run {
+        let at = self.catalog.runs.binary_search_by_key(&id, |run| run.id);
+        &self.catalog.runs[at.expect("routes have only runs of their catalog")]
+    }
+
+    fn route_from(&self, mut run: &'a Run, base: BaseName) -> Result<Route, Error> {
+        let (segments, evidence) = (Vec::new(), Vec::new());
+        let mut route = Route { base, segments, end: base.position, next: None, evidence };
+        let mut next = run.bases.iter().find(|it| it.position.index > base.position.index);
+        loop {
+            route.follow(run, next);
+            route.next = next.filter(|next| next.position.index <= route.end.index).copied();
+            if route.next.is_some() {
+                return Ok(route);
+            }
+            let Some((other, evidence)) = self.find_continuation(run, route.end)? else {
+                return Ok(route);
+            };
+            route.evidence.extend(evidence);
+            (run, next) = (other, other.bases.first());
+        }
+    }
+
+    /// Returns a run that has the entries after `end`, unless it has a base for them itself.
+    fn find_continuation(
+        &self,
+        run: &Run,
+        end: Position,
+    ) -> Result<Option<(&'a Run, Vec<SegmentName>)>, Error> {
+        let is_useful = |other: &&Run| match other.bases.first() {
+            Some(base) if base.position.index <= end.index => {
+                base.position.index == end.index && base.position.time > end.time
+            }
+            _ => other.segment_with(end.index + 1).is_some(),
+        };
+        let others = self.catalog.runs.iter().filter(|other| other.id != run.id);
+        for other in others.filter(is_useful) {
+            if let History::Same(evidence) = self.compare(run, other, end.index)? {
+                return Ok(Some((other, evidence)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Compares two runs from the entry at `index` back to the last request.
+    pub(crate) fn compare(&self, one: &Run, other: &Run, mut index: u64) -> Result<History, Error> {
+        if one.id.cluster_id != other.id.cluster_id {
+            return Ok(History::Different);
+        }
+        let mut evidence = Vec::new();
+        while let (Some(ours), Some(theirs)) = (one.segment_with(index), other.segment_with(index))
+        {
+            let (Some(our_log), Some(their_log)) = (self.read(ours)?, self.read(theirs)?) else {
+                break;
+            };
+            evidence.extend([*ours, *theirs]);
+            let until =
+                |log: Vec<Record>| log.into_iter().filter(move |it| it.entry.index() <= index);
+            for (our, their) in until(our_log).rev().zip(until(their_log).rev()) {
+                if (&our.entry, our.revision) != (&their.entry, their.revision) {
+                    return Ok(History::Different);
+                }
+                if our.is_request() {
+                    return Ok(History::Same(evidence));
+                }
+            }
+            index = ours.first_index.max(theirs.first_index) - 1;
+        }
+        Ok(History::Unknown)
+    }
+
+    /// Returns the entries of a segment; `None` if it is damaged, which must not hide other routes.
+    fn read(&self, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
+        match segment::read(self.store, name) {
+            Err(error) if error.bad_object().is_some() => Ok(None),
+            read => read.map(Some),
+        }
+    }
+}
+
+impl Route {
+    /// Adds the segments of a run, until one is missing or both index and time of `next` are
+    /// reached.
+    fn follow(&mut self, run: &Run, next: Option<&BaseName>) {
+        let order = |point: Position| (point.index, point.time);
+        let first = run.segments.partition_point(|it| order(it.end) <= order(self.end));
+        for segment in &run.segments[first..] {
+            let is_reached = |next: &BaseName| {
+                self.end.index >= next.position.index && self.end.time >= next.position.time
+            };
+            if segment.first_index > self.end.index + 1 || next.is_some_and(is_reached) {
+                break;
+            }
+            self.segments.push(*segment);
+            self.end = Position { time: self.end.time.max(segment.end.time), ..segment.end };
+        }
+    }
+
+    /// Returns the run in which it ends.
+    pub fn last_run(&self) -> RunId {
+        self.segments.last().map_or(self.base.run, |segment| segment.run)
+    }
+}

@@ -1,0 +1,47 @@
+//! Keeps tokens and plain passwords, which the log of a member has, out of backups.
+
+use bytes::Bytes;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use proto::Message as _;
+use proto::etcdserverpb::InternalRaftRequest;
+use state::Auth;
+
+/// The fields of `InternalRaftRequest` that log in, add a user, and change a password.
+const SECRET_FIELDS: [u32; 3] = [1012, 1100, 1103];
+
+/// Returns the data of an entry with the same effect as this one, if this one has a secret. `auth`
+/// has the users after the entry, and `has_changed` is whether the entry has changed them.
+pub(crate) fn without_secrets(data: &Bytes, auth: &Auth, has_changed: bool) -> Option<Bytes> {
+    if !has_secret_field(data) {
+        return None;
+    }
+    let mut request = InternalRaftRequest::decode(data.clone()).ok()?;
+    let (name, password, hash) =
+        match (&mut request.auth_user_add, &mut request.auth_user_change_password) {
+            (Some(add), _) if has_changed => {
+                (&add.name, &mut add.password, &mut add.hashed_password)
+            }
+            (_, Some(new)) if has_changed => {
+                (&new.name, &mut new.password, &mut new.hashed_password)
+            }
+            _ => return Some(Bytes::new()),
+        };
+    let mut stored = Vec::new();
+    proto::json::encode_base64(&auth.stored_password(name), &mut stored);
+    (*password, *hash) = (String::new(), String::from_utf8_lossy(&stored).into_owned());
+    Some(request.encode_to_vec().into())
+}
+
+/// Looks at the field numbers only, which is much faster than decoding each request.
+fn has_secret_field(mut data: &[u8]) -> bool {
+    while let Ok((field, kind)) = decode_key(&mut data) {
+        if SECRET_FIELDS.contains(&field) {
+            return true;
+        }
+        if skip_field(kind, field, &mut data, DecodeContext::default()).is_err() || data.is_empty()
+        {
+            break;
+        }
+    }
+    false
+}

@@ -1,0 +1,263 @@
+//! Uploads the runs of one member to one target, in steps.
+//!
+//! The guarantee: a run has only entries that the member has applied, without a hole, and claims no
+//! time at which the member was not known to be up to date or to apply an entry.
+
+mod base_upload;
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use env::Random;
+use state::Image;
+
+use crate::store::Sealed;
+use crate::{BaseName, Buffer, Error, Position, RunId, SegmentName, Store, UnixMillis, segment};
+use base_upload::BaseUpload;
+pub use base_upload::Spool;
+
+/// The interval in which an idle run records that nothing has changed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval in which a run checks that the target still has its newest base.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The longest pause between two steps.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The member whose state is shipped.
+pub trait Member {
+    /// Returns the index of the last applied entry.
+    fn applied(&self) -> u64;
+    /// Returns whether the member has applied all that was acknowledged before this call.
+    fn is_up_to_date(&mut self) -> bool;
+    /// Returns the state at some moment since the first call after the previous image; `None` while
+    /// there is none yet, or it must not be used.
+    fn poll_image(&mut self) -> Option<Image>;
+}
+
+/// The intervals and sizes of uploads.
+#[derive(Debug, Clone)]
+pub struct ShipperOptions {
+    pub cluster_id: u64,
+    /// The interval in which new entries are uploaded.
+    pub log_interval: Duration,
+    /// The interval of bases.
+    pub full_interval: Duration,
+    /// A base comes earlier once the log since the last one exceeds both this and the db file.
+    pub max_log_bytes: u64,
+    /// The size of parts, and about the largest one of segments.
+    pub object_bytes: NonZeroU64,
+    pub spool: Option<Spool>,
+}
+
+/// The progress of a shipper.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ShipperStatus {
+    /// The current run.
+    pub run: Option<RunId>,
+    /// The newest point that its uploads allow to restore.
+    pub shipped: Option<Position>,
+    /// The size of the entries that are not uploaded yet.
+    pub pending_bytes: usize,
+    /// The number of runs that have ended because they missed an entry, or lost their base.
+    pub gaps: u64,
+    /// The number of complete bases.
+    pub bases: u64,
+    /// The size of the db file in the newest of them.
+    pub db_bytes: u64,
+}
+
+/// The uploads of a member. They end when this is dropped, and the buffer goes on as a standby's.
+#[derive(Debug)]
+pub struct Shipper {
+    store: Store,
+    buffer: Buffer,
+    options: ShipperOptions,
+    random: Random,
+    status: ShipperStatus,
+    /// Whether the member was up to date since the last run.
+    is_confirmed: bool,
+    run: Option<Run>,
+}
+
+#[derive(Debug)]
+struct Run {
+    id: RunId,
+    next_sequence: u64,
+    next_index: u64,
+    /// The end of the uploaded log.
+    log_end: Option<Position>,
+    /// The times at which the log is next looked at, and next gets an empty segment.
+    log_due: Duration,
+    idle_due: Duration,
+    unsent: Option<(SegmentName, Sealed)>,
+    has_ended: bool,
+    base: Option<BaseUpload>,
+    /// The newest base that was begun, and the first and the newest complete one.
+    begun: Position,
+    complete: Option<(Position, Position)>,
+    base_due: Duration,
+    check_due: Duration,
+    log_bytes_since_base: u64,
+}
+
+impl Shipper {
+    pub fn new(store: Store, buffer: Buffer, options: ShipperOptions, random: Random) -> Self {
+        let status = ShipperStatus::default();
+        Self { store, buffer, options, random, status, is_confirmed: false, run: None }
+    }
+
+    pub fn status(&self) -> ShipperStatus {
+        let unsent = self.run.as_ref().and_then(|run| run.unsent.as_ref());
+        let pending_bytes = self.buffer.bytes() + unsent.map_or(0, |(_, it)| it.bytes.len());
+        ShipperStatus { run: self.run.as_ref().map(|run| run.id), pending_bytes, ..self.status }
+    }
+
+    /// Uploads at most one segment and one part of a base. Returns the time until the next step.
+    /// After an error, the next step repeats the upload.
+    pub fn step(&mut self, member: &mut dyn Member) -> Result<Duration, Error> {
+        let Some(mut run) = self.run.take().or_else(|| self.begin_run(member)) else {
+            return Ok(POLL_INTERVAL);
+        };
+        let stepped = self.step_run(&mut run, member);
+        self.status.shipped = run.newest_point().or(self.status.shipped);
+        if run.has_ended && run.unsent.is_none() && run.base.is_none() {
+            self.status.gaps += 1;
+            self.buffer.end_run();
+            return stepped.map(|_| Duration::ZERO);
+        }
+        self.run = Some(run);
+        stepped
+    }
+
+    /// Like [`Shipper::step`] before a stop, without intervals. Returns whether all is uploaded.
+    pub fn flush(&mut self, member: &mut dyn Member) -> Result<bool, Error> {
+        let Some(run) = &mut self.run else { return Ok(true) };
+        (run.log_due, run.idle_due, run.base_due) = (Duration::ZERO, Duration::MAX, Duration::MAX);
+        run.log_bytes_since_base = 0;
+        self.step(member)?;
+        Ok(self.run.as_ref().is_none_or(|run| {
+            run.next_index > member.applied() && (run.base.is_none() || run.complete.is_some())
+        }))
+    }
+
+    fn begin_run(&mut self, member: &mut dyn Member) -> Option<Run> {
+        self.is_confirmed = self.is_confirmed || member.is_up_to_date();
+        let image = self.is_confirmed.then(|| member.poll_image())??;
+        self.is_confirmed = false;
+        let next_index = self.buffer.begin_run(image.applied().index);
+        let (start, now) = (self.buffer.stamp(), self.buffer.now());
+        let (cluster_id, random) = (self.options.cluster_id, self.random.next_u64());
+        let mut run = Run {
+            id: RunId { start, cluster_id, random },
+            next_sequence: 0,
+            next_index,
+            log_end: None,
+            log_due: now,
+            idle_due: now + IDLE_INTERVAL,
+            unsent: None,
+            has_ended: false,
+            base: None,
+            begun: Position::default(),
+            complete: None,
+            base_due: now,
+            check_due: now + CHECK_INTERVAL,
+            log_bytes_since_base: 0,
+        };
+        self.begin_base(&mut run, image, start);
+        Some(run)
+    }
+
+    fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
+        run.begun = Position { index: image.applied().index, revision: image.revision(), time };
+        let (name, now) = (BaseName { run: run.id, position: run.begun }, self.buffer.now());
+        run.base = Some(BaseUpload::new(name, image, &self.options, now));
+        run.base_due = now.saturating_add(self.options.full_interval);
+        run.log_bytes_since_base = 0;
+    }
+
+    fn step_run(&mut self, run: &mut Run, member: &mut dyn Member) -> Result<Duration, Error> {
+        let now = self.buffer.now();
+        let is_log_due = now >= run.log_due || self.buffer.is_half_full();
+        if is_log_due && run.unsent.is_none() && !run.has_ended {
+            self.cut_segment(run, member);
+        }
+        run.base.iter_mut().for_each(|base| base.spool_if_slow(&self.store, now));
+        if let Some((name, sealed)) = &run.unsent {
+            self.store.put(sealed)?;
+            (run.log_end, run.unsent) = (Some(name.end), None);
+            self.check_base(run, now);
+        }
+        if let Some(base) = &mut run.base {
+            if base.upload_next(&self.store)? {
+                (self.status.bases, self.status.db_bytes) =
+                    (self.status.bases + 1, base.db_bytes());
+                let first = run.complete.map_or(run.begun, |(first, _)| first);
+                (run.complete, run.base) = (Some((first, run.begun)), None);
+            }
+            return Ok(Duration::ZERO);
+        }
+        let max_log_bytes = self.options.max_log_bytes.max(self.status.db_bytes);
+        if (now >= run.base_due || run.log_bytes_since_base > max_log_bytes)
+            && !run.has_ended
+            && run.next_index > run.begun.index + 1
+            && let Some(image) = member.poll_image()
+        {
+            self.begin_base(run, image, self.buffer.stamp());
+            return Ok(Duration::ZERO);
+        }
+        Ok(run.log_due.saturating_sub(self.buffer.now()).min(POLL_INTERVAL))
+    }
+
+    /// Ends a run whose log is useless, because the target was emptied or unmounted.
+    fn check_base(&self, run: &mut Run, now: Duration) {
+        if let Some((_, position)) = run.complete.filter(|_| now >= run.check_due) {
+            let read = self.store.read(&BaseName { run: run.id, position }.to_string());
+            run.has_ended |= read.is_err_and(|error| error.bad_object().is_some());
+            run.check_due = now + CHECK_INTERVAL;
+        }
+    }
+
+    /// Makes a segment of the waiting entries, or an empty one if that is due.
+    fn cut_segment(&self, run: &mut Run, member: &mut dyn Member) {
+        // An entry is in the buffer before it counts as applied.
+        let (now, applied) = (self.buffer.now(), member.applied());
+        let max_bytes = self.options.object_bytes.get() as usize;
+        let records = self.buffer.take(run.next_index, max_bytes);
+        let content = segment::encode(&records);
+        let has_more = content.len() >= max_bytes;
+        run.log_due = if has_more { now } else { now.saturating_add(self.options.log_interval) };
+        run.has_ended = self.buffer.is_clock_set_back();
+        let end = match records.last() {
+            Some(last) => last.position(),
+            None if applied >= run.next_index => return run.has_ended = true,
+            None if now < run.idle_due => return,
+            None => {
+                let time = self.buffer.stamp();
+                if !member.is_up_to_date() || member.applied() >= run.next_index {
+                    return;
+                }
+                Position { time, ..run.log_end.unwrap_or(run.begun) }
+            }
+        };
+        let (sequence, first_index) = (run.next_sequence, run.next_index);
+        let name = SegmentName { run: run.id, sequence, first_index, end };
+        run.unsent = Some((name, self.store.seal(name.to_string(), &content)));
+        (run.next_sequence, run.next_index) = (sequence + 1, end.index + 1);
+        run.idle_due = now + IDLE_INTERVAL;
+        run.log_bytes_since_base += content.len() as u64;
+    }
+}
+
+impl Drop for Shipper {
+    fn drop(&mut self) {
+        self.buffer.end_run();
+    }
+}
+
+impl Run {
+    fn newest_point(&self) -> Option<Position> {
+        let (first, newest) = self.complete?;
+        let in_log = self.log_end.filter(|end| end.index >= first.index);
+        in_log.into_iter().chain([newest]).max_by_key(|point| (point.index, point.time))
+    }
+}

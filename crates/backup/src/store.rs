@@ -1,0 +1,87 @@
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::names::ROOT;
+use crate::{Error, Keys, ListedObject, Target, object};
+
+/// The number of objects that are downloaded at the same time. Most are small, so the time of a
+/// restore is that of their round trips.
+const PARALLEL_READS: usize = 8;
+/// The number of objects in one request to delete.
+const DELETE_BATCH: usize = 250;
+
+/// A target with the keys of its objects.
+#[derive(Debug, Clone)]
+pub struct Store {
+    target: Arc<dyn Target>,
+    keys: Keys,
+}
+
+/// An object that is ready for its upload. A retry sends the same bytes.
+#[derive(Debug)]
+pub(crate) struct Sealed {
+    pub(crate) name: String,
+    pub(crate) bytes: Bytes,
+}
+
+impl Store {
+    pub fn new(target: Arc<dyn Target>, keys: Keys) -> Self {
+        Self { target, keys }
+    }
+
+    /// Ends the calls of all threads, as far as the target can.
+    pub fn cancel(&self) {
+        self.target.cancel();
+    }
+
+    pub(crate) fn seal(&self, name: String, content: &[u8]) -> Sealed {
+        Sealed { bytes: object::seal(&self.keys, &name, content), name }
+    }
+
+    pub(crate) fn put(&self, Sealed { name, bytes }: &Sealed) -> Result<(), Error> {
+        self.target.put(name, bytes.clone()).map_err(failure("upload", name))
+    }
+
+    /// Returns the verified content of an object.
+    pub(crate) fn read(&self, name: &str) -> Result<Bytes, Error> {
+        match self.target.get(name) {
+            Ok(bytes) => object::open(&self.keys, name, &bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Missing(name.into())),
+            Err(error) => Err(failure("download", name)(error)),
+        }
+    }
+
+    /// Returns the contents of objects in their order, and reads a few of them at a time.
+    pub(crate) fn read_all<'a>(
+        &'a self,
+        names: &'a [String],
+    ) -> impl Iterator<Item = Result<Bytes, Error>> + 'a {
+        names.chunks(PARALLEL_READS).flat_map(|names| {
+            std::thread::scope(|scope| {
+                let reads = names.iter().map(|name| scope.spawn(|| self.read(name)));
+                let reads: Vec<_> = reads.collect();
+                let results = reads.into_iter().map(|read| read.join().expect("no read panics"));
+                results.collect::<Vec<_>>()
+            })
+        })
+    }
+
+    pub(crate) fn list(&self) -> Result<Vec<ListedObject>, Error> {
+        self.target.list(ROOT).map_err(failure("list", ROOT))
+    }
+
+    /// Deletes groups of objects, each only after the one before it.
+    pub fn delete(&self, groups: &[Vec<String>], on_deleted: &dyn Fn(u64)) -> Result<(), Error> {
+        for names in groups.iter().flat_map(|group| group.chunks(DELETE_BATCH)) {
+            self.target.delete(names).map_err(failure("delete", &names[0]))?;
+            on_deleted(names.len() as u64);
+        }
+        Ok(())
+    }
+}
+
+fn failure(action: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
+    move |source| Error::Target { action, name: name.to_owned(), source }
+}

@@ -1,0 +1,28 @@
+use std::io;
+
+use bytes::Bytes;
+
+use crate::UnixMillis;
+
+/// A place for objects, such as a directory or a bucket. Names are relative to it, with slashes.
+/// All calls block.
+pub trait Target: Send + Sync + std::fmt::Debug {
+    /// Stores an object durably. After an error it is whole or missing.
+    fn put(&self, name: &str, bytes: Bytes) -> io::Result<()>;
+    /// Returns an object. Fails with `NotFound` if there is none of this name.
+    fn get(&self, name: &str) -> io::Result<Bytes>;
+    /// Returns all objects below a directory, in any order.
+    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>>;
+    /// Deletes objects, about in their order. Missing ones are no error.
+    fn delete(&self, names: &[String]) -> io::Result<()>;
+    /// Makes the calls of all threads fail soon, now and from now on, if the target can.
+    fn cancel(&self) {}
+}
+
+/// An object in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedObject {
+    pub name: String,
+    /// The time of its upload, if the target has a clock of its own.
+    pub time: Option<UnixMillis>,
+}

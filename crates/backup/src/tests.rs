@@ -1,0 +1,406 @@
+//! A state machine that ships to a simulated disk, with the traps that `sim` does not have.
+
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use env::{Clock, Disk, ManualClock, Random, SimDisk};
+use mvcc::Backend;
+use proto::Message as _;
+use proto::etcdserverpb::{
+    AuthUserAddRequest, AuthUserChangePasswordRequest, InternalAuthenticateRequest,
+    InternalRaftRequest, PutRequest, RequestHeader,
+};
+use proto::raftpb::{ConfState, Entry};
+use state::{Image, SnapshotInfo, State};
+
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+type Tap = Box<dyn FnMut(Entry, &State)>;
+
+/// A clock whose wall-clock time can be set ahead.
+#[derive(Debug, Default)]
+struct TestClock {
+    monotonic: ManualClock,
+    hours_ahead: AtomicU64,
+}
+
+impl Clock for TestClock {
+    fn now(&self) -> Duration {
+        self.monotonic.now()
+    }
+
+    fn unix(&self) -> Duration {
+        self.now() + HOUR * self.hours_ahead.load(Ordering::Relaxed) as u32
+    }
+}
+
+/// A target, and the clock of its members.
+struct Place {
+    disk: SimDisk,
+    store: Store,
+    clock: Arc<TestClock>,
+    random: Random,
+}
+
+struct Cluster {
+    state: State,
+    /// The value of its puts, and the start of its request ids.
+    name: u64,
+    clock: Arc<TestClock>,
+    tap: Tap,
+    shipper: Option<Shipper>,
+}
+
+impl Place {
+    fn new() -> Self {
+        let disk = SimDisk::new(1);
+        let target = Directory::new(Arc::new(disk.clone()), "/backup".into());
+        let store = Store::new(Arc::new(target), Keys::default());
+        Self { disk, store, clock: Arc::default(), random: Random::new(1) }
+    }
+
+    /// Starts an empty cluster, and its backups.
+    fn start(&mut self, cluster_id: u64, name: u64) -> Cluster {
+        let backend =
+            Backend::open(Arc::new(SimDisk::new(1)), Path::new("/db"), Default::default());
+        let mut state = State::open(backend.unwrap(), state::Options::default()).unwrap();
+        state.set_conf_state(ConfState::default());
+        let (clock, tap) = (Arc::clone(&self.clock), Box::new(|_, _: &State| {}));
+        let mut cluster = Cluster { state, name, clock, tap, shipper: None };
+        cluster.put(1);
+        self.restart(&mut cluster, cluster_id);
+        cluster
+    }
+
+    fn restart(&mut self, cluster: &mut Cluster, cluster_id: u64) {
+        let buffer = Buffer::new(Arc::clone(&self.clock) as _, 4000);
+        cluster.tap = Box::new(tap(vec![buffer.clone()], cluster.state.views()));
+        let options = ShipperOptions {
+            cluster_id,
+            log_interval: Duration::from_secs(1),
+            full_interval: 6 * HOUR,
+            max_log_bytes: u64::MAX,
+            object_bytes: NonZeroU64::new(16 << 10).unwrap(),
+            spool: Some(Spool { disk: Arc::new(SimDisk::new(2)), path: "/spool".into() }),
+        };
+        cluster.shipper =
+            Some(Shipper::new(self.store.clone(), buffer, options, self.random.split()));
+        cluster.ship(Duration::from_secs(1));
+    }
+
+    fn catalog(&self) -> Catalog {
+        Catalog::read(&self.store).unwrap()
+    }
+
+    fn restore(&self, point: Point, run: Option<usize>) -> Result<State, Error> {
+        let (catalog, disk) = (self.catalog(), Arc::new(SimDisk::new(0)) as Arc<dyn Disk>);
+        let run = run.map(|at| catalog.runs[at].id);
+        let plan = Routes::find(&self.store, &catalog)?.plan(point, run)?;
+        let db = DbFile { disk: &disk, path: Path::new("/db"), is_scratch: true };
+        Replay::begin(&self.store, &plan, db, &|_, _| {})?.finish(|_, _| Ok(()))
+    }
+
+    /// Returns the revision of a point with the name of its cluster, or the text of the error.
+    fn find(&self, point: Point, run: Option<usize>) -> Result<(i64, u64), String> {
+        let state = self.restore(point, run).map_err(|error| error.to_string())?;
+        let reader = &state.views().reader;
+        let kv = reader.kv_at(b"key", reader.current_revision()).unwrap().unwrap();
+        Ok((reader.current_revision(), mvcc::KvFields::parse(&kv).unwrap().value[0].into()))
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let (catalog, disk) = (self.catalog(), Arc::new(SimDisk::new(0)) as Arc<dyn Disk>);
+        let db = DbFile { disk: &disk, path: Path::new("/db"), is_scratch: true };
+        let routes = Routes::find(&self.store, &catalog).unwrap();
+        let problems = verify(&routes, usize::MAX, db, &|_, _| {}).unwrap().problems;
+        problems.iter().map(Error::to_string).collect()
+    }
+
+    fn prune(&self, cluster_id: u64, hours: u32, daily_bases: usize) {
+        let (catalog, retention) = (self.catalog(), Retention { time: hours * HOUR, daily_bases });
+        let groups =
+            find_expired(&Routes::find(&self.store, &catalog).unwrap(), cluster_id, retention);
+        self.store.delete(&groups.unwrap(), &|_| {}).unwrap();
+        assert_eq!(self.problems(), [""; 0]);
+    }
+}
+
+impl Cluster {
+    fn apply(&mut self, request: InternalRaftRequest) {
+        let index = self.state.applied().index + 1;
+        let header =
+            Some(RequestHeader { id: self.name << 32 | index, ..RequestHeader::default() });
+        let data = Some(InternalRaftRequest { header, ..request }.encode_to_vec().into());
+        let entry = Entry { index: Some(index), term: Some(1), r#type: Some(0), data };
+        self.state.apply_stored(&entry).unwrap();
+        (self.tap)(entry, &self.state);
+    }
+
+    fn put(&mut self, count: usize) {
+        let put = PutRequest {
+            key: "key".into(),
+            value: vec![self.name as u8].into(),
+            ..Default::default()
+        };
+        for _ in 0..count {
+            self.apply(InternalRaftRequest { put: Some(put.clone()), ..Default::default() });
+        }
+    }
+
+    /// Lets time pass, and runs the shipper until it pauses or fails.
+    fn ship(&mut self, time: Duration) {
+        self.clock.monotonic.advance(time);
+        let shipper = self.shipper.as_mut().unwrap();
+        while shipper.step(&mut self.state).is_ok_and(|pause| pause.is_zero()) {}
+    }
+
+    /// Makes one put in each of these hours.
+    fn work(&mut self, hours: usize) {
+        for _ in 0..hours {
+            self.put(1);
+            self.ship(HOUR);
+        }
+    }
+}
+
+impl Member for State {
+    fn applied(&self) -> u64 {
+        State::applied(self).index
+    }
+
+    fn is_up_to_date(&mut self) -> bool {
+        true
+    }
+
+    fn poll_image(&mut self) -> Option<Image> {
+        self.seal();
+        self.views().backend.commit_sealed().unwrap();
+        Some(Image::new(SnapshotInfo::of(self)?, self))
+    }
+}
+
+#[test]
+fn a_wiped_cluster_overwrites_nothing_and_its_past_outlasts_the_retention() {
+    let mut place = Place::new();
+    place.start(1, 1).work(20);
+    let mut wiped = place.start(1, 2);
+    wiped.work(5);
+    for point in [Point::Newest, Point::Revision(2), Point::Revision(5)] {
+        assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
+    }
+    assert_eq!(place.find(Point::Revision(5), Some(1)), Ok((5, 2)));
+    assert_eq!(place.find(Point::Revision(20), None), Ok((20, 1)));
+    for _ in 0..3 {
+        wiped.work(24);
+        place.prune(1, 1, 0);
+        assert_eq!(place.find(Point::Newest, Some(0)), Ok((22, 1)));
+    }
+    assert_eq!(place.find(Point::Newest, None), Ok((79, 2)));
+    assert_eq!(place.catalog().undone_runs(1).len(), 1);
+    assert_eq!(place.catalog().runs.iter().map(|run| run.bases.len()).collect::<Vec<_>>(), [1, 3]);
+}
+
+#[test]
+fn a_wipe_is_noticed_by_the_index_too_and_each_run_with_more_data_is_named() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    // It changes no revision.
+    let login = || InternalRaftRequest { authenticate: Some(Box::default()), ..Default::default() };
+    for _ in 0..2 {
+        (0..5).for_each(|_| cluster.apply(login()));
+        cluster.ship(HOUR);
+        cluster.apply(login());
+        place.restart(&mut cluster, 1);
+    }
+    place.start(1, 2);
+    let error = place.find(Point::Newest, None).unwrap_err();
+    assert!(place.catalog().runs.iter().all(|run| error.contains(&run.id.to_string())), "{error}");
+}
+
+#[test]
+fn a_time_has_the_entries_of_any_member_although_another_one_was_behind() {
+    for is_first_behind in [false, true] {
+        let mut place = Place::new();
+        let (mut current, mut behind) = (place.start(1, 1), place.start(1, 1));
+        if is_first_behind {
+            std::mem::swap(&mut current, &mut behind);
+        }
+        current.put(5);
+        current.ship(Duration::from_secs(10));
+        behind.put(6);
+        behind.ship(Duration::from_secs(1));
+        assert_eq!(place.find(Point::Time(UnixMillis(5000)), None), Ok((7, 1)));
+    }
+}
+
+#[test]
+fn a_run_that_has_lost_its_base_ends() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    place.disk.remove_dir_all(Path::new("/backup")).unwrap();
+    cluster.work(1);
+    assert_eq!(place.find(Point::Newest, None), Ok((3, 1)));
+}
+
+#[test]
+fn nothing_is_pruned_while_a_needed_base_lacks_a_part() {
+    let mut place = Place::new();
+    place.start(1, 1).work(20);
+    let part = place.catalog().runs[0].bases.last().unwrap().part(0);
+    place.disk.remove_file(&Path::new("/backup").join(&part)).unwrap();
+    let (catalog, retention) = (place.catalog(), Retention { time: HOUR, daily_bases: 0 });
+    let expired = find_expired(&Routes::find(&place.store, &catalog).unwrap(), 1, retention);
+    assert_eq!(expired.unwrap_err().bad_object(), Some(&*part));
+}
+
+#[test]
+fn a_prune_keeps_the_end_of_another_cluster_with_the_same_id_but_not_of_another_member() {
+    for (name, runs) in [(1, 1), (2, 2)] {
+        let mut place = Place::new();
+        let (mut stopped, mut running) = (place.start(1, 1), place.start(1, name));
+        stopped.work(2);
+        for _ in 0..2 {
+            running.work(20);
+            place.prune(1, 1, 0);
+        }
+        assert_eq!(place.catalog().runs.len(), runs);
+    }
+}
+
+#[test]
+fn two_clusters_in_one_place_are_not_mixed_and_do_not_prune_each_other() {
+    let mut place = Place::new();
+    let (mut one, mut other) = (place.start(1, 1), place.start(2, 2));
+    for _ in 0..20 {
+        one.work(1);
+        other.work(2);
+    }
+    let time = Point::Time(UnixMillis::new(30 * HOUR));
+    for point in [Point::Newest, Point::Revision(10), time] {
+        assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
+    }
+    place.prune(2, 1, 0);
+    assert_eq!(place.find(Point::Revision(3), None), Ok((3, 1)));
+}
+
+#[test]
+fn a_prune_keeps_the_retention_and_one_base_of_each_day() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    cluster.work(5 * 24 + 3);
+    place.prune(1, 0, 0);
+    assert_eq!(place.catalog().runs[0].bases.len(), 21);
+    place.prune(1, 10, 4);
+    let bases = place.catalog().runs.remove(0).bases;
+    let hours: Vec<_> = bases.iter().map(|base| base.position.time.0 / 3_600_000).collect();
+    assert_eq!(hours, [66, 90, 108, 114, 120]);
+    assert_eq!(place.find(Point::Time(UnixMillis::new(112 * HOUR)), None), Ok((114, 1)));
+    let error = place.find(Point::Revision(100), None).unwrap_err();
+    assert!(
+        error.contains("are: revision 92 at 1970-01-04T18") && error.contains("revision 110"),
+        "{error}"
+    );
+}
+
+#[test]
+fn each_missing_or_damaged_object_is_named_and_earlier_points_restore() {
+    let mut place = Place::new();
+    place.start(1, 1).work(9);
+    let run = place.catalog().runs.remove(0);
+    // Nothing tells that the newest segment has ever existed.
+    let segments = run.segments.iter().take(run.segments.len() - 1).map(ToString::to_string);
+    for name in segments.skip(1).chain([run.bases[1].part(0)]) {
+        let (path, moved) = (Path::new("/backup").join(&name), Path::new("/backup/moved"));
+        place.disk.flip_bit(&path, 100).unwrap();
+        assert!(place.problems()[0].starts_with(&format!("the object {name} is damaged")));
+        place.disk.flip_bit(&path, 100).unwrap();
+        place.disk.rename(&path, moved).unwrap();
+        assert!(place.problems()[0].contains(" missing"), "{name}");
+        assert_eq!(place.find(Point::Revision(3), None), Ok((3, 1)));
+        assert!(place.find(Point::Newest, None).map_or(true, |found| found == (11, 1)), "{name}");
+        place.disk.rename(moved, &path).unwrap();
+    }
+}
+
+#[test]
+fn a_full_buffer_ends_the_run_as_late_as_it_can_and_a_slow_base_is_spooled() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    place.disk.set_capacity(Some(0));
+    cluster.put(100);
+    cluster.ship(HOUR);
+    place.disk.set_capacity(None);
+    cluster.ship(Duration::from_secs(1));
+    place.disk.set_capacity(Some(0));
+    (0..3).for_each(|_| cluster.ship(Duration::from_secs(40)));
+    place.disk.set_capacity(None);
+    cluster.work(1);
+    assert_eq!(cluster.shipper.as_ref().unwrap().status().gaps, 1);
+    assert_eq!(place.find(Point::Revision(20), None), Ok((20, 1)));
+    assert!(place.find(Point::Revision(90), None).unwrap_err().contains("revision 102 at"));
+    assert_eq!((place.find(Point::Newest, None), place.problems()), (Ok((103, 1)), Vec::new()));
+}
+
+#[test]
+fn a_clock_that_was_a_year_ahead_ends_its_run() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    place.clock.hours_ahead.store(365 * 24, Ordering::Relaxed);
+    cluster.work(1);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    cluster.work(3);
+    assert_eq!(place.find(Point::Time(UnixMillis::new(2 * HOUR + HOUR / 2)), Some(1)), Ok((5, 1)));
+}
+
+#[test]
+fn no_object_has_a_token_or_a_plain_password() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let (name, password) = (|| "user".to_owned(), |number| format!("secret {number}"));
+    let add = |password| {
+        Some(Box::new(AuthUserAddRequest { name: name(), password, ..Default::default() }))
+    };
+    let change =
+        AuthUserChangePasswordRequest { name: name(), password: password(3), ..Default::default() };
+    let login = InternalAuthenticateRequest {
+        name: name(),
+        password: password(3),
+        simple_token: password(4),
+    };
+    for request in [
+        InternalRaftRequest { auth_user_add: add(password(1)), ..Default::default() },
+        // This one is rejected.
+        InternalRaftRequest { auth_user_add: add(password(2)), ..Default::default() },
+        InternalRaftRequest {
+            auth_user_change_password: Some(change.into()),
+            ..Default::default()
+        },
+        InternalRaftRequest { authenticate: Some(login.into()), ..Default::default() },
+    ] {
+        cluster.apply(request);
+    }
+    cluster.work(1);
+    for object in place.store.list().unwrap() {
+        assert!(!place.store.read(&object.name).unwrap().windows(6).any(|it| it == b"secret"));
+    }
+    let restored = place.restore(Point::Newest, None).unwrap();
+    let users =
+        |state: &State| (state.views().auth.stored_password("user"), state.views().auth.revision());
+    assert!(users(&restored) == users(&cluster.state) && users(&restored).0.starts_with(b"$2"));
+}
+
+#[test]
+fn a_replay_that_differs_from_the_member_stops() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let mut tap = std::mem::replace(&mut cluster.tap, Box::new(|_, _| {}));
+    cluster.tap = Box::new(move |entry, state| tap(Entry { data: None, ..entry }, state));
+    cluster.work(1);
+    let error = place.find(Point::Newest, None).unwrap_err();
+    assert!(error.contains("leads to revision 2, but led to 3") && error.contains("use pintle 0."));
+}

@@ -1,0 +1,144 @@
+//! `history`: the versions of a key. Also the reading of past changes, which `undelete` shares.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cli::{Flag, FlagKind, flag};
+use client::{ClusterClient, Watcher};
+use env::RealDisk;
+use print::key_history::{History, KeyVersion};
+use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use proto::mvccpb::Event;
+use proto::mvccpb::event::EventType;
+use tokio::time::{Instant, timeout};
+use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, Backup};
+
+use super::{Command, KEY_VALUE};
+use crate::{Context, Error};
+
+/// The interval in which the server is asked whether it has sent all events.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
+/// The least time for which a server may search its history without an answer.
+const SEARCH_TIME: Duration = Duration::from_secs(60);
+
+pub(super) const FROM_BACKUP: Flag =
+    flag("from-backup", FlagKind::Text, "", "URL of a continuous backup to read the keys from");
+
+/// `history`.
+pub(super) const COMMAND: Command = Command {
+    usage: "history [options] <key>",
+    short: "Lists the versions of a key, and its deletions",
+    long: "Lists the versions of a key, and its deletions, as far as the cluster has not compacted \
+           them.\nWith --from-backup, it lists those in a backup instead, and needs no cluster.",
+    group: KEY_VALUE,
+    flags: &[BACKUP_KEY_FLAG, FROM_BACKUP, BACKUP_RUN_FLAG],
+    run: Some(|context| Box::pin(run(context))),
+    ..Command::EMPTY
+};
+
+async fn run(context: &mut Context) -> Result<(), Error> {
+    let arguments = context.arguments();
+    let key = arguments.bytes(0).filter(|key| !key.is_empty() && arguments.words.len() == 1);
+    let key = key.ok_or_else(|| Error::bad_arguments("history needs one argument: the key"))?;
+    let history = match context.flags().text("from-backup") {
+        "" => read_from_cluster(context, key).await?,
+        _ => {
+            let versions = with_backup(context, move |backup, run| backup.read_history(&key, run));
+            History { versions: versions.await?, compact_revision: 0 }
+        }
+    };
+    if history.compact_revision > 0 {
+        context.write_error_line(format_args!(
+            "The history up to revision {} is compacted; --from-backup may have more.",
+            history.compact_revision
+        ))?;
+    }
+    context.print(&history).await
+}
+
+async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {
+    let client = call_by_call(context).await?;
+    let watch = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
+    let mut versions = Vec::new();
+    let add = |event: Event| {
+        let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
+        let kv = event.kv.clone().filter(|_| event.r#type() == EventType::Put);
+        versions.push(KeyVersion { revision, kv, time: None });
+    };
+    let compact_revision = read_changes(&client, watch.clone(), add).await?;
+    if compact_revision > 0 {
+        // A compaction keeps the last version before it.
+        let get = RangeRequest { key: watch.key, revision: compact_revision, ..Default::default() };
+        let kept = client.read(&get).await?.kvs.into_iter();
+        let kept = kept.filter(|kv| kv.mod_revision < compact_revision);
+        let version = |kv: proto::mvccpb::KeyValue| KeyVersion {
+            revision: kv.mod_revision,
+            kv: Some(kv),
+            time: None,
+        };
+        versions.splice(..0, kept.map(version));
+    }
+    Ok(History { versions, compact_revision })
+}
+
+/// Returns a client for which `--command-timeout` limits each call, and not all together.
+pub(super) async fn call_by_call(context: &mut Context) -> Result<ClusterClient, Error> {
+    let timeout = context.flags().duration("command-timeout").to_std();
+    Ok(context.client_without_timeout().await?.with_call_timeout(Some(timeout)))
+}
+
+/// Passes on the events of a watch from the oldest revision that the cluster has, up to now.
+/// Returns the revision up to which it has compacted, or 0.
+pub(super) async fn read_changes(
+    client: &ClusterClient,
+    watch: WatchCreateRequest,
+    mut on_event: impl FnMut(Event),
+) -> Result<i64, Error> {
+    let probe =
+        RangeRequest { key: watch.key.clone(), count_only: true, ..RangeRequest::default() };
+    let current = client.read(&probe).await?.header.unwrap_or_default().revision;
+    let from = |start_revision| {
+        let client = client.clone().with_call_timeout(None);
+        Watcher::new(client, WatchCreateRequest { start_revision, ..watch.clone() })
+    };
+    let (mut watcher, mut compacted, mut answered_at) = (from(1), 0, Instant::now());
+    loop {
+        let Ok(response) = timeout(PROGRESS_INTERVAL, watcher.next()).await else {
+            if answered_at.elapsed() > SEARCH_TIME {
+                return Err(Error::failed("the server does not send its history"));
+            }
+            watcher.request_progress();
+            continue;
+        };
+        answered_at = Instant::now();
+        if response.compact_revision > compacted {
+            (compacted, watcher) = (response.compact_revision, from(response.compact_revision));
+            continue;
+        }
+        if response.canceled {
+            return Err(Error::failed(client::cancel_reason(&response)));
+        }
+        let last = response.events.last().and_then(|event| event.kv.as_ref());
+        let header = response.header.unwrap_or_default();
+        let reached = last.map_or(header.revision, |kv| kv.mod_revision);
+        response.events.into_iter().for_each(&mut on_event);
+        if reached >= current {
+            return Ok(compacted);
+        }
+    }
+}
+
+/// Runs work with the backup of `--from-backup` and the value of `--run`, on a thread of its own.
+pub(super) async fn with_backup<T: Send + 'static>(
+    context: &Context,
+    work: impl FnOnce(&Backup, &str) -> Result<T, utl::Error> + Send + 'static,
+) -> Result<T, Error> {
+    let flags = context.flags();
+    let (url, run) = (flags.text("from-backup").to_owned(), flags.text("run").to_owned());
+    let key_file = PathBuf::from(flags.path("backup-key-file"));
+    let work = move || work(&Backup::open(Arc::new(RealDisk), &url, &key_file)?, &run);
+    let done =
+        tokio::task::spawn_blocking(work).await.map_err(|it| Error::failed(it.to_string()))?;
+    done.map_err(|error| Error::failed(error.to_string()))
+}

@@ -1,0 +1,205 @@
+//! Backups in MinIO and Azurite. The tests run in a network namespace that has only loopback.
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use e2e::{Client, Cluster, RunningCommand, Server, TempDir, in_path};
+use proto::etcdserverpb::PutRequest;
+
+use super::bad_proxy::{BadProxy, Fault};
+use super::{
+    Backup, QUICK_UPLOADS, assert_fails, assert_round_trip, metric, read_keys, wait_for, write_keys,
+};
+use crate::timing::TIMEOUT;
+
+/// The secret of both stores. Azure needs base64.
+const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0";
+
+/// Creates the container `backups` of the account `test`. The arguments are port and secret.
+const CREATE_CONTAINER: &str = r#"set -euo pipefail
+date="x-ms-date:$(LC_ALL=C date -u '+%a, %d %b %Y %T GMT')" version=x-ms-version:2021-08-06
+signature=$(printf 'PUT\n\n\n\n\n\n\n\n\n\n\n\n%s\n%s\n/test/test/backups\nrestype:container' \
+  "$date" "$version" | openssl dgst -sha256 -binary -hmac "$(base64 -d <<<"$2")" | base64)
+curl -fsS --noproxy '*' -X PUT -H "$date" -H "$version" \
+  -H "Authorization: SharedKey test:$signature" "http://127.0.0.1:$1/test/backups?restype=container""#;
+
+/// A running object store with the bucket `backups`.
+struct Store {
+    port: u16,
+    _process: RunningCommand,
+    dir: TempDir,
+}
+
+impl Store {
+    /// Returns `None` in the outer run of the test.
+    fn start(test: &str, command: impl FnOnce(&TempDir, u16) -> Command) -> Option<Self> {
+        let (dir, port) = (TempDir::new("store"), e2e::free_port());
+        let mut command = command(&dir, port);
+        if !e2e::rerun_in_namespaces(&format!("backups::buckets::{test}"), &Server::pintle()) {
+            return None;
+        }
+        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        command.env("HOME", dir.path()).env("PATH", std::env::var_os("PATH").unwrap());
+        let process = RunningCommand::start(&mut command, "", dir.path()).unwrap();
+        let listens = e2e::wait_until(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).ok());
+        assert!(listens.is_some(), "{}", process.stderr());
+        Some(Self { port, _process: process, dir })
+    }
+
+    fn minio(test: &str) -> Option<Self> {
+        Self::start(test, |dir, port| {
+            fs::create_dir_all(dir.join("data/backups")).unwrap();
+            let mut command = Command::new(in_path("minio"));
+            command.env_clear().env("MINIO_ROOT_USER", "test").env("MINIO_ROOT_PASSWORD", SECRET);
+            let features = ["MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"];
+            command.envs(features.map(|name| (name, "off"))).env("MINIO_CI_CD", "on");
+            command.arg("server").arg(dir.join("data")).arg(format!("--address=127.0.0.1:{port}"));
+            command
+        })
+    }
+
+    fn azurite(test: &str) -> Option<Self> {
+        let store = Self::start(test, |dir, port| {
+            let mut command = Command::new(in_path("azurite-blob"));
+            command.env_clear().env("AZURITE_ACCOUNTS", format!("test:{SECRET}"));
+            command.args(["--disableTelemetry", "--skipApiVersionCheck", "--blobHost=127.0.0.1"]);
+            command.arg(format!("--blobPort={port}")).arg("--location").arg(dir.path());
+            command
+        })?;
+        let mut create = Command::new("bash");
+        create.args(["-c", CREATE_CONTAINER, "create", &store.port.to_string(), SECRET]);
+        let output = e2e::run(&mut create, "", store.dir.path()).unwrap();
+        assert_eq!(output.code, 0, "{output:?}");
+        Some(store)
+    }
+}
+
+/// Returns a backup whose pintle has this secret in its environment.
+fn backup(url: String, secret: &str) -> Backup {
+    let dir = TempDir::new("backup");
+    let script = format!(
+        "#!/bin/sh\nexport AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY={secret}\n\
+         export AZURE_STORAGE_ACCOUNT=test AZURE_STORAGE_KEY={secret}\nexec '{}' \"$@\"\n",
+        Server::pintle().path.display()
+    );
+    let path = dir.join("pintle");
+    fs::write(&path, script).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    Backup { url, pintle: Server { name: "pintle", path }, dir }
+}
+
+fn s3_url(port: u16) -> String {
+    format!("s3://backups/prod?endpoint=http://127.0.0.1:{port}")
+}
+
+/// Uploads and restores through a proxy that breaks each second request.
+fn assert_round_trip_with_faults(store: &Store, url: impl Fn(u16) -> String) {
+    let proxy = BadProxy::start(store.port);
+    let (cut, lost) = (Fault::CutRequest, Fault::CutReply);
+    proxy.set_faults(&[Fault::Unavailable, Fault::Delay, cut, Fault::None, lost, Fault::None]);
+    assert_round_trip(&backup(url(proxy.port), SECRET));
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
+fn minio_behind_a_bad_proxy_restores_each_revision() {
+    let Some(store) = Store::minio("minio_behind_a_bad_proxy_restores_each_revision") else {
+        return;
+    };
+    assert_round_trip_with_faults(&store, s3_url);
+}
+
+#[test]
+#[ignore = "needs Azurite and network namespaces"]
+fn azurite_behind_a_bad_proxy_restores_each_revision() {
+    let Some(store) = Store::azurite("azurite_behind_a_bad_proxy_restores_each_revision") else {
+        return;
+    };
+    let url = |port| format!("az://backups/prod?endpoint=http://127.0.0.1:{port}/test");
+    assert_round_trip_with_faults(&store, url);
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
+fn an_outage_is_reported_and_leaves_no_gap_in_1000_objects() {
+    let Some(store) = Store::minio("an_outage_is_reported_and_leaves_no_gap_in_1000_objects")
+    else {
+        return;
+    };
+    let wrong = backup(s3_url(store.port), "d3Jvbmcgc2VjcmV0");
+    let member = wrong.start_member(&[]);
+    wait_for(&member, "failures_total", 1);
+    write_keys(&member, "a");
+    assert_fails(&wrong.utl("list", &[]), "403");
+    let (log, metrics) = (member.log(), member.get("/metrics").unwrap().1);
+    assert!(log.contains("cannot write the backup") && !(log + &metrics).contains("d3Jvbmcg"));
+    drop(member);
+
+    let proxy = BadProxy::start(store.port);
+    let backup = backup(s3_url(proxy.port), SECRET);
+    let member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    proxy.set_faults(&[Fault::Unavailable]);
+    let during = write_keys(&member, "a");
+    wait_for(&member, "failing", 1);
+    let diagnosis = backup.run(&["ctl", "diagnose", "--endpoints", &member.endpoint()]);
+    assert!(diagnosis.stdout.contains("cannot be written"), "{diagnosis:?}");
+    assert_eq!(member.get("/readyz").unwrap().0, 200);
+    proxy.set_faults(&[Fault::None]);
+
+    // A listing of S3 has pages of 1,000 objects.
+    let (client, put) = (Client::connect(&member).unwrap(), PutRequest::default());
+    for _ in 0..1010 {
+        let reply = client.call(&PutRequest { key: "key".into(), ..put.clone() }).unwrap();
+        wait_for(&member, "last_revision", reply.header.unwrap().revision);
+    }
+    assert!(member.log().contains("the backup target works again"));
+    backup.assert_restores(&during, &[]);
+    backup.assert_restores(&read_keys(&member), &[]);
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
+fn another_member_continues_without_a_gap_after_a_kill() {
+    let Some(store) = Store::minio("another_member_continues_without_a_gap_after_a_kill") else {
+        return;
+    };
+    let backup = backup(s3_url(store.port), SECRET);
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("backups", &[&backup.pintle; 3], &flags).unwrap();
+    let find_shipper = |cluster: &Cluster| {
+        let ships = |at: &usize| metric(cluster.member(*at), "shipping") == 1.0;
+        let only =
+            || <[usize; 1]>::try_from(Vec::from_iter(cluster.running().into_iter().filter(ships)));
+        e2e::wait_until(TIMEOUT, || only().ok()).expect("one member uploads")[0]
+    };
+    let first = find_shipper(&cluster);
+    wait_for(cluster.member(first), "last_revision", 1);
+    let before = write_keys(cluster.member(first), "a");
+    cluster.kill(first).unwrap();
+    let between = write_keys(cluster.member(cluster.wait_for_leader().unwrap()), "b");
+    let second = cluster.member(find_shipper(&cluster));
+    let after = write_keys(second, "c");
+    wait_for(second, "last_revision", after.0);
+    [before, between, after].iter().for_each(|state| backup.assert_restores(state, &[]));
+    assert_eq!(backup.json("list", &[])["gaps"], serde_json::json!([]));
+    backup.json("verify", &[]);
+}
+
+#[test]
+#[ignore = "needs etcd, MinIO and network namespaces"]
+fn a_learner_backs_up_a_cluster_of_etcd() {
+    let Some(store) = Store::minio("a_learner_backs_up_a_cluster_of_etcd") else { return };
+    let backup = backup(s3_url(store.port), SECRET);
+    let mut cluster = Cluster::start("backups", &[&Server::etcd()], &[]).unwrap();
+    write_keys(cluster.member(0), "a");
+    let learner = cluster.add_member(&backup.pintle, true).unwrap();
+    cluster.stop(learner).unwrap();
+    cluster.add_flag(learner, &backup.flag());
+    cluster.restart(learner).unwrap();
+    let state = write_keys(cluster.member(0), "b");
+    wait_for(cluster.member(learner), "last_revision", state.0);
+    backup.assert_restores(&state, &[]);
+}

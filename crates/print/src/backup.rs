@@ -1,0 +1,115 @@
+//! The reports of `etcdutl backup`. Times are texts in UTC.
+
+use crate::finding::Findings;
+use crate::json::{self, Object};
+use crate::{Printable, table};
+
+/// A state of a cluster, and a time at which it had that.
+#[derive(Debug, Clone)]
+pub struct Point {
+    /// The index of the last log entry.
+    pub index: u64,
+    /// The revision after that entry.
+    pub revision: i64,
+    /// The time.
+    pub time: String,
+}
+
+/// Points that can all be restored.
+#[derive(Debug, Clone)]
+pub struct Range {
+    /// The runs in which they are.
+    pub runs: Vec<String>,
+    /// The oldest point.
+    pub start: Point,
+    /// The newest point.
+    pub end: Point,
+    /// The number of full copies.
+    pub bases: usize,
+}
+
+/// The content of a target.
+#[derive(Debug, Clone)]
+pub struct Listing {
+    /// The oldest first.
+    pub ranges: Vec<Range>,
+    /// The points before and after each time that cannot be restored.
+    pub gaps: Vec<(Point, Point)>,
+    /// The gaps as texts, and objects that belong to no range.
+    pub findings: Findings,
+}
+
+/// The result of a command that verifies, restores or prunes.
+#[derive(Debug, Clone)]
+pub struct Report {
+    /// Names for JSON, with their values as JSON.
+    pub fields: Vec<(&'static str, String)>,
+    /// The same and more, as texts.
+    pub findings: Findings,
+}
+
+impl Point {
+    /// Returns it as an object of JSON.
+    pub fn json(&self) -> String {
+        let object = Object::new().number("index", self.index).number("revision", self.revision);
+        object.string("time", &self.time).finish()
+    }
+}
+
+impl Printable for Listing {
+    fn simple(&self, _hex: bool) -> String {
+        let rows = self.ranges.iter().map(|Range { runs, start, end, bases }| {
+            let revisions = format!("{} to {}", start.revision, end.revision);
+            let run = runs.last().cloned().unwrap_or_default();
+            vec![start.time.clone(), end.time.clone(), revisions, bases.to_string(), run]
+        });
+        let header = ["from", "to", "revisions", "bases", "last run"];
+        table::render(&header, &rows.collect::<Vec<_>>()) + &self.findings.lines()
+    }
+
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
+
+    fn json(&self, _hex: bool) -> String {
+        let between = |start: &Point, end: &Point| {
+            Object::new().raw("start", &start.json()).raw("end", &end.json())
+        };
+        let ranges = self.ranges.iter().map(|Range { runs, start, end, bases }| {
+            let runs = json::array(runs.iter().map(|run| json::string(run)));
+            between(start, end).number("bases", *bases as u64).raw("runs", &runs).finish()
+        });
+        let gaps = self.gaps.iter().map(|(start, end)| between(start, end).finish());
+        let object =
+            Object::new().raw("ranges", &json::array(ranges)).raw("gaps", &json::array(gaps));
+        object.raw("findings", &self.findings.json_array()).line()
+    }
+
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn table(&self, hex: bool) -> Option<String> {
+        Some(self.simple(hex))
+    }
+}
+
+impl Printable for Report {
+    fn simple(&self, _hex: bool) -> String {
+        self.findings.lines()
+    }
+
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
+
+    fn json(&self, _hex: bool) -> String {
+        let fields = self.fields.iter();
+        let object = fields.fold(Object::new(), |object, (name, value)| object.raw(name, value));
+        object.raw("findings", &self.findings.json_array()).line()
+    }
+
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
+}

@@ -1,0 +1,148 @@
+//! The outputs of `etcdctl history` and `etcdctl undelete`.
+
+use proto::mvccpb::KeyValue;
+
+use crate::json::{self, Object};
+use crate::text::{hex_text, quote};
+use crate::{Printable, table};
+
+/// A version of a key, or its deletion.
+#[derive(Debug, Clone, PartialEq)]
+pub struct KeyVersion {
+    /// The revision of the change.
+    pub revision: i64,
+    /// `None` for a deletion.
+    pub kv: Option<KeyValue>,
+    /// The time of the change, if a backup has it.
+    pub time: Option<String>,
+}
+
+/// The versions of a key, the oldest first.
+#[derive(Debug, Clone)]
+pub struct History {
+    /// The versions.
+    pub versions: Vec<KeyVersion>,
+    /// The revision up to which the cluster has compacted its history, or 0.
+    pub compact_revision: i64,
+}
+
+/// The keys that one request has deleted.
+#[derive(Debug, Clone)]
+pub struct Deletion {
+    /// The revision of the request.
+    pub revision: i64,
+    /// The number of keys.
+    pub count: u64,
+    /// The first of them.
+    pub first_key: Vec<u8>,
+}
+
+/// Deletions that can be undone, the oldest first.
+#[derive(Debug, Clone)]
+pub struct Deletions(pub Vec<Deletion>);
+
+/// The numbers of keys by what `undelete` has done with them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Undeleted {
+    /// Those that were put again.
+    pub restored: u64,
+    /// Those that were left alone because they exist.
+    pub existing: u64,
+    /// Those that were left out because their lease has ended.
+    pub without_lease: u64,
+    /// Whether nothing was written.
+    pub is_dry_run: bool,
+}
+
+fn shown(bytes: &[u8], hex: bool) -> String {
+    if hex { hex_text(bytes) } else { quote(bytes) }
+}
+
+impl Printable for History {
+    fn simple(&self, hex: bool) -> String {
+        let lines = self.versions.iter().map(|KeyVersion { revision, kv, time }| {
+            let time = time.as_ref().map(|time| format!(" at {time}")).unwrap_or_default();
+            match kv {
+                Some(kv) => format!("revision {revision}{time}: PUT {}\n", shown(&kv.value, hex)),
+                None => format!("revision {revision}{time}: DELETE\n"),
+            }
+        });
+        lines.collect()
+    }
+
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
+
+    fn json(&self, _hex: bool) -> String {
+        let versions = self.versions.iter().map(|KeyVersion { revision, kv, time }| {
+            let kind = if kv.is_some() { "PUT" } else { "DELETE" };
+            let object = Object::new().number("revision", *revision).string("type", kind);
+            let object = time.iter().fold(object, |object, time| object.string("time", time));
+            kv.iter().fold(object, |object, kv| object.message("kv", kv)).finish()
+        });
+        let object = Object::new().raw("versions", &json::array(versions));
+        object.number("compact_revision", self.compact_revision).line()
+    }
+
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+impl Printable for Deletions {
+    fn simple(&self, hex: bool) -> String {
+        let rows = self.0.iter().map(|Deletion { revision, count, first_key }| {
+            let flag = format!("--rev={}", revision - 1);
+            vec![revision.to_string(), count.to_string(), shown(first_key, hex), flag]
+        });
+        let header = ["deleted at revision", "keys", "first key", "undo it with"];
+        table::render(&header, &rows.collect::<Vec<_>>())
+    }
+
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
+
+    fn json(&self, _hex: bool) -> String {
+        let deletions = self.0.iter().map(|Deletion { revision, count, first_key }| {
+            let object = Object::new().number("revision", *revision).number("keys", *count);
+            let object = object.string("first_key", &String::from_utf8_lossy(first_key));
+            object.number("undo_revision", revision - 1).finish()
+        });
+        Object::new().raw("deletions", &json::array(deletions)).line()
+    }
+
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn table(&self, hex: bool) -> Option<String> {
+        Some(self.simple(hex))
+    }
+}
+
+impl Printable for Undeleted {
+    fn simple(&self, _hex: bool) -> String {
+        let Self { restored, existing, without_lease, is_dry_run } = self;
+        let verb = if *is_dry_run { "would restore" } else { "restored" };
+        format!(
+            "{verb} {restored} keys; skipped {existing} that exist and {without_lease} whose lease \
+             has ended\n"
+        )
+    }
+
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
+
+    fn json(&self, _hex: bool) -> String {
+        let object =
+            Object::new().number("restored", self.restored).number("existing", self.existing);
+        object.number("without_lease", self.without_lease).bool("dry_run", self.is_dry_run).line()
+    }
+
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
+}

@@ -1,0 +1,160 @@
+//! Continuous backups: two threads for each target. One uploads, the other prunes and rehearses.
+//!
+//! The guarantee: a target that is slow, full or unreachable never stops or slows the member, and
+//! delays its stop by at most [`FLUSH_TIME`] and a second.
+//!
+//! Files in reading order: this one, `shipping`, `upkeep`, `metrics`.
+
+mod metrics;
+mod shipping;
+mod upkeep;
+
+use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use backup::{Buffer, Keys, Store};
+use config::MemberConfig;
+use env::{Disk, RealClock, RealDisk};
+use logging::Logger;
+use node::Node;
+use peer::Dialer;
+use targets::TargetUrl;
+
+use metrics::{Families, TargetMetrics};
+
+/// The time for the last uploads of a member that stops.
+const FLUSH_TIME: Duration = Duration::from_secs(5);
+/// The time for which the stop then waits for threads whose requests are cancelled. Those that hang
+/// in a file system are left behind.
+const CANCEL_TIME: Duration = Duration::from_secs(1);
+
+/// The threads of all targets. Dropping this ends them.
+pub(crate) struct Backups {
+    targets: Vec<Arc<Target>>,
+    /// Disconnected when all threads have ended.
+    ended: mpsc::Receiver<()>,
+}
+
+/// The state that the threads of a target share.
+struct Target {
+    url: TargetUrl,
+    store: Store,
+    buffer: Buffer,
+    options: config::Backups,
+    node: Node,
+    logger: Logger,
+    metrics: TargetMetrics,
+    /// The directory for the temporary files of this target.
+    scratch_dir: PathBuf,
+    signals: Mutex<Signals>,
+    signalled: Condvar,
+}
+
+/// The news for the threads of a target.
+#[derive(Debug, Clone, Copy, Default)]
+struct Signals {
+    is_stopping: bool,
+    is_shipping: bool,
+    /// The number of bases that this member has completed.
+    bases: u64,
+    /// The size of the db file in the last of them.
+    db_bytes: u64,
+    /// The number of times that uploads began to fail, for which a full target may be the reason.
+    outages: u64,
+    /// Whether a rehearsal has failed, and the run has not ended since.
+    needs_new_run: bool,
+}
+
+/// Checks the key file, and the options and credentials of the targets. Sends no request.
+pub(crate) fn open_stores(config: &MemberConfig) -> Result<Vec<Store>, String> {
+    let keys = Keys::read(&config.backups.key_file)?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let targets = config.backups.urls.iter().map(|url| {
+        let target = targets::open(url, &disk, &targets::process_variable);
+        Ok(Store::new(target.map_err(|problem| format!("--backup-url {problem}"))?, keys.clone()))
+    });
+    targets.collect()
+}
+
+impl Backups {
+    /// Starts the backups of a member, if it has targets. `program` is the one that rehearses.
+    pub(crate) fn start(
+        config: &MemberConfig,
+        logger: &Logger,
+        (node, dialer): (&Node, &Dialer),
+        program: Option<&PathBuf>,
+    ) -> anyhow::Result<Option<Self>> {
+        let scratch_dir = config.data_dir.join("member/pintle/backup.tmp");
+        // A crash may have left it.
+        let _ = std::fs::remove_dir_all(&scratch_dir);
+        if config.backups.urls.is_empty() {
+            return Ok(None);
+        }
+        let stores = open_stores(config).map_err(anyhow::Error::msg)?;
+        let families = Families::new(node.metrics_registry());
+        let targets = (0..).zip(&config.backups.urls).zip(stores).map(|((number, url), store)| {
+            Arc::new(Target {
+                url: url.clone(),
+                store,
+                buffer: Buffer::new(Arc::new(RealClock::new()), config.backups.buffer_bytes),
+                options: config.backups.clone(),
+                node: node.clone(),
+                logger: logger.clone(),
+                metrics: families.of_target(url),
+                scratch_dir: scratch_dir.join(format!("{number}")),
+                signals: Mutex::default(),
+                signalled: Condvar::new(),
+            })
+        });
+        let (running, ended) = mpsc::channel();
+        let backups = Self { targets: targets.collect(), ended };
+        let buffers = backups.targets.iter().map(|target| target.buffer.clone()).collect();
+        node.backups().set_tap(|views| Box::new(backup::tap(buffers, views)));
+        for target in &backups.targets {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let (own, dialer, program) = (Arc::clone(target), dialer.clone(), program.cloned());
+            spawn("backup", running.clone(), move || shipping::run(&own, &runtime, &dialer))?;
+            let own = Arc::clone(target);
+            spawn("backup-upkeep", running.clone(), move || upkeep::run(&own, program.as_deref()))?;
+        }
+        Ok(Some(backups))
+    }
+}
+
+impl Drop for Backups {
+    fn drop(&mut self) {
+        self.targets.iter().for_each(|target| target.signal(|it| it.is_stopping = true));
+        if self.ended.recv_timeout(FLUSH_TIME) == Err(RecvTimeoutError::Timeout) {
+            self.targets.iter().for_each(|target| target.store.cancel());
+            let _ = self.ended.recv_timeout(CANCEL_TIME);
+        }
+    }
+}
+
+fn spawn(
+    name: &str,
+    running: mpsc::Sender<()>,
+    work: impl FnOnce() + Send + 'static,
+) -> std::io::Result<()> {
+    let work = move || {
+        work();
+        drop(running);
+    };
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)
+}
+
+impl Target {
+    fn signal(&self, change: impl FnOnce(&mut Signals)) {
+        change(&mut self.signals.lock().unwrap_or_else(PoisonError::into_inner));
+        self.signalled.notify_all();
+    }
+
+    /// Waits for this time, or until the member stops.
+    fn pause(&self, time: Duration) -> Signals {
+        let signals = self.signals.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.signalled.wait_timeout_while(signals, time, |it| !it.is_stopping);
+        *waited.unwrap_or_else(PoisonError::into_inner).0
+    }
+}

@@ -1,0 +1,66 @@
+//! The metrics of backups, by target.
+
+use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
+use targets::TargetUrl;
+
+const GAUGES: [(&str, &str); 6] = [
+    ("shipping", "Whether this member uploads to the target, or tries to."),
+    ("failing", "Whether the last upload of this member has failed."),
+    ("last_timestamp_seconds", "The Unix time of the newest point that this member has shipped."),
+    ("last_revision", "The revision of the newest point that this member has shipped."),
+    ("pending_bytes", "The size of the applied entries that this member has yet to upload."),
+    ("verified_timestamp_seconds", "The Unix time of the last rehearsal without a problem."),
+];
+const COUNTERS: [(&str, &str); 3] = [
+    ("failures_total", "The number of uploads and prunes that have failed."),
+    ("gaps_total", "The number of times that entries were missed, so that a new run began."),
+    ("verify_failures_total", "The number of rehearsals that have failed."),
+];
+
+/// The metrics of all targets.
+pub(super) struct Families {
+    gauges: [GaugeVec; GAUGES.len()],
+    counters: [IntCounterVec; COUNTERS.len()],
+}
+
+/// The metrics of one target.
+pub(super) struct TargetMetrics {
+    pub(super) shipping: Gauge,
+    pub(super) failing: Gauge,
+    pub(super) last_timestamp: Gauge,
+    pub(super) last_revision: Gauge,
+    pub(super) pending_bytes: Gauge,
+    pub(super) verified_timestamp: Gauge,
+    pub(super) failures: IntCounter,
+    pub(super) gaps: IntCounter,
+    pub(super) verify_failures: IntCounter,
+}
+
+impl Families {
+    pub(super) fn new(registry: &Registry) -> Self {
+        let opts = |(name, help): (&str, &str)| Opts::new(format!("pintle_backup_{name}"), help);
+        let gauge = |row| api::register_metric(registry, GaugeVec::new(opts(row), &["target"]));
+        let counter =
+            |row| api::register_metric(registry, IntCounterVec::new(opts(row), &["target"]));
+        Self { gauges: GAUGES.map(gauge), counters: COUNTERS.map(counter) }
+    }
+
+    pub(super) fn of_target(&self, url: &TargetUrl) -> TargetMetrics {
+        let labels = [url.to_string()];
+        let [shipping, failing, last_timestamp, last_revision, pending_bytes, verified_timestamp] =
+            self.gauges.each_ref().map(|family| family.with_label_values(&labels));
+        let [failures, gaps, verify_failures] =
+            self.counters.each_ref().map(|family| family.with_label_values(&labels));
+        TargetMetrics {
+            shipping,
+            failing,
+            last_timestamp,
+            last_revision,
+            pending_bytes,
+            verified_timestamp,
+            failures,
+            gaps,
+            verify_failures,
+        }
+    }
+}

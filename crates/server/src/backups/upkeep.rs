@@ -1,0 +1,150 @@
+//! The thread that prunes a target after a base or a failed upload, and rehearses restores.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use backup::{Catalog, Error, Retention, Routes};
+use env::{Clock as _, Disk as _, RealClock, RealDisk};
+
+use super::Target;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The first rehearsal follows the first base after at most this time, so that a member that is
+/// restarted daily has some.
+const FIRST_REHEARSAL: Duration = Duration::from_secs(600);
+/// The disk space that a rehearsal leaves to the member, beside twice the db file.
+const RESERVED_BYTES: u64 = 1 << 30;
+/// The memory of a rehearsal beside its index of keys: downloads and uncommitted changes.
+const REHEARSAL_BYTES: u64 = 384 << 20;
+
+/// Runs until the member stops. `program` is pintle, if the member runs in that.
+pub(super) fn run(target: &Target, program: Option<&Path>) {
+    let Target { logger, metrics, options, url, .. } = target;
+    let (clock, mut pruned_at, mut rehearsal_due) = (RealClock::new(), 0, None);
+    // Older bases may be the only good ones.
+    let mut has_rehearsal_failed = false;
+    loop {
+        let signals = target.pause(POLL_INTERVAL);
+        if signals.is_stopping {
+            return;
+        }
+        let reasons = signals.bases + signals.outages;
+        if !has_rehearsal_failed
+            && reasons > std::mem::replace(&mut pruned_at, reasons)
+            && let Err(error) = prune(target)
+        {
+            metrics.failures.inc();
+            logger
+                .warn("cannot prune the backup")
+                .text("target", url.to_string())
+                .error(error)
+                .send();
+        }
+        let interval = options.verify_interval.filter(|_| signals.is_shipping && signals.bases > 0);
+        let Some(interval) = interval else { continue };
+        if clock.now() >= *rehearsal_due.get_or_insert(clock.now() + interval.min(FIRST_REHEARSAL))
+        {
+            has_rehearsal_failed = rehearse(target, program, signals.db_bytes);
+            target.signal(|it| it.needs_new_run |= has_rehearsal_failed);
+            rehearsal_due = Some(clock.now().saturating_add(interval));
+        }
+    }
+}
+
+fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<(), Error> {
+    if options.retention.is_zero() {
+        return Ok(());
+    }
+    let retention = Retention { time: options.retention, daily_bases: options.keep_daily };
+    let catalog = Catalog::read(store)?;
+    let groups =
+        backup::find_expired(&Routes::find(store, &catalog)?, node.cluster_id(), retention)?;
+    store.delete(&groups, &|_| {})?;
+    let count = groups.iter().map(Vec::len).sum::<usize>();
+    if count > 0 {
+        let line = logger.info("pruned the backup").text("target", url.to_string());
+        line.value("deleted-objects", count as u64).send();
+    }
+    Ok(())
+}
+
+/// Returns whether the rehearsal has failed.
+fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) -> bool {
+    let Target { logger, metrics, node, url, .. } = target;
+    let dir = target.scratch_dir.join("rehearsal");
+    let program =
+        program.ok_or("an embedded member cannot start `pintle utl backup verify`".into());
+    let program = match program.and_then(|program| check_room(&dir, db_bytes).map(|()| program)) {
+        Ok(program) => program,
+        Err(reason) => {
+            let line = logger.warn("skipped the rehearsal of a restore");
+            line.text("target", url.to_string()).text("reason", reason).send();
+            return false;
+        }
+    };
+    let outcome = run_verification(target, program, &dir);
+    // The next rehearsal or start tries again.
+    let _ = fs::remove_dir_all(&dir);
+    match &outcome {
+        Ok(false) => {}
+        Ok(true) => {
+            metrics.verified_timestamp.set(node.wall_clock().as_secs_f64());
+            logger.info("rehearsed a restore").text("target", url.to_string()).send();
+        }
+        Err(error) => {
+            metrics.verify_failures.inc();
+            let line = logger.warn("the rehearsal of a restore has failed");
+            line.text("target", url.to_string()).error(format!("{error:#}")).send();
+        }
+    }
+    outcome.is_err()
+}
+
+/// Checks that a rehearsal takes neither the disk nor the memory from the member.
+fn check_room(dir: &Path, db_bytes: u64) -> Result<(), String> {
+    let needed = 2 * db_bytes + RESERVED_BYTES;
+    let space = dir.ancestors().find_map(|dir| RealDisk.space(dir));
+    if space.is_some_and(|space| space.available_bytes < needed) {
+        return Err(format!("the disk has less than {} free", cli::human_bytes(needed)));
+    }
+    // Its index is at most as large as that of the member.
+    let needed = 2 * resident_bytes().unwrap_or(0) + REHEARSAL_BYTES;
+    match env::memory_limit().is_some_and(|limit| limit < needed) {
+        true => Err(format!("the memory limit is below {}", cli::human_bytes(needed))),
+        false => Ok(()),
+    }
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+/// Verifies the newest two bases in a child process. Returns false if the member stops first.
+fn run_verification(target: &Target, program: &Path, dir: &Path) -> anyhow::Result<bool> {
+    RealDisk.create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
+    let output = File::create(dir.join("output")).context("create the file for its output")?;
+    let mut command = Command::new(program);
+    command.args(["utl", "backup", "verify", "--newest=2", &target.url.with_parameters()]);
+    command.arg("--backup-key-file").arg(&target.options.key_file).arg("--scratch-dir").arg(dir);
+    command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+    let mut child = command.spawn().with_context(|| format!("start {}", program.display()))?;
+    let status = loop {
+        if let Some(status) = child.try_wait()? {
+            break status;
+        }
+        if target.pause(POLL_INTERVAL).is_stopping {
+            child.kill()?;
+            child.wait()?;
+            return Ok(false);
+        }
+    };
+    if !status.success() {
+        bail!("{status}: {}", fs::read_to_string(dir.join("output")).unwrap_or_default().trim());
+    }
+    Ok(true)
+}

@@ -1,0 +1,219 @@
+//! Members that ship to one target while the cluster has its faults, and the target has others.
+
+mod restores;
+mod target;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use backup::election::{Election, Role};
+use backup::{Buffer, Keys, RunId, Shipper, ShipperOptions, Store, UnixMillis};
+use env::{Clock as _, ManualClock, Random};
+use node::{Image, PendingImage, Stepped};
+
+use super::event_queue::HostIndex;
+use super::{Cluster, ClusterPlan};
+use crate::member_clock::{MemberClock, WALL_CLOCK_START};
+use crate::violation::Violation;
+use target::FlakyTarget;
+
+/// The most by which the clock of a shipper is ahead of the simulated time.
+const MAX_SKEW: Duration = Duration::from_millis(200);
+
+/// The numbers of things that runs have done.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct BackupReport {
+    /// Restores whose result was compared.
+    pub restores: u64,
+    /// Those of them that went from one run to another.
+    pub crossings: u64,
+    /// Points that were refused.
+    pub refusals: u64,
+    /// Runs that ended for a missed entry.
+    pub gaps: u64,
+    /// Bases that a verification has compared with the log.
+    pub compared_bases: u64,
+    /// Objects that were pruned.
+    pub pruned: u64,
+}
+
+/// The times at which a process has applied entries, by index.
+type ApplyTimes = Arc<Mutex<BTreeMap<u64, UnixMillis>>>;
+
+pub(super) struct Backups {
+    random: Random,
+    clock: ManualClock,
+    target: Arc<FlakyTarget>,
+    store: Store,
+    /// Whether all members ship, as to a directory.
+    is_shared_by_all: bool,
+    is_bug_planted: bool,
+    processes: BTreeMap<HostIndex, Process>,
+    apply_times: BTreeMap<RunId, ApplyTimes>,
+    /// The time at which each entry was first seen to be committed, from index 1 on.
+    commit_times: Vec<UnixMillis>,
+    report: BackupReport,
+}
+
+/// The backups of one start of a member.
+struct Process {
+    incarnation: u64,
+    buffer: Buffer,
+    apply_times: ApplyTimes,
+    election: Election,
+    role: Role,
+    shipper: Option<Shipper>,
+    image: Option<PendingImage>,
+    next_election: Duration,
+    next_step: Duration,
+}
+
+struct Member<'a> {
+    stepped: &'a mut Stepped,
+    image: &'a mut Option<PendingImage>,
+    committed: u64,
+}
+
+/// Runs one seed, and restores random points. The planted bug ships puts with other values.
+pub fn run_backups(seed: u64, is_bug_planted: bool) -> Result<BackupReport, Violation> {
+    let plan = ClusterPlan { uses_v2: seed % 2 == 1, ..ClusterPlan::default() };
+    let done = Cluster::new(seed, plan).and_then(|mut cluster| {
+        cluster.backups = Some(Backups::new(Random::new(!seed), is_bug_planted));
+        cluster.run()?;
+        cluster.run_until(cluster.now() + Duration::from_secs(10))?;
+        let mut backups = cluster.backups.take().expect("they were set above");
+        backups.check(&cluster).map(|()| backups.report)
+    });
+    done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
+}
+
+impl Backups {
+    fn new(mut random: Random, is_bug_planted: bool) -> Self {
+        let clock = ManualClock::default();
+        let target = Arc::new(FlakyTarget::new(random.split(), clock.clone()));
+        let keys = Keys::parse("7".repeat(64).as_bytes()).ok().filter(|_| random.chance(1, 2));
+        Self {
+            store: Store::new(Arc::clone(&target) as _, keys.unwrap_or_default()),
+            is_shared_by_all: random.chance(1, 4),
+            random,
+            clock,
+            target,
+            is_bug_planted,
+            processes: BTreeMap::new(),
+            apply_times: BTreeMap::new(),
+            commit_times: Vec::new(),
+            report: BackupReport::default(),
+        }
+    }
+
+    fn start_process(&mut self, member: &mut Stepped, incarnation: u64) -> Process {
+        let skew = Duration::from_millis(self.random.below(MAX_SKEW.as_millis() as u64));
+        let clock = MemberClock::new(self.clock.clone(), WALL_CLOCK_START + skew);
+        let max_bytes = [8 << 10, 1 << 20, 1 << 20][self.random.index(3)];
+        let buffer = Buffer::new(Arc::new(clock.clone()), max_bytes);
+        let (mut tap, apply_times) =
+            (backup::tap(vec![buffer.clone()], member.views()), ApplyTimes::default());
+        let (times, is_bug_planted) = (Arc::clone(&apply_times), self.is_bug_planted);
+        member.set_tap(Box::new(move |mut entry, state| {
+            let time = UnixMillis::new(clock.unix());
+            times.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.index(), time);
+            if is_bug_planted {
+                restores::alter_value(&mut entry);
+            }
+            tap(entry, state);
+        }));
+        Process {
+            incarnation,
+            buffer,
+            apply_times,
+            election: Election::new(member.member_id(), self.clock.now()),
+            role: Role::Unable,
+            shipper: None,
+            image: None,
+            next_election: Duration::ZERO,
+            next_step: Duration::ZERO,
+        }
+    }
+
+    fn elect(&mut self, process: &mut Process, member: &Stepped, others: &[(u64, Role)]) {
+        let now = self.clock.now();
+        if process.shipper.is_none() {
+            let has_leader = member.raft().soft_state.leader.is_some();
+            process.role = if has_leader { Role::Standby } else { Role::Unable };
+        }
+        let own = (process.role, process.shipper.is_some());
+        if !self.is_shared_by_all && !process.election.decide(now, own, others) {
+            (process.shipper, process.image) = (None, None);
+        } else if process.shipper.is_none() {
+            let options = ShipperOptions {
+                cluster_id: member.cluster_id(),
+                log_interval: Duration::from_millis(100 + self.random.below(900)),
+                full_interval: Duration::from_secs(2 + self.random.below(20)),
+                max_log_bytes: 64 << 10,
+                object_bytes: NonZeroU64::MIN.saturating_add(2000 << self.random.below(7)),
+                spool: None,
+            };
+            let (store, buffer) = (self.store.clone(), process.buffer.clone());
+            process.shipper = Some(Shipper::new(store, buffer, options, self.random.split()));
+        }
+        process.next_election = now + Duration::from_secs(1);
+    }
+
+    fn step(&mut self, process: &mut Process, stepped: &mut Stepped) {
+        let (now, committed) = (self.clock.now(), self.commit_times.len() as u64);
+        let Some(shipper) = process.shipper.as_mut().filter(|_| now >= process.next_step) else {
+            return;
+        };
+        let gaps = shipper.status().gaps;
+        let pause = shipper.step(&mut Member { stepped, image: &mut process.image, committed });
+        let status = shipper.status();
+        self.report.gaps += status.gaps - gaps;
+        self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));
+        process.role = match (&pause, status.run) {
+            (Ok(_), Some(run)) => Role::Shipping(run.start.0),
+            _ => Role::Unable,
+        };
+        process.next_step = now + pause.unwrap_or(Duration::from_millis(300));
+    }
+}
+
+impl Cluster {
+    /// Runs the backups of a member that has made a step.
+    pub(super) fn ship_backups(&mut self, host: HostIndex) {
+        let (now, committed) = (self.now(), self.committed_state.committed() as usize);
+        let Some(backups) = &mut self.backups else { return };
+        backups.clock.advance(now.saturating_sub(backups.clock.now()));
+        backups.commit_times.resize(committed, UnixMillis::new(WALL_CLOCK_START + now));
+        backups.target.set_healthy(self.recovering);
+        backups.processes.retain(|at, it| it.incarnation == self.hosts[*at].incarnation);
+        let process = backups.processes.remove(&host);
+        let answers = |at: HostIndex| self.hosts[at].is_running() && !self.network.is_cut(host, at);
+        let others = backups.processes.iter().filter(|(at, _)| answers(**at));
+        let others: Vec<_> = others.map(|(at, it)| (self.hosts[*at].id, it.role)).collect();
+        let machine = &mut self.hosts[host];
+        let Some(member) = &mut machine.member else { return };
+        let mut process =
+            process.unwrap_or_else(|| backups.start_process(member, machine.incarnation));
+        if now >= process.next_election {
+            backups.elect(&mut process, member, &others);
+        }
+        backups.step(&mut process, member);
+        backups.processes.insert(host, process);
+    }
+}
+
+impl backup::Member for Member<'_> {
+    fn applied(&self) -> u64 {
+        self.stepped.applied().index
+    }
+
+    fn is_up_to_date(&mut self) -> bool {
+        self.stepped.raft().soft_state.leader.is_some() && self.applied() >= self.committed
+    }
+
+    fn poll_image(&mut self) -> Option<Image> {
+        PendingImage::poll(self.image, || self.stepped.request_image())
+    }
+}

@@ -1,0 +1,177 @@
+//! Restores random points, and compares each with the committed log up to there.
+
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use backup::{
+    Catalog, DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
+};
+use env::{Disk, SimDisk};
+use proto::Message as _;
+use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use proto::raftpb::Entry;
+use state::Views;
+
+use super::{Backups, MAX_SKEW};
+use crate::cluster::Cluster;
+use crate::member_clock::WALL_CLOCK_START;
+use crate::reference::Reference;
+use crate::violation::{CheckResult, Checker, ensure};
+
+/// The number of revisions, and of times, that are tried before and after a prune.
+const POINTS: usize = 8;
+
+impl Backups {
+    pub(super) fn check(&mut self, cluster: &Cluster) -> CheckResult {
+        let changed = self.target.changed_object();
+        ensure(changed.is_none(), Checker::Backup, || format!("{changed:?} had two contents"))?;
+        let (store, disk) = (self.store.clone(), scratch_disk());
+        let catalog = Catalog::read(&store).map_err(failure)?;
+        let routes = Routes::find(&store, &catalog).map_err(failure)?;
+        self.restore_points(cluster, &routes)?;
+
+        let time = Duration::from_millis(1 + self.random.below(cluster.now().as_millis() as u64));
+        let retention = Retention { time, daily_bases: self.random.index(2) };
+        let mut groups =
+            backup::find_expired(&routes, routes.all[0].base.run.cluster_id, retention)
+                .map_err(failure)?;
+        // The prune may be interrupted.
+        let kept = self.random.index(2 * groups[1].len() + 1);
+        groups[1].truncate(kept);
+        self.report.pruned += groups.concat().len() as u64;
+        store.delete(&groups, &|_| {}).map_err(failure)?;
+        let catalog = Catalog::read(&store).map_err(failure)?;
+        let pruned = Routes::find(&store, &catalog).map_err(failure)?;
+        // The last upload was before now, and the clocks of the members are ahead.
+        let oldest = UnixMillis::new(WALL_CLOCK_START + cluster.now() + MAX_SKEW - time);
+        for route in routes.all.iter().filter(|route| route.end.time > oldest) {
+            let is_kept = pruned.all.iter().any(|it| (it.base, it.end) == (route.base, route.end));
+            ensure(is_kept, Checker::Backup, || format!("{retention:?} has cut {route:?}"))?;
+        }
+        self.restore_points(cluster, &pruned)?;
+        let verified = backup::verify(&pruned, usize::MAX, scratch(&disk), &|_, _| {});
+        let verified = verified.map_err(failure)?;
+        self.report.compared_bases += verified.compared_bases as u64;
+        ensure(verified.problems.is_empty(), Checker::Backup, || format!("{verified:?}"))
+    }
+
+    fn restore_points(&mut self, cluster: &Cluster, routes: &Routes<'_>) -> CheckResult {
+        let committed = &cluster.committed_state;
+        let (ranges, mut points) = (routes.ranges(), vec![Point::Newest]);
+        for _ in 0..POINTS {
+            let since_start = self.random.below(cluster.plan.time.as_millis() as u64 + 5000);
+            points.push(Point::Time(UnixMillis(UnixMillis::new(WALL_CLOCK_START).0 + since_start)));
+            points.push(Point::Revision(
+                1 + self.random.below(committed.model.revision() as u64) as i64,
+            ));
+        }
+        let mut plans = Vec::new();
+        for point in points {
+            match routes.plan(point, None) {
+                Ok(plan) => plans.push((point, plan)),
+                Err(Error::NotRestorable { nearest, .. })
+                    if !nearest.is_empty() && !is_listed(&ranges, point) =>
+                {
+                    self.report.refusals += 1;
+                }
+                // With clocks that differ, a base can look like that of a rollback.
+                Err(Error::Ambiguous { point: Point::Revision(revision), .. })
+                    if routes.all.iter().any(|it| it.base.position.revision == revision) =>
+                {
+                    self.report.refusals += 1;
+                }
+                Err(Error::Behind { .. }) => self.report.refusals += 1,
+                Err(error) => return Err(failure(error)),
+            }
+        }
+        plans.sort_by_key(|(_, plan)| plan.end.index);
+        let min_lease_ttl = state::min_lease_ttl(cluster.common.election_ticks, 100);
+        let mut reference = Reference::new(min_lease_ttl, cluster.common.v2_history_len)?;
+        for (point, plan) in &plans {
+            let applied = reference.state().applied().index as usize;
+            let entries = &committed.log[applied..plan.end.index as usize];
+            entries.iter().try_for_each(|entry| reference.apply(entry))?;
+            self.check_end(*point, plan, routes, committed.model.revision())?;
+            self.compare(plan, &reference)
+                .map_err(|(it, text)| (it, format!("{point}: {text}")))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a plan ends at its point.
+    fn check_end(&self, point: Point, plan: &Plan, routes: &Routes<'_>, last: i64) -> CheckResult {
+        let (end, skew) = (plan.end, MAX_SKEW.as_millis() as u64);
+        let is_right = match point {
+            Point::Newest => end.revision == last,
+            Point::Revision(revision) => end.revision == revision,
+            Point::Time(time) => {
+                // A member that claims this time had not applied the next entry by then.
+                let was_there = |run: &RunId| {
+                    let applied =
+                        self.apply_times[run].lock().unwrap_or_else(PoisonError::into_inner);
+                    applied.get(&(end.index + 1)).is_none_or(|next| next.0 + skew >= time.0)
+                };
+                let has_time = |it: &&Route| (it.base.position.time..=it.end.time).contains(&time);
+                let mut claiming = routes.all.iter().filter(has_time).flat_map(|route| {
+                    route.segments.iter().map(|segment| &segment.run).chain([&route.base.run])
+                });
+                self.commit_times[end.index as usize - 1].0 <= time.0 + skew
+                    && claiming.any(was_there)
+            }
+        };
+        ensure(is_right, Checker::Backup, || format!("{point} leads to {plan:?}"))
+    }
+
+    fn compare(&mut self, plan: &Plan, reference: &Reference) -> CheckResult {
+        let disk = scratch_disk();
+        let replay =
+            Replay::begin(&self.store, plan, scratch(&disk), &|_, _| {}).map_err(failure)?;
+        let state = replay.finish(|_, _| Ok(())).map_err(failure)?;
+        let (found, expected) = (describe(state.views())?, describe(reference.state().views())?);
+        ensure(found == expected, Checker::Backup, || format!("{found}, expected {expected}"))?;
+        reference.check_v2_tree(plan.end.index, &state.views().v2_tree, true)?;
+        self.report.restores += 1;
+        self.report.crossings += u64::from(plan.segments.iter().any(|it| it.run != plan.base.run));
+        Ok(())
+    }
+}
+
+fn is_listed(ranges: &[Range], point: Point) -> bool {
+    ranges.iter().any(|Range { start, end, .. }| match point {
+        Point::Newest => true,
+        Point::Revision(revision) => (start.revision..=end.revision).contains(&revision),
+        Point::Time(time) => (start.time..=end.time).contains(&time),
+    })
+}
+
+/// Returns all that a state has beside the keys of the v2 API.
+fn describe(views: &Views) -> CheckResult<String> {
+    let keys = views.reader.range(&mvcc::Range::of(mvcc::KeyRange::all())).map_err(failure)?.kvs;
+    let history = views.reader.hash_kv(0).map_err(failure)?;
+    let leases: Vec<_> = views.leases.list().iter().map(|it| (it.id, it.ttl)).collect();
+    let (alarms, members) = (views.alarms.get(AlarmType::None), views.members.list());
+    Ok(format!("{history:?} {leases:?} {alarms:?} {members:?} {keys:?}"))
+}
+
+/// Changes the value of a put, for the planted bug.
+pub(super) fn alter_value(entry: &mut Entry) {
+    if let Ok(mut request) = InternalRaftRequest::decode(entry.data())
+        && let Some(put) = request.put.as_mut().filter(|put| !put.value.is_empty())
+    {
+        put.value = "altered".into();
+        entry.data = Some(request.encode_to_vec().into());
+    }
+}
+
+fn scratch_disk() -> Arc<dyn Disk> {
+    Arc::new(SimDisk::new(0))
+}
+
+fn scratch(disk: &Arc<dyn Disk>) -> DbFile<'_> {
+    DbFile { disk, path: Path::new("/db"), is_scratch: true }
+}
+
+fn failure(error: impl ToString) -> (Checker, String) {
+    (Checker::Backup, error.to_string())
+}

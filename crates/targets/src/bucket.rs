@@ -1,0 +1,112 @@
+//! A bucket as a [`Target`], whose calls block.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use backup::{ListedObject, Target, UnixMillis};
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{Error, ObjectStore, ObjectStoreExt as _};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
+
+/// Longer errors are cut: they may have a whole page of a proxy.
+const MAX_ERROR_CHARS: usize = 600;
+/// The number of objects that are deleted at the same time.
+const PARALLEL_DELETES: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Bucket {
+    store: PrefixStore<Arc<dyn ObjectStore>>,
+    /// It runs on the threads of the callers. `None` only while this is dropped.
+    runtime: Option<Runtime>,
+    is_cancelled: watch::Sender<bool>,
+}
+
+impl Bucket {
+    pub(crate) fn new(store: Arc<dyn ObjectStore>, path: &str) -> Result<Self, String> {
+        let path = Path::parse(path).map_err(|error| error.to_string())?;
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = Some(runtime.map_err(|error| error.to_string())?);
+        let is_cancelled = watch::Sender::new(false);
+        Ok(Self { store: PrefixStore::new(store, path), runtime, is_cancelled })
+    }
+
+    fn run<T>(&self, call: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
+        let mut is_cancelled = self.is_cancelled.subscribe();
+        self.runtime.as_ref().expect("the bucket is not dropped").block_on(async {
+            tokio::select! {
+                biased;
+                _ = is_cancelled.wait_for(|it| *it) => Err(io::Error::other("the member stops")),
+                result = call => result.map_err(|error| to_io_error(&error)),
+            }
+        })
+    }
+}
+
+impl Target for Bucket {
+    fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        self.run(self.store.put(&name.into(), bytes.into())).map(drop)
+    }
+
+    fn get(&self, name: &str) -> io::Result<Bytes> {
+        self.run(async { self.store.get(&name.into()).await?.bytes().await })
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>> {
+        let objects = self.store.list(Some(&directory.into())).map_ok(|object| {
+            let time = object.last_modified.timestamp_millis().try_into().ok().map(UnixMillis);
+            ListedObject { name: object.location.into(), time }
+        });
+        self.run(objects.try_collect())
+    }
+
+    fn delete(&self, names: &[String]) -> io::Result<()> {
+        let delete = async |name: &String| match self.store.delete(&name.as_str().into()).await {
+            Err(Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        };
+        self.run(stream::iter(names).map(delete).buffered(PARALLEL_DELETES).try_collect())
+    }
+
+    fn cancel(&self) {
+        self.is_cancelled.send_replace(true);
+    }
+}
+
+impl Drop for Bucket {
+    fn drop(&mut self) {
+        // A plain drop would wait for a lookup of a name that hangs, and panics in async code.
+        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+fn to_io_error(error: &Error) -> io::Error {
+    let kind = match error {
+        Error::NotFound { .. } => ErrorKind::NotFound,
+        _ => ErrorKind::Other,
+    };
+    io::Error::new(kind, without_queries(&error.to_string()))
+}
+
+/// Returns a text in one line, without the queries of its URLs, which may have a token.
+fn without_queries(text: &str) -> String {
+    let words = text.split_whitespace().map(|word| match word.split_once('?') {
+        Some((url, _)) if url.contains("://") => url,
+        _ => word,
+    });
+    words.collect::<Vec<_>>().join(" ").chars().take(MAX_ERROR_CHARS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_have_no_token_of_a_url() {
+        let text = "PUT https://a.example/c/v1?sv=1&sig=secret in 1s\n - 403 <?xml?>";
+        assert_eq!(without_queries(text), "PUT https://a.example/c/v1 in 1s - 403 <?xml?>");
+    }
+}

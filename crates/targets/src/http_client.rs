@@ -1,0 +1,136 @@
+//! HTTP/1.1 for `object_store`, on hyper and the TLS of `net`. It owns the timeouts.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, HOST};
+use http::uri::{Authority, Scheme, Uri};
+use http::{HeaderValue, Method, Response};
+use http_body_util::BodyExt as _;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use net::{ClientTls, Stream, TlsInfo, Url};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpService,
+};
+use tokio::time::{Instant, timeout};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for the head of a response, beside that for sending the request, and for each
+/// part of its body.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The rate below which an upload times out.
+const MIN_BYTES_PER_SECOND: u64 = 100_000;
+/// An unused connection is kept for this long. Servers close theirs after 20 s or more.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
+type Sender = SendRequest<HttpRequestBody>;
+
+/// A client with its unused connections. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct Connector {
+    tls: Arc<ClientTls>,
+    /// Each with the address of its server, and the end of its last request.
+    idle: Arc<Mutex<Vec<(String, Sender, Instant)>>>,
+}
+
+impl Connector {
+    /// Trusts the authorities in `cacert`, or else those of the system.
+    pub(crate) fn new(cacert: Option<&str>) -> Result<Self, String> {
+        let trusted_ca_file = cacert.unwrap_or_default().into();
+        let tls = ClientTls::new(&TlsInfo { trusted_ca_file, ..TlsInfo::default() }, &[]);
+        Ok(Self { tls: tls.map_err(|error| format!("cacert: {error}"))?, idle: Arc::default() })
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(String, Sender, Instant)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn take_idle(&self, server: &str) -> Option<Sender> {
+        let mut idle = self.idle();
+        idle.retain(|(_, sender, since)| !sender.is_closed() && since.elapsed() < IDLE_TIME);
+        let at = idle.iter().rposition(|(known, ..)| known == server)?;
+        Some(idle.remove(at).1)
+    }
+
+    async fn open(&self, server: &str) -> Result<Sender, Box<dyn std::error::Error + Send + Sync>> {
+        let url = Url::parse(server)?;
+        let stream = match url.scheme().is_secure() {
+            true => self.tls.connect(&url).await?,
+            false => Stream::connect(&url).await?,
+        };
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // Its error is that of the request, too.
+        tokio::spawn(async move { drop(connection.await) });
+        Ok(sender)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Connector {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let server = address_request(&mut request)?;
+        let mut sender = match self.take_idle(&server) {
+            Some(sender) => sender,
+            None => within(CONNECT_TIMEOUT, HttpErrorKind::Connect, self.open(&server)).await?,
+        };
+        let sending = request.body().content_length() as u64 / MIN_BYTES_PER_SECOND;
+        let limit = RESPONSE_TIMEOUT + Duration::from_secs(sending);
+        let exchange = async {
+            sender.ready().await?;
+            sender.send_request(request).await
+        };
+        let (head, mut body) = within(limit, HttpErrorKind::Request, exchange).await?.into_parts();
+        let mut content = Vec::new();
+        while let Some(frame) = within(RESPONSE_TIMEOUT, HttpErrorKind::Request, async {
+            body.frame().await.transpose()
+        })
+        .await?
+        {
+            content.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
+        }
+        self.idle().push((server, sender, Instant::now()));
+        Ok(Response::from_parts(head, Bytes::from(content).into()))
+    }
+}
+
+/// Moves the host of a request from its URL to its header, and returns the URL of the server.
+fn address_request(request: &mut HttpRequest) -> Result<String, HttpError> {
+    let uri = request.uri().clone();
+    let no_host = || HttpError::new_boxed(HttpErrorKind::Unknown, "the URL has no host".into());
+    let host: &Authority = uri.authority().ok_or_else(no_host)?;
+    let (scheme, port) =
+        if uri.scheme() == Some(&Scheme::HTTP) { ("http", 80) } else { ("https", 443) };
+    *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    let value = HeaderValue::from_str(host.as_str()).map_err(|_| no_host())?;
+    request.headers_mut().entry(HOST).or_insert(value);
+    if [Method::PUT, Method::POST].contains(request.method()) {
+        let length = request.body().content_length();
+        request.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+    }
+    Ok(format!("{scheme}://{}:{}", host.host(), host.port_u16().unwrap_or(port)))
+}
+
+/// Runs a part of a request, whose errors are of this kind. `object_store` retries by the kind.
+async fn within<T, E: Into<Box<dyn std::error::Error + Send + Sync>>>(
+    limit: Duration,
+    kind: HttpErrorKind,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, HttpError> {
+    match timeout(limit, work).await {
+        Ok(result) => result.map_err(|error| HttpError::new_boxed(kind, error.into())),
+        Err(_) => {
+            let text = format!("the server has not answered within {limit:?}");
+            Err(HttpError::new_boxed(HttpErrorKind::Timeout, text.into()))
+        }
+    }
+}

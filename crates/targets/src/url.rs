@@ -1,0 +1,199 @@
+//! The URLs of `--backup-url`. None has a secret, and no error repeats a part that may be one.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::PathBuf;
+
+use urltext::{percent_encode, unescape_valid};
+
+const FORMS: &str = "file:///DIR, s3://BUCKET/PATH, az://CONTAINER/PATH or gs://BUCKET/PATH";
+
+/// The address of a target. It is displayed without its parameters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TargetUrl {
+    Directory(PathBuf),
+    Bucket(BucketUrl),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cloud {
+    S3,
+    Azure,
+    Google,
+}
+
+/// A directory in a bucket, and the way to reach it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketUrl {
+    pub(crate) cloud: Cloud,
+    pub(crate) bucket: String,
+    /// Without slashes at its ends.
+    pub(crate) path: String,
+    pub(crate) endpoint: Option<String>,
+    pub(crate) region: Option<String>,
+    pub(crate) cacert: Option<String>,
+    /// Whether the machine's metadata address may be asked for credentials.
+    pub(crate) allows_instance: bool,
+}
+
+impl TargetUrl {
+    /// Parses a URL. An absolute path stands for `file://` and that path.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if text.starts_with('/') {
+            return Ok(Self::Directory(text.into()));
+        }
+        let (scheme, rest) = text.split_once("://").ok_or(format!("it is none of {FORMS}"))?;
+        if scheme.eq_ignore_ascii_case("file") {
+            if !rest.starts_with('/') || rest.contains('?') {
+                return Err(
+                    "file:// takes an absolute path alone, as in file:///var/backups".into()
+                );
+            }
+            return Ok(Self::Directory(OsString::from_vec(unescape_valid(rest)).into()));
+        }
+        let mut clouds = [Cloud::S3, Cloud::Azure, Cloud::Google].into_iter();
+        let cloud = clouds.find(|cloud| scheme.eq_ignore_ascii_case(cloud.scheme()));
+        let cloud = cloud.ok_or(format!("its scheme is unknown: use {FORMS}"))?;
+        BucketUrl::parse(cloud, rest).map(Self::Bucket)
+    }
+
+    /// Returns whether one member ships to it for all.
+    pub fn is_bucket(&self) -> bool {
+        matches!(self, Self::Bucket(_))
+    }
+
+    /// Returns the URL as [`TargetUrl::parse`] reads it.
+    pub fn with_parameters(&self) -> String {
+        let encode =
+            |text: &str| percent_encode(text, |it| it.is_ascii_alphanumeric() || it == b'/');
+        let url = match self {
+            Self::Directory(path) => return format!("file://{}", encode(&path.to_string_lossy())),
+            Self::Bucket(url) => url,
+        };
+        let mut text = format!("{}://{}/{}?", url.cloud.scheme(), url.bucket, encode(&url.path));
+        let instance = url.allows_instance.then(|| "instance".to_owned());
+        let names = ["endpoint", "region", "cacert", "credentials"];
+        for (name, value) in names.iter().zip([&url.endpoint, &url.region, &url.cacert, &instance])
+        {
+            text.extend(value.as_ref().map(|value| format!("{name}={}&", encode(value))));
+        }
+        text
+    }
+
+    /// Returns a text that is equal for all URLs of the same place.
+    pub fn place(&self) -> String {
+        match self {
+            Self::Bucket(BucketUrl { endpoint: Some(endpoint), .. }) => {
+                format!("{self} {endpoint}")
+            }
+            _ => self.to_string(),
+        }
+    }
+}
+
+impl Cloud {
+    fn scheme(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Azure => "az",
+            Self::Google => "gs",
+        }
+    }
+}
+
+impl BucketUrl {
+    fn parse(cloud: Cloud, text: &str) -> Result<Self, String> {
+        let (place, query) = text.split_once('?').unwrap_or((text, ""));
+        let (bucket, path) = place.split_once('/').unwrap_or((place, ""));
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        if bucket.is_empty() || !bucket.bytes().all(is_plain) {
+            return Err(
+                "it must begin with the name of a bucket. Credentials belong in variables, \
+                        and the address of a server in ?endpoint=https://HOST:PORT"
+                    .into(),
+            );
+        }
+        let decode = |text: &str| String::from_utf8_lossy(&unescape_valid(text)).into_owned();
+        let (bucket, path) = (bucket.to_owned(), decode(path).trim_matches('/').to_owned());
+        let (endpoint, region, cacert) = (None, None, None);
+        let mut url =
+            Self { cloud, bucket, path, endpoint, region, cacert, allows_instance: false };
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            match pair.split_once('=').map(|(name, value)| (name, decode(value))) {
+                Some(("endpoint", value)) => url.endpoint = Some(parse_endpoint(&value)?),
+                Some(("region", value)) if cloud == Cloud::S3 => url.region = Some(value),
+                Some(("cacert", value)) => url.cacert = Some(value),
+                Some(("credentials", value)) if value == "instance" => url.allows_instance = true,
+                _ => {
+                    return Err("its parameters can be endpoint=URL, cacert=FILE, \
+                                credentials=instance and, for s3, region=NAME"
+                        .into());
+                }
+            }
+        }
+        Ok(url)
+    }
+}
+
+/// Checks the address of a server, and returns it without a slash at its end.
+pub(crate) fn parse_endpoint(text: &str) -> Result<String, String> {
+    let is_valid = text.parse::<http::Uri>().is_ok_and(|uri| {
+        let has_host = uri.authority().is_some_and(|it| !it.as_str().contains('@'));
+        matches!(uri.scheme_str(), Some("http" | "https")) && has_host && uri.query().is_none()
+    });
+    match is_valid {
+        true => Ok(text.trim_end_matches('/').to_owned()),
+        false => Err("the endpoint must be https://HOST:PORT or http://HOST:PORT".to_owned()),
+    }
+}
+
+impl fmt::Display for TargetUrl {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Directory(path) => write!(out, "file://{}", path.display()),
+            Self::Bucket(BucketUrl { cloud, bucket, path, .. }) => {
+                let scheme = cloud.scheme();
+                write!(out, "{scheme}://{bucket}{}{path}", if path.is_empty() { "" } else { "/" })
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_shown_without_their_parameters() {
+        for (text, shown) in [
+            (" /var/b ", "file:///var/b"),
+            ("file:///var/my%20backups", "file:///var/my backups"),
+            ("S3://b/a/c/?endpoint=http://127.0.0.1:9000/&region=eu", "s3://b/a/c"),
+            ("az://container", "az://container"),
+            ("gs://b/?credentials=instance&", "gs://b"),
+        ] {
+            let url = TargetUrl::parse(text).unwrap();
+            assert_eq!(url.to_string(), shown);
+            assert_eq!(TargetUrl::parse(&url.with_parameters()), Ok(url));
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_problem_and_repeats_no_secret() {
+        for (text, problem) in [
+            ("backups", "it is none of"),
+            ("https://secret", "its scheme is unknown"),
+            ("file://var/secret", "absolute path"),
+            ("s3://key:secret@bucket/path", "Credentials belong in variables"),
+            ("s3://host:9000/bucket", "?endpoint="),
+            ("s3://b?endpoint=host:9000", "the endpoint must be"),
+            ("s3://b?endpoint=http://key:secret@host", "the endpoint must be"),
+            ("az://b?sig=secret", "its parameters can be"),
+        ] {
+            let error = TargetUrl::parse(text).unwrap_err();
+            assert!(error.contains(problem) && !error.contains("secret"), "{text}: {error}");
+        }
+    }
+}

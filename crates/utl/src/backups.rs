@@ -1,0 +1,75 @@
+//! The work on continuous backups: listing, verifying, restoring, and reading old keys.
+//!
+//! Files in reading order: this one, `time_text`, `listing`, `restore`, `old_keys`.
+
+mod listing;
+mod old_keys;
+mod restore;
+mod time_text;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use backup::{Catalog, DbFile, Keys, Position, Store};
+use env::{Disk, Random};
+use print::backup::Point;
+use targets::TargetUrl;
+
+use crate::Error;
+pub(crate) use listing::{list, verify};
+pub(crate) use restore::{Destination, NewMember, RestoreRequest, restore};
+pub(crate) use time_text::parse_time;
+
+/// A target, with the objects that it had when it was opened.
+#[derive(Debug)]
+pub struct Backup {
+    pub(crate) store: Store,
+    pub(crate) catalog: Catalog,
+    disk: Arc<dyn Disk>,
+}
+
+/// A directory for the db file of a replay, which is removed with this value.
+struct ScratchDir<'a> {
+    disk: &'a Arc<dyn Disk>,
+    db_path: PathBuf,
+}
+
+impl Backup {
+    /// Lists the target at a URL. An empty path stands for no key file.
+    pub fn open(disk: Arc<dyn Disk>, url: &str, key_file: &Path) -> Result<Self, Error> {
+        let url = TargetUrl::parse(url).map_err(|it| Error::BadBackup(format!("bad URL: {it}")))?;
+        let keys = Keys::read(key_file).map_err(Error::BadBackup)?;
+        let target = targets::open(&url, &disk, &targets::process_variable);
+        let store = Store::new(target.map_err(Error::BadBackup)?, keys);
+        let catalog = Catalog::read(&store)?;
+        if catalog.runs.is_empty() {
+            return Err(Error::BadBackup(format!("there is no backup at {url}: check the URL")));
+        }
+        Ok(Self { store, catalog, disk })
+    }
+}
+
+impl<'a> ScratchDir<'a> {
+    /// Creates it in a directory, or in the temporary one of the system if that path is empty.
+    fn new(disk: &'a Arc<dyn Disk>, parent: &Path) -> Result<Self, Error> {
+        let parent = if parent == Path::new("") { std::env::temp_dir() } else { parent.to_owned() };
+        let dir = parent.join(format!("pintle-backup-{:016x}", Random::from_os().next_u64()));
+        disk.create_dir_all(&dir).map_err(Error::file("mkdir", &dir))?;
+        Ok(Self { disk, db_path: dir.join("db") })
+    }
+
+    fn db(&self) -> DbFile<'_> {
+        DbFile { disk: self.disk, path: &self.db_path, is_scratch: true }
+    }
+}
+
+impl Drop for ScratchDir<'_> {
+    fn drop(&mut self) {
+        // The result of the command does not depend on it.
+        let _ = self.disk.remove_dir_all(crate::restore::parent(&self.db_path));
+    }
+}
+
+fn printed(Position { index, revision, time }: Position) -> Point {
+    Point { index, revision, time: time.to_string() }
+}

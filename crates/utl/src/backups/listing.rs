@@ -1,0 +1,100 @@
+//! The reports of `backup list` and `backup verify`.
+
+use std::path::Path;
+
+use backup::{Position, Range, Routes};
+use print::backup::{Listing, Report};
+use print::finding::{Finding, Findings};
+use print::progress::{Progress, Unit};
+
+use super::{Backup, ScratchDir, printed};
+use crate::{Error, SAFE_BUMP};
+
+/// Returns the ranges that can be restored, and what lies between them.
+pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
+    let ranges = Routes::find(&backup.store, &backup.catalog)?.ranges();
+    let gaps = find_gaps(&ranges);
+    let mut findings: Vec<_> = gaps.iter().map(|(from, to)| describe_gap(*from, *to)).collect();
+    for run in &backup.catalog.runs {
+        let ends = ranges.iter().filter(|it| it.runs.contains(&run.id)).map(|it| it.end.index);
+        let restorable = ends.max();
+        if let Some(end) = run.end().filter(|end| restorable.is_none_or(|index| index < end.index))
+        {
+            let text =
+                format!("the run {} has entries up to {end} that cannot be restored", run.id);
+            let remedy = "its first base may still be uploading; otherwise run `backup verify`";
+            findings.push(Finding::warning(text, remedy));
+        }
+    }
+    findings.extend(describe_unknown(backup));
+    let ranges = ranges.iter().map(|Range { runs, start, end, bases }| print::backup::Range {
+        runs: runs.iter().map(ToString::to_string).collect(),
+        start: printed(*start),
+        end: printed(*end),
+        bases: *bases,
+    });
+    let gaps = gaps.iter().map(|(from, to)| (printed(*from), printed(*to))).collect();
+    Ok(Listing { ranges: ranges.collect(), gaps, findings: Findings::new(findings) })
+}
+
+/// Restores the `newest` bases with their logs below `scratch_dir`, and compares them.
+pub(crate) fn verify(backup: &Backup, newest: usize, scratch_dir: &Path) -> Result<Report, Error> {
+    let routes = Routes::find(&backup.store, &backup.catalog)?;
+    let scratch = ScratchDir::new(&backup.disk, scratch_dir)?;
+    let bar =
+        Progress::new("Verifying bases", Unit::Items, Some(newest.min(routes.all.len()) as u64));
+    let result = backup::verify(&routes, newest, scratch.db(), &|done, _| bar.set(done))?;
+    let remedy = "restore a point before it, or from the next base on";
+    let problems = result.problems.iter();
+    let problems =
+        problems.map(|it| Finding::error(it.to_string(), it.bad_object().map_or("", |_| remedy)));
+    let incomplete = result.incomplete_bases.iter().map(|dir| {
+        Finding::warning(format!("the base {dir} has no manifest"), "its upload may still go on")
+    });
+    let (bases, compared, entries) = (result.bases, result.compared_bases, result.entries);
+    let summary = Finding::info(format!(
+        "restored {bases} bases, replayed {entries} entries, and compared {compared} bases with the \
+         log before them"
+    ));
+    let findings = problems.chain(incomplete).chain(describe_unknown(backup)).chain([summary]);
+    let fields = vec![
+        ("bases", bases.to_string()),
+        ("compared_bases", compared.to_string()),
+        ("entries", entries.to_string()),
+    ];
+    Ok(Report { fields, findings: Findings::new(findings.collect()) })
+}
+
+/// Returns the points around each time that no range has.
+fn find_gaps(ranges: &[Range]) -> Vec<(Position, Position)> {
+    let (mut gaps, mut reached) = (Vec::new(), None::<Position>);
+    for Range { start, end, .. } in ranges {
+        gaps.extend(reached.filter(|it| it.time < start.time).map(|it| (it, *start)));
+        reached = reached.into_iter().chain([*end]).max_by_key(|it| it.time);
+    }
+    gaps
+}
+
+fn describe_gap(from: Position, to: Position) -> Finding {
+    let gap = format!("gap from {} to {}", from.time, to.time);
+    match to.revision - from.revision {
+        raised if raised >= SAFE_BUMP as i64 => {
+            Finding::info(format!("{gap}, in which a restore has raised the revision"))
+        }
+        raised if raised < 0 || to.index < from.index => Finding::warning(
+            format!("{gap}: the log went back; revision {} follows {}", to.revision, from.revision),
+            "the cluster was wiped or restored; choose the data before or after that with --run",
+        ),
+        0 | 1 => Finding::info(format!("{gap}, in which no revision is missing")),
+        _ => {
+            let (first, last) = (from.revision + 1, to.revision - 1);
+            Finding::warning(format!("{gap}: revisions {first} to {last} cannot be restored"), "")
+        }
+    }
+}
+
+fn describe_unknown(backup: &Backup) -> Option<Finding> {
+    let (first, count) = (backup.catalog.unknown.first()?, backup.catalog.unknown.len());
+    let text = format!("{count} objects have names that no member has written, such as {first:?}");
+    Some(Finding::warning(text, "they are never read or deleted"))
+}

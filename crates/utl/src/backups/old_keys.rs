@@ -1,0 +1,74 @@
+//! Reads keys from a backup, for `ctl undelete` and `ctl history`.
+
+use std::path::Path;
+
+use backup::{Point, Replay, Routes, RunId};
+use print::key_history::KeyVersion;
+use print::progress::{Progress, Unit};
+use proto::Message as _;
+use proto::etcdserverpb::RangeRequest;
+use proto::mvccpb::KeyValue;
+use state::State;
+
+use super::{Backup, ScratchDir};
+use crate::Error;
+
+impl Backup {
+    /// Returns the keys of a range at its revision. `run` is empty, or names a run.
+    pub fn read_keys(&self, range: &RangeRequest, run: &str) -> Result<Vec<KeyValue>, Error> {
+        let routes = Routes::find(&self.store, &self.catalog)?;
+        let plan = routes.plan(Point::Revision(range.revision), self.find_run(run)?)?;
+        let scratch = ScratchDir::new(&self.disk, Path::new(""))?;
+        let bar = Progress::new("Reading the backup", Unit::Items, None);
+        let progress = |done, _| bar.set(done);
+        let state =
+            Replay::begin(&self.store, &plan, scratch.db(), &progress)?.finish(|_, _| Ok(()))?;
+        let rows = state.views().reader.range(&state::to_mvcc_range(range))?.kvs;
+        Ok(rows.into_iter().map(decode).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the versions of a key at all points that can be restored, the oldest first. Of the
+    /// changes in a gap it has only the result.
+    pub fn read_history(&self, key: &[u8], run: &str) -> Result<Vec<KeyVersion>, Error> {
+        let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
+        let scratch = ScratchDir::new(&self.disk, Path::new(""))?;
+        let bar = Progress::new("Reading the backup", Unit::Items, Some(routes.all.len() as u64));
+        let mut versions = Vec::new();
+        for route in routes.all.iter().filter(|route| run.is_none_or(|run| route.has_run(run))) {
+            let plan = route.whole();
+            let replay = Replay::begin(&self.store, &plan, scratch.db(), &|_, _| {})?;
+            let mut current = newest(replay.state(), key)?;
+            let version =
+                |kv: KeyValue| KeyVersion { revision: kv.mod_revision, kv: Some(kv), time: None };
+            versions.extend(current.clone().map(version));
+            replay.finish(|state, position| {
+                let kv = newest(state, key)?;
+                if std::mem::replace(&mut current, kv.clone()) != kv {
+                    let (revision, time) = (position.revision, Some(position.time.to_string()));
+                    versions.push(KeyVersion { revision, kv, time });
+                }
+                Ok(())
+            })?;
+            bar.add(1);
+        }
+        versions.sort_by_key(|version| (version.revision, version.time.is_none()));
+        versions
+            .dedup_by(|later, first| (later.revision, &later.kv) == (first.revision, &first.kv));
+        Ok(versions)
+    }
+
+    /// Returns the run of `--run`, if that is not empty.
+    pub(crate) fn find_run(&self, text: &str) -> Result<Option<RunId>, Error> {
+        let run = (!text.is_empty()).then(|| self.catalog.find_run(text));
+        Ok(run.transpose()?.map(|run| run.id))
+    }
+}
+
+fn newest(state: &State, key: &[u8]) -> Result<Option<KeyValue>, mvcc::Error> {
+    let reader = &state.views().reader;
+    reader.kv_at(key, reader.current_revision())?.map(decode).transpose()
+}
+
+fn decode(row: impl AsRef<[u8]>) -> Result<KeyValue, mvcc::Error> {
+    KeyValue::decode(row.as_ref()).map_err(|error| mvcc::Error::Damaged(error.to_string()))
+}

@@ -1,0 +1,254 @@
+//! Restores a point of a backup, as the data directory of a new cluster or as a snapshot.
+//!
+//! The guarantee: after an error or a crash there is a complete result or none.
+
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+
+use backup::{DbFile, Plan, Point, Replay, Routes, RunId};
+use env::{Access, Random};
+use mvcc::Bucket;
+use net::InitialCluster;
+use print::backup::Report;
+use print::finding::{Finding, Findings};
+use print::json;
+use print::progress::{Progress, Unit};
+use sha2::{Digest as _, Sha256};
+use state::State;
+use tracing::subscriber::{NoSubscriber, with_default};
+
+use super::{Backup, printed};
+use crate::checksum::CHUNK_BYTES;
+use crate::chown_advice::chown_advice;
+use crate::restore::{Steps, check_destination, parent, restore_with, sync_dir};
+use crate::{Error, RestoreOptions, SAFE_BUMP};
+
+/// A restore, as the flags describe it.
+#[derive(Debug)]
+pub(crate) struct RestoreRequest {
+    pub(crate) point: Point,
+    pub(crate) run: Option<RunId>,
+    pub(crate) destination: Destination,
+    pub(crate) keeps_revision: bool,
+    pub(crate) is_dry_run: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum Destination {
+    Member(NewMember),
+    /// A file that `snapshot restore` takes.
+    Snapshot(PathBuf),
+}
+
+/// The only member of the new cluster.
+#[derive(Debug)]
+pub(crate) struct NewMember {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) wal_dir: Option<PathBuf>,
+    pub(crate) name: String,
+    /// Separated by commas.
+    pub(crate) peer_urls: String,
+}
+
+/// Restores a point. A damaged base is left out if the one before it also leads there.
+pub(crate) fn restore(
+    backup: &mut Backup,
+    request: &RestoreRequest,
+    mut findings: Vec<Finding>,
+) -> Result<Report, Error> {
+    let (mut wanted, mut damage) = (None, None);
+    loop {
+        let routes = Routes::find(&backup.store, &backup.catalog)?;
+        let plan = match (routes.plan(request.point, request.run), damage.take()) {
+            // Without the base, an older state could pass for the newest one.
+            (Ok(plan), Some(_)) if Some((plan.end.index, plan.end.revision)) == wanted => plan,
+            (_, Some(damage)) => return Err(Error::Backup(damage)),
+            (plan, None) => plan?,
+        };
+        let revision = match request.keeps_revision {
+            true => plan.end.revision,
+            false => routes.highest_revision().saturating_add_unsigned(SAFE_BUMP),
+        };
+        // The log lines of a replay and of `snapshot restore` would only confuse.
+        let write =
+            || with_default(NoSubscriber::new(), || write(backup, request, &plan, revision));
+        match routes.check_base(&plan.base).map_err(Error::from).and_then(|()| write()) {
+            Ok(notes) => {
+                findings.extend(notes.into_iter().chain(describe_loss(backup, request, &plan)));
+                return Ok(report(request, &plan, revision, findings));
+            }
+            Err(Error::Backup(error))
+                if error.bad_object().is_some_and(|it| backup.catalog.forget_base_of(it)) =>
+            {
+                findings.push(Finding::warning(format!("{error}, so an older base is used"), ""));
+                (wanted, damage) = (Some((plan.end.index, plan.end.revision)), Some(error));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Returns a warning if the cluster had lost data before the point, and no run was chosen.
+fn describe_loss(backup: &Backup, request: &RestoreRequest, plan: &Plan) -> Option<Finding> {
+    let undone = backup.catalog.undone_runs(plan.base.run.cluster_id).into_iter();
+    let (run, base) = undone.rev().find(|(_, base)| base.position.time <= plan.end.time)?;
+    let text = format!("the cluster came back with less data at {}", base.position.time);
+    let remedy = format!("for the data before that, use --run {run}");
+    request.run.is_none().then(|| Finding::warning(text, remedy))
+}
+
+/// Writes the result with this revision, and returns the findings about it.
+fn write(
+    backup: &Backup,
+    request: &RestoreRequest,
+    plan: &Plan,
+    revision: i64,
+) -> Result<Vec<Finding>, Error> {
+    let member = match &request.destination {
+        Destination::Member(member) => member,
+        Destination::Snapshot(path) => {
+            check_absent(&*backup.disk, path)?;
+            return match request.is_dry_run {
+                true => Ok(Vec::new()),
+                false => write_snapshot(backup, plan, path, revision),
+            };
+        }
+    };
+    let options = member.restore_options(revision.abs_diff(plan.end.revision))?;
+    if request.is_dry_run {
+        return check_destination(&*backup.disk, &options).map(|()| Vec::new());
+    }
+    let advice = chown_advice(&*backup.disk, &member.data_dir, member.wal_dir.as_deref());
+    let has_v2_keys = std::cell::Cell::new(false);
+    let make_db = |path: &Path| {
+        let state = replay(backup, plan, path)?;
+        has_v2_keys.set(state.views().v2_tree.reader().has_client_nodes());
+        Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
+    };
+    restore_with(&backup.disk, &options, Steps { make_db: Some(&make_db), ..Steps::default() })?;
+    let v2_advice = has_v2_keys.get().then(|| {
+        Finding::warning("there are keys of the v2 API", "start all members with --enable-v2")
+    });
+    Ok(advice.map(|text| Finding::warning(text, "")).into_iter().chain(v2_advice).collect())
+}
+
+/// Returns the state at the end of a plan, in a new db file, without alarms.
+fn replay(backup: &Backup, plan: &Plan, path: &Path) -> Result<State, Error> {
+    let bar = Progress::new("Restoring objects", Unit::Items, Some(0));
+    let progress = |done, total| {
+        bar.set_total(total);
+        bar.set(done);
+    };
+    let db = DbFile { disk: &backup.disk, path, is_scratch: false };
+    let state = Replay::begin(&backup.store, plan, db, &progress)?.finish(|_, _| Ok(()))?;
+    let backend = &state.views().backend;
+    for (alarm, _) in
+        backend.range(Bucket::Alarm, Bound::Unbounded, Bound::Unbounded, usize::MAX)?
+    {
+        backend.delete(Bucket::Alarm, alarm);
+    }
+    Ok(state)
+}
+
+fn write_snapshot(
+    backup: &Backup,
+    plan: &Plan,
+    path: &Path,
+    revision: i64,
+) -> Result<Vec<Finding>, Error> {
+    let suffix = format!("tmp-{:016x}.part", Random::from_os().next_u64());
+    let (disk, part) = (&*backup.disk, path.with_added_extension(suffix));
+    let written = replay(backup, plan, &part).and_then(|state| {
+        let backend = &state.views().backend;
+        if revision > plan.end.revision {
+            backend.raise_revision(revision);
+        }
+        backend.seal();
+        backend.commit_sealed()?;
+        let file = disk.open(&part, Access::ReadWrite).map_err(Error::file("open", &part))?;
+        append_checksum(&*file, backend.db().size()).map_err(Error::file("write", &part))?;
+        check_absent(disk, path)?;
+        disk.rename(&part, path).map_err(Error::file("rename", &part))?;
+        sync_dir(disk, parent(path))?;
+        Ok(state.views().v2_tree.reader().has_client_nodes())
+    });
+    // The error of the restore says more than that of the removal.
+    let has_v2_keys = written.inspect_err(|_| drop(disk.remove_file(&part)))?;
+    let lacks =
+        || Finding::warning("a snapshot has no keys of the v2 API", "use --data-dir for them");
+    Ok(Vec::from_iter(has_v2_keys.then(lacks)))
+}
+
+fn check_absent(disk: &dyn env::Disk, path: &Path) -> Result<(), Error> {
+    match disk.exists(path).map_err(Error::file("stat", path))? {
+        true => Err(Error::BadBackup(format!("{} exists already", path.display()))),
+        false => Ok(()),
+    }
+}
+
+/// Cuts a db file to its used length, and appends its SHA-256 durably.
+fn append_checksum(file: &dyn env::File, len: u64) -> std::io::Result<()> {
+    let (mut hash, mut chunk) = (Sha256::new(), Vec::new());
+    for offset in (0..len).step_by(CHUNK_BYTES as usize) {
+        chunk.resize(CHUNK_BYTES.min(len - offset) as usize, 0);
+        file.read_exact_at(&mut chunk, offset)?;
+        hash.update(&chunk);
+    }
+    file.set_len(len)?;
+    file.write_all_at(&hash.finalize(), len)?;
+    file.sync_data()
+}
+
+impl NewMember {
+    fn restore_options(&self, bump_revision: u64) -> Result<RestoreOptions, Error> {
+        let bad = |error: &dyn std::fmt::Display| {
+            Error::BadBackup(format!("bad --name or --initial-advertise-peer-urls: {error}"))
+        };
+        let peer_urls = net::parse_urls(&self.peer_urls).map_err(|error| bad(&error))?;
+        let entries: Vec<_> = peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect();
+        Ok(RestoreOptions {
+            snapshot: PathBuf::new(),
+            data_dir: self.data_dir.clone(),
+            wal_dir: self.wal_dir.clone(),
+            name: self.name.clone(),
+            initial_cluster: InitialCluster::parse(&entries.join(",")).map_err(|it| bad(&it))?,
+            cluster_token: format!("restored-{:016x}", Random::from_os().next_u64()),
+            peer_urls,
+            skip_hash_check: true,
+            bump_revision,
+        })
+    }
+}
+
+fn report(
+    request: &RestoreRequest,
+    plan: &Plan,
+    revision: i64,
+    mut findings: Vec<Finding>,
+) -> Report {
+    let Plan { base, segments, end } = plan;
+    let run = segments.last().map_or(base.run, |segment| segment.run);
+    let verb = if request.is_dry_run { "would restore" } else { "restored" };
+    let path = match &request.destination {
+        Destination::Member(member) => member.data_dir.display(),
+        Destination::Snapshot(path) => path.display(),
+    };
+    findings.push(Finding::info(format!(
+        "{verb} {end} to {path}, from the base of {} and {} entries of the run {run}",
+        base.position.time,
+        end.index - base.position.index
+    )));
+    if revision > end.revision {
+        let text =
+            format!("its revision is raised to {revision}: watchers must read their keys again");
+        findings.push(Finding::info(text));
+    }
+    let fields = vec![
+        ("point", printed(*end).json()),
+        ("base", printed(base.position).json()),
+        ("run", json::string(&run.to_string())),
+        ("new_revision", revision.to_string()),
+        ("dry_run", request.is_dry_run.to_string()),
+    ];
+    Report { fields, findings: Findings::new(findings) }
+}

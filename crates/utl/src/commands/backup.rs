@@ -1,0 +1,197 @@
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use backup::{Point, Retention, Routes};
+use cli::{Flag, FlagKind, Flags, flag};
+use jiff::Zoned;
+use print::backup::Report;
+use print::finding::{Finding, Findings};
+use print::progress::{Progress, Unit};
+use print::{Style, json};
+
+use super::{Command, Context, Failure};
+use crate::backups::{self, Backup, Destination, NewMember, RestoreRequest};
+
+/// The flag with the keys of a backup.
+pub const BACKUP_KEY_FLAG: Flag =
+    flag("backup-key-file", FlagKind::Path, "", "file with the keys of an encrypted backup");
+/// The flag that chooses among the runs of a backup.
+pub const BACKUP_RUN_FLAG: Flag =
+    flag("run", FlagKind::Text, "", "id of a run of the backup, from `etcdutl backup list`");
+const DRY_RUN: Flag = flag("dry-run", FlagKind::Bool, "", "only show what would be done");
+
+pub(super) const COMMAND: Command = Command {
+    usage: "backup <subcommand>",
+    short: "Works with the continuous backups of --backup-url",
+    commands: &[LIST, PRUNE, RESTORE, VERIFY],
+    ..Command::EMPTY
+};
+
+const LIST: Command = Command {
+    usage: "list <url>",
+    short: "Shows the times and revisions that can be restored, and the gaps",
+    flags: &[BACKUP_KEY_FLAG],
+    run: Some(list),
+    ..Command::EMPTY
+};
+
+const VERIFY: Command = Command {
+    usage: "verify <url>",
+    short: "Reads a backup, replays each base up to the next one, and compares the two",
+    flags: &[
+        BACKUP_KEY_FLAG,
+        flag("newest", FlagKind::Uint(32), "0", "verify only this many bases; 0 is all"),
+        flag("scratch-dir", FlagKind::Path, "", "directory for one db file; $TMPDIR if empty"),
+    ],
+    run: Some(verify),
+    ..Command::EMPTY
+};
+
+const RESTORE: Command = Command {
+    usage: "restore <url> (--data-dir {new dir} | --output-snapshot {new file})",
+    short: "Restores the newest state, a revision or a time",
+    flags: &[
+        BACKUP_KEY_FLAG,
+        flag("data-dir", FlagKind::Path, "", "directory for the only member of a new cluster"),
+        DRY_RUN,
+        flag(
+            "initial-advertise-peer-urls",
+            FlagKind::Text,
+            "http://localhost:2380",
+            "peer URLs of the new member",
+        ),
+        flag(
+            "keep-revision",
+            FlagKind::Bool,
+            "",
+            "keep revision and history, although clients may have seen a later revision",
+        ),
+        flag("name", FlagKind::Text, "default", "name of the new member"),
+        flag("output-snapshot", FlagKind::Path, "", "write a file for `snapshot restore` instead"),
+        BACKUP_RUN_FLAG,
+        flag("to-revision", FlagKind::Uint(63), "0", "stop at this revision"),
+        flag("to-time", FlagKind::Text, "", "stop at this time: \"2026-12-18 03:00\", \"15m ago\""),
+        flag("wal-dir", FlagKind::Path, "", "directory for the new log, if not in --data-dir"),
+    ],
+    run: Some(restore),
+    ..Command::EMPTY
+};
+
+const PRUNE: Command = Command {
+    usage: "prune <url> (--retention {time} | --run {id})",
+    short: "Deletes what the newest cluster has before a retention, or one run",
+    flags: &[
+        BACKUP_KEY_FLAG,
+        DRY_RUN,
+        flag("keep-daily", FlagKind::Uint(32), "30", "number of days that keep one base"),
+        flag("retention", FlagKind::Duration, "0s", "keep each point of this time, such as 168h"),
+        BACKUP_RUN_FLAG,
+    ],
+    run: Some(prune),
+    ..Command::EMPTY
+};
+
+/// Opens the backup of the only argument. A format that has no report fails before any work.
+fn open(context: &Context<'_>) -> Result<(Backup, Style), Failure> {
+    let (arguments, style) = (&context.arguments, context.style()?);
+    let Some(url) = arguments.text(0).filter(|_| arguments.words.len() == 1) else {
+        return Err(Failure::bad_arguments(
+            "this command needs one argument: the URL of the backup",
+        ));
+    };
+    if style.format != print::Format::Table {
+        style.print(&Report { fields: Vec::new(), findings: Findings::new(Vec::new()) })?;
+    }
+    let key_file = Path::new(arguments.flags.path("backup-key-file"));
+    Ok((Backup::open(Arc::clone(&context.opener.disk), &url, key_file)?, style))
+}
+
+fn list(context: &mut Context<'_>) -> Result<(), Failure> {
+    let (backup, style) = open(context)?;
+    context.print(style, &backups::list(&backup)?)
+}
+
+fn verify(context: &mut Context<'_>) -> Result<(), Failure> {
+    let ((backup, style), flags) = (open(context)?, &context.arguments.flags);
+    let newest = Some(flags.uint("newest") as usize).filter(|count| *count > 0);
+    let scratch_dir = Path::new(flags.path("scratch-dir"));
+    let report = backups::verify(&backup, newest.unwrap_or(usize::MAX), scratch_dir)?;
+    context.print(style, &report)?;
+    if report.findings.has_errors() {
+        Err(Failure::failed("the backup is damaged"))
+    } else {
+        Ok(())
+    }
+}
+
+fn restore(context: &mut Context<'_>) -> Result<(), Failure> {
+    let flags = &context.arguments.flags;
+    let ((point, findings), destination) = (point(flags)?, destination(flags)?);
+    let (mut backup, style) = open(context)?;
+    let request = RestoreRequest {
+        point,
+        run: backup.find_run(flags.text("run"))?,
+        destination,
+        keeps_revision: flags.bool("keep-revision"),
+        is_dry_run: flags.bool("dry-run"),
+    };
+    let report = backups::restore(&mut backup, &request, findings)?;
+    context.print(style, &report)
+}
+
+/// Returns the point of the flags, and says how a time was understood.
+fn point(flags: &Flags) -> Result<(Point, Vec<Finding>), Failure> {
+    match (flags.is_given("to-revision"), flags.is_given("to-time")) {
+        (false, false) => Ok((Point::Newest, Vec::new())),
+        (true, false) => Ok((Point::Revision(flags.uint("to-revision") as i64), Vec::new())),
+        (false, true) => {
+            let parsed = backups::parse_time(flags.text("to-time"), &Zoned::now());
+            let (time, meaning) = parsed.map_err(Failure::bad_arguments)?;
+            Ok((Point::Time(time), vec![Finding::info(meaning)]))
+        }
+        (true, true) => Err(Failure::bad_arguments("--to-revision and --to-time: choose one")),
+    }
+}
+
+fn destination(flags: &Flags) -> Result<Destination, Failure> {
+    let path = |name| Some(flags.path(name)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    match (path("data-dir"), path("output-snapshot")) {
+        (Some(data_dir), None) => Ok(Destination::Member(NewMember {
+            data_dir,
+            wal_dir: path("wal-dir"),
+            name: flags.text("name").to_owned(),
+            peer_urls: flags.text("initial-advertise-peer-urls").to_owned(),
+        })),
+        (None, Some(file)) => Ok(Destination::Snapshot(file)),
+        _ => Err(Failure::bad_arguments("restore needs either --data-dir or --output-snapshot")),
+    }
+}
+
+fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
+    let flags = &context.arguments.flags;
+    let (time, is_dry_run) = (flags.duration("retention").to_std(), flags.bool("dry-run"));
+    if time.is_zero() == flags.text("run").is_empty() {
+        return Err(Failure::bad_arguments("prune needs either --retention above 0, or --run"));
+    }
+    let (Backup { store, catalog, .. }, style) = open(context)?;
+    let groups = match flags.text("run") {
+        "" => {
+            let routes = Routes::find(&store, &catalog).map_err(Failure::failed)?;
+            let newest = routes.all.last().ok_or(backup::Error::Empty).map_err(Failure::failed)?;
+            let retention = Retention { time, daily_bases: flags.uint("keep-daily") as usize };
+            backup::find_expired(&routes, newest.base.run.cluster_id, retention)
+                .map_err(Failure::failed)?
+        }
+        run => backup::find_objects_of_run(catalog.find_run(run).map_err(Failure::failed)?),
+    };
+    let (bases, objects) = (groups.first().map_or(0, Vec::len), groups.concat());
+    if !is_dry_run {
+        let bar = Progress::new("Deleting objects", Unit::Items, Some(objects.len() as u64));
+        store.delete(&groups, &|count| bar.add(count)).map_err(Failure::failed)?;
+    }
+    let verb = if is_dry_run { "would delete" } else { "deleted" };
+    let summary = Finding::info(format!("{verb} {} objects, with {bases} bases", objects.len()));
+    let names = json::array(objects.iter().map(|name| json::string(name)));
+    let fields = vec![("objects", names), ("dry_run", is_dry_run.to_string())];
+    context.print(style, &Report { fields, findings: Findings::new(vec![summary]) })
+}
