@@ -294,6 +294,16 @@ startFromSnapshot:
   existingClaim: ""
   snapshotFilename: ""
 
+# Continuous backups. Set the other backup-* options in `configuration`.
+backup:
+  # Such as s3://BUCKET/PATH.
+  urls: []
+  # A secret whose keys are variables, such as AWS_ACCESS_KEY_ID.
+  credentialsSecret: ""
+  # A secret with the file of --backup-key-file. Without one, backups are not encrypted.
+  keySecret: ""
+  keyFilename: backup.key
+
 # Save snapshots on a schedule. They are restored with startFromSnapshot only, never by themselves.
 disasterRecovery:
   enabled: false

@@ -25,3 +25,11 @@
   labels: { severity: critical }
   annotations:
     summary: "{{ $labels.pod }} has lost a part of its raft log and does not vote"
+- alert: EtcdBackupOld
+  expr: >-
+    time() - max by (target)
+    (pintle_backup_last_timestamp_seconds{namespace="NAMESPACE",pod=~"NAME-[0-9]+"}) > 180
+  for: 5m
+  labels: { severity: warning }
+  annotations:
+    summary: "no member uploads to {{ $labels.target }}"

@@ -90,6 +90,11 @@ unless there are no volumes or no other members, or a snapshot is to be restored
 {{- with .Values.auth.token.privateKey.existingSecret }}{{ include "pintle.render" (list $ .) }}{{ else }}{{ include "pintle.fullname" . }}-jwt-token{{ end -}}
 {{- end -}}
 
+{{/* The values of backups, as YAML. With --reuse-values, an older release has none. */}}
+{{- define "pintle.backup" -}}
+{{- include "pintle.render" (list . (.Values.backup | default dict)) -}}
+{{- end -}}
+
 {{/* What runs in the pods. */}}
 {{- define "pintle.script" -}}
 {{- .Files.Get "files/member.sh" }}
@@ -293,6 +298,16 @@ both. MY_POD_NAME and MY_POD_IP stay in front of the variables that refer to the
 {{- if .Values.startFromSnapshot.enabled }}
 - name: SNAPSHOT_FILE
   value: /init-snapshot/{{ .Values.startFromSnapshot.snapshotFilename }}
+{{- end }}
+{{- with include "pintle.backup" . | fromYaml }}
+{{- with .urls }}
+- name: ETCD_BACKUP_URL
+  value: {{ join "," . | quote }}
+{{- end }}
+{{- if .keySecret }}
+- name: ETCD_BACKUP_KEY_FILE
+  value: /opt/bitnami/etcd/backup-key/{{ .keyFilename | default "backup.key" }}
+{{- end }}
 {{- end }}
 {{- include "pintle.configurationEnv" . }}
 {{- with .Values.extraEnvVars }}

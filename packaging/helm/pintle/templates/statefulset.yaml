@@ -3,6 +3,7 @@
 {{- $members := int .Values.replicaCount | default (include "pintle.existingMembers" .) }}
 {{- $podContext := .Values.podSecurityContext }}
 {{- $peerSecret := include "pintle.tlsSecret" (dict "context" . "kind" "peer") }}
+{{- $backup := include "pintle.backup" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "pintle.metadata"
@@ -87,8 +88,11 @@ spec:
           args: {{- include "pintle.render" (list . .Values.args) | nindent 12 }}
           {{- end }}
           env: {{- include "pintle.serverEnv" . | nindent 12 }}
-          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
+          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret $backup.credentialsSecret }}
           envFrom:
+            {{- with $backup.credentialsSecret }}
+            - secretRef: { name: {{ . | quote }} }
+            {{- end }}
             {{- with .Values.extraEnvVarsCM }}
             - configMapRef: { name: {{ include "pintle.render" (list $ .) }} }
             {{- end }}
@@ -126,6 +130,11 @@ spec:
               mountPath: /opt/bitnami/etcd/certs/token
               readOnly: true
             {{- end }}
+            {{- if $backup.keySecret }}
+            - name: backup-key
+              mountPath: /opt/bitnami/etcd/backup-key
+              readOnly: true
+            {{- end }}
             {{- if .Values.startFromSnapshot.enabled }}
             - name: snapshot
               mountPath: /init-snapshot
@@ -154,6 +163,10 @@ spec:
         - name: token-key
           secret: {{- include "pintle.secretVolume"
             (list $podContext (include "pintle.tokenSecret" .)) | nindent 12 }}
+        {{- end }}
+        {{- with $backup.keySecret }}
+        - name: backup-key
+          secret: {{- include "pintle.secretVolume" (list $podContext .) | nindent 12 }}
         {{- end }}
         {{- if .Values.startFromSnapshot.enabled }}
         - name: snapshot

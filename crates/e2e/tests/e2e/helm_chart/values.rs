@@ -70,6 +70,26 @@ fn values_keep_their_meaning() {
 
 #[test]
 #[ignore = "needs Helm"]
+fn backups_get_their_targets_credentials_and_key() {
+    let objects = Chart::find("helm-backup").render(&[
+        "--set=backup.urls={s3://b/etcd?region=eu&credentials=instance,file:///mnt}",
+        "--set=backup.credentialsSecret=s3,backup.keySecret=key",
+    ]);
+    let urls = "s3://b/etcd?region=eu&credentials=instance,file:///mnt";
+    assert_eq!(variable(&objects, "ETCD_BACKUP_URL"), [urls]);
+    assert_eq!(container(&objects)["envFrom"], json!([{ "secretRef": { "name": "s3" } }]));
+    let named = |list: &Value| {
+        list.as_array().unwrap().iter().find(|it| it["name"] == "backup-key").unwrap().clone()
+    };
+    let pod = &find(&objects, "StatefulSet", "etcd")["spec"]["template"]["spec"];
+    assert_eq!(named(&pod["volumes"])["secret"]["secretName"], "key");
+    let mount = named(&container(&objects)["volumeMounts"]);
+    let file = format!("{}/backup.key", mount["mountPath"].as_str().unwrap());
+    assert_eq!(variable(&objects, "ETCD_BACKUP_KEY_FILE"), [file]);
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn the_port_without_tls_is_opened_only_on_request() {
     let chart = Chart::find("helm-metrics");
     let is_open = |objects: &[Value], kind| {
