@@ -105,7 +105,8 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "bounded" => (&["members", "dir", "value-size", "seconds", "every"], bounded),
         "resume" => (&CATCH_UP_OPTIONS, |arguments| catch_up(arguments, CatchUpCase::Resume)),
         "replay" => (&CATCH_UP_OPTIONS, |arguments| catch_up(arguments, CatchUpCase::Replay)),
-        "steady" => (&["rounds", "dir", "keys", "value-size", "rate", "seconds"], steady),
+        "steady" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Steady)),
+        "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
         "runaway" => (&RUNAWAY_OPTIONS, runaway),
@@ -128,6 +129,7 @@ const COMPARE_OPTIONS: [&str; 11] = [
 ];
 const LEASES_OPTIONS: [&str; 9] =
     ["members", "tls", "delay", "target", "change", "leases", "ttl", "rounds", "dir"];
+const STEADY_OPTIONS: [&str; 6] = ["rounds", "dir", "keys", "value-size", "rate", "seconds"];
 const RUNAWAY_OPTIONS: [&str; 8] =
     ["members", "target", "runaways", "in-flight", "seconds", "max-growth", "same-address", "dir"];
 const CATCH_UP_OPTIONS: [&str; 6] = ["clients", "writes", "groups", "value-size", "rounds", "dir"];
@@ -352,8 +354,8 @@ fn catch_up(arguments: Arguments, case: CatchUpCase) -> anyhow::Result<Command> 
     }))
 }
 
-fn steady(arguments: Arguments) -> anyhow::Result<Command> {
-    Ok(Command::Steady(SteadyOptions {
+fn steady(arguments: Arguments) -> anyhow::Result<SteadyOptions> {
+    Ok(SteadyOptions {
         keys: arguments.keys_or(MANY_KEYS)?,
         value_size: arguments.load.value_size.unwrap_or(256),
         rate: arguments.rate.unwrap_or(1000),
@@ -361,7 +363,7 @@ fn steady(arguments: Arguments) -> anyhow::Result<Command> {
         rounds: arguments.rounds_or(3),
         dir: arguments.directory(),
         servers: arguments.servers,
-    }))
+    })
 }
 
 fn scale(arguments: Arguments) -> anyhow::Result<Command> {

@@ -11,6 +11,7 @@
 //!  bench return --pintle PATH --etcd PATH                      measures a member that returns
 //!  bench scale --pintle PATH --etcd PATH                       measures a member with many keys
 //!  bench runaway --pintle PATH --etcd PATH                     measures beside a runaway client
+//!  bench backups --pintle PATH                                 measures backups and a restore
 //!
 //!  compare --starts--> server <--h2-- load (one thread, closed loop) --> histogram, counts
 //!                        ^                                                    |
@@ -33,10 +34,11 @@
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
-//! `steady`, `scale`, `returning`, `runaway`.
+//! `steady`, `scale`, `returning`, `runaway`, `backups`.
 
 mod arguments;
 mod auth;
+mod backups;
 mod bounded;
 mod catch_up;
 mod compare;
@@ -91,6 +93,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
+        Command::Backups(options) => print(&backups::backups(&options)?),
         Command::Scale(options) => print(&scale::scale(&options)?),
         Command::Return(options) => print(&returning::return_to_cluster(&options)?),
         Command::Failover(options) => print(&failover::failover(&options)?),

@@ -77,6 +77,9 @@ bench steady [options]       measure the latency of puts while a member does oth
   --seconds S                duration of the puts without other work; watchers, listing and snapshot
                              are repeated for as long (5)
 
+bench backups [options]      measure puts without and with backups to a directory, and a restore
+  --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
+
 bench return [options]       kill a follower, write to the others, restart it; print the time until
                              it has all writes
   --pintle PATH, --etcd PATH, --members (3), --rounds (3), --dir as above
@@ -146,6 +149,7 @@ pub(crate) enum Command {
     Bounded(BoundedOptions),
     CatchUp(CatchUpOptions),
     Steady(SteadyOptions),
+    Backups(SteadyOptions),
     Scale(ScaleOptions),
     Return(ReturnOptions),
     Runaway(RunawayOptions),

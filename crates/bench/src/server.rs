@@ -32,6 +32,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) delay: Duration,
     /// A relay between members even without a delay.
     pub(crate) relay: bool,
+    /// Continuous backups of pintle, to [`backup_dir`].
+    pub(crate) backups: bool,
 }
 
 /// A cluster with one or more members on free loopback ports, with its own directory. Dropping it
@@ -329,7 +331,7 @@ fn member_configs(
 
 impl MemberConfig {
     /// Returns options that all versions of etcd since 3.4 support, with the same values for each
-    /// of them, and `--enable-v2` if it is needed.
+    /// of them, and those of the features that are needed.
     fn arguments(&self, data_dir: &Path) -> Vec<String> {
         let mut arguments = [
             ("name", self.name.clone()),
@@ -353,8 +355,16 @@ impl MemberConfig {
         if self.features.v2 {
             arguments.push("--enable-v2".to_owned());
         }
+        if self.features.backups {
+            arguments.push(format!("--backup-url={}", backup_dir(data_dir).display()));
+        }
         arguments
     }
+}
+
+/// Returns the target for the backups of the member with this data directory.
+pub(crate) fn backup_dir(data_dir: &Path) -> PathBuf {
+    data_dir.with_extension("backup")
 }
 
 /// Returns the version that a program reports with `--version`.
