@@ -46,6 +46,13 @@ data-dir: /var/lib/etcd/default
 #auto-compaction-mode: periodic
 #auto-compaction-retention: 24h
 
+# Continuous backups to directories or buckets, whose credentials come from the environment.
+#backup-url: file:///mnt/backups/etcd
+# Each moment of this time can be restored, in nanoseconds. Default: 7 days.
+#backup-retention: 604800000000000
+# Encrypts them. Create it with `openssl rand -hex 32`, and keep a copy elsewhere.
+#backup-key-file: /etc/etcd/backup.key
+
 # A separate address for /metrics, /health, /livez and /readyz.
 #listen-metrics-urls: http://127.0.0.1:2381
 
