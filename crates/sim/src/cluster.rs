@@ -249,6 +249,7 @@ impl Cluster {
 
     fn run_until(&mut self, end: Duration) -> CheckResult {
         while let Some(event) = self.events.next(end) {
+            self.advance_backup_clock();
             self.handle_event(event)?;
         }
         Ok(())

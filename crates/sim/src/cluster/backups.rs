@@ -180,11 +180,17 @@ impl Backups {
 }
 
 impl Cluster {
+    /// Sets the clock of the backups, before a member applies entries that get its time.
+    pub(super) fn advance_backup_clock(&self) {
+        if let Some(Backups { clock, .. }) = &self.backups {
+            clock.advance(self.now().saturating_sub(clock.now()));
+        }
+    }
+
     /// Runs the backups of a member that has made a step.
     pub(super) fn ship_backups(&mut self, host: HostIndex) {
         let (now, committed) = (self.now(), self.committed_state.committed() as usize);
         let Some(backups) = &mut self.backups else { return };
-        backups.clock.advance(now.saturating_sub(backups.clock.now()));
         backups.commit_times.resize(committed, UnixMillis::new(WALL_CLOCK_START + now));
         backups.target.set_healthy(self.recovering);
         backups.processes.retain(|at, it| it.incarnation == self.hosts[*at].incarnation);

@@ -116,8 +116,7 @@ impl Backups {
                 let mut claiming = routes.all.iter().filter(has_time).flat_map(|route| {
                     route.segments.iter().map(|segment| &segment.run).chain([&route.base.run])
                 });
-                self.commit_times[end.index as usize - 1].0 <= time.0 + skew
-                    && claiming.any(was_there)
+                self.commit_times[end.index as usize - 1] <= time && claiming.any(was_there)
             }
         };
         ensure(is_right, Checker::Backup, || format!("{point} leads to {plan:?}"))
