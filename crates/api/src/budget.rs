@@ -13,12 +13,14 @@
 //! and a call waits only while it holds shares of stages further left, so there is no deadlock.
 //! Small calls take no share.
 //!
-//! Files in reading order: `fair_queue`, `lane`, `share`, `write_window`, `write_turn`, `stall`.
+//! Files in reading order: `fair_queue`, `lane`, `share`, `write_window`, `write_pace`,
+//! `write_turn`, `stall`.
 
 mod fair_queue;
 mod lane;
 mod share;
 mod stall;
+mod write_pace;
 mod write_turn;
 mod write_window;
 

@@ -1,14 +1,15 @@
 //! The permission to propose a write. Small writes get it at once, unless there are very many.
 
-use std::hash::Hash;
-use std::sync::atomic::AtomicUsize;
+use std::hash::{BuildHasher as _, Hash};
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use node::Node;
 use tokio::time::Instant;
 
+use super::write_pace::WritePace;
 use super::write_window::{AppliedWrite, WriteWindow};
 use super::{Account, SMALL_BYTES, Share, Stage};
 
@@ -26,14 +27,26 @@ const UNCOMMITTED_WINDOWS: usize = 4;
 pub(crate) struct Writes {
     unqueued_bytes: AtomicUsize,
     window: Mutex<WriteWindow>,
-    /// The origin of the times of the window.
+    pace: Mutex<WritePace>,
+    /// Set by each large write. The next small one tells the pace its client, and no other does.
+    needs_writer: AtomicBool,
+    /// The origin of the times of window and pace.
     start: Instant,
 }
 
 impl Writes {
     pub(super) fn new(max_window_bytes: usize) -> Self {
-        let window = Mutex::new(WriteWindow::new(max_window_bytes));
-        Self { unqueued_bytes: AtomicUsize::new(0), window, start: Instant::now() }
+        Self {
+            unqueued_bytes: AtomicUsize::new(0),
+            window: Mutex::new(WriteWindow::new(max_window_bytes)),
+            pace: Mutex::new(WritePace::new(max_window_bytes)),
+            needs_writer: AtomicBool::new(false),
+            start: Instant::now(),
+        }
+    }
+
+    fn pace(&self) -> MutexGuard<'_, WritePace> {
+        self.pace.lock().expect("no holder of this lock panics")
     }
 
     pub(super) fn window_bytes(&self) -> usize {
@@ -66,14 +79,19 @@ impl<'a> WriteTurn<'a> {
     pub(crate) async fn take<C: Hash>(
         node: &'a Node,
         account: Option<&'a Arc<Account>>,
-        client: impl FnOnce() -> C,
+        client: impl Fn() -> C,
         bytes: usize,
     ) -> Result<Self, node::Error> {
         let Some(account) = account.filter(|account| account.is_limited(Stage::Writes)) else {
             return Ok(Self::Unlimited);
         };
         let (writes, bytes) = (&account.budget.writes, bytes.max(MIN_WRITE_BYTES));
+        let client_hash = || account.budget.hasher.hash_one(client());
         if bytes <= SMALL_BYTES {
+            if writes.needs_writer.load(Relaxed) {
+                writes.needs_writer.store(false, Relaxed);
+                writes.pace().note_small_write(client_hash(), writes.start.elapsed());
+            }
             let before = writes.unqueued_bytes.fetch_add(bytes, Relaxed);
             let proposed_at = (before == 0).then(|| writes.start.elapsed());
             let turn = Self::Unqueued { writes, bytes, proposed_at };
@@ -85,8 +103,16 @@ impl<'a> WriteTurn<'a> {
         else {
             return Ok(Self::Unlimited);
         };
+        let paced_client = (bytes > SMALL_BYTES).then(client_hash);
         let waiting = async {
             share.granted().await;
+            if let Some(client) = paced_client {
+                writes.needs_writer.store(true, Relaxed);
+                let delay = writes.pace().delay(client, bytes, writes.start.elapsed());
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
+            }
             node.maintenance().wait_for_commits(UNCOMMITTED_WINDOWS * writes.window_bytes()).await
         };
         // Boxed, so that small writes do not need its memory.
