@@ -23,7 +23,7 @@ pub type Progress<'a> = &'a dyn Fn(u64, u64);
 pub struct DbFile<'a> {
     pub disk: &'a Arc<dyn Disk>,
     pub path: &'a Path,
-    /// Whether it is deleted afterwards, so that it needs no syncs.
+    /// Whether it is deleted once it is open, so that it needs no syncs.
     pub is_scratch: bool,
 }
 
@@ -54,6 +54,10 @@ impl<'a> Replay<'a> {
             ..bolt::Options::default()
         };
         let backend = Backend::open(Arc::clone(db.disk), db.path, options)?;
+        if db.is_scratch {
+            // From here on, an interruption leaves no decrypted data behind.
+            db.disk.remove_file(db.path).map_err(Error::file(db.path))?;
+        }
         let mut state = State::open(backend, manifest.state_options())?;
         let damaged = |problem| Error::damaged(&plan.base, problem);
         let (cluster_id, history_len) = (plan.base.run.cluster_id, manifest.v2_history_len);

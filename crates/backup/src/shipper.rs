@@ -20,6 +20,9 @@ pub use base_upload::Spool;
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval in which a run checks that the target still has its newest base.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A run that has a gap within this time was too slow for the load. If that happens again, the next
+/// one begins after a pause, which doubles up to this time: each run costs a base.
+const SHORT_RUN: Duration = Duration::from_secs(60);
 /// The longest pause between two steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -77,6 +80,9 @@ pub struct Shipper {
     /// Whether the member was up to date since the last run.
     is_confirmed: bool,
     run: Option<Run>,
+    /// The earliest time of the next run, and the pause after it if it is short.
+    run_due: Duration,
+    pause_after_short_run: Duration,
 }
 
 #[derive(Debug)]
@@ -102,8 +108,17 @@ struct Run {
 
 impl Shipper {
     pub fn new(store: Store, buffer: Buffer, options: ShipperOptions, random: Random) -> Self {
-        let status = ShipperStatus::default();
-        Self { store, buffer, options, random, status, is_confirmed: false, run: None }
+        Self {
+            store,
+            buffer,
+            options,
+            random,
+            status: ShipperStatus::default(),
+            is_confirmed: false,
+            run: None,
+            run_due: Duration::ZERO,
+            pause_after_short_run: Duration::ZERO,
+        }
     }
 
     pub fn status(&self) -> ShipperStatus {
@@ -121,8 +136,7 @@ impl Shipper {
         let stepped = self.step_run(&mut run, member);
         self.status.shipped = run.newest_point().or(self.status.shipped);
         if run.has_ended && run.unsent.is_none() && run.base.is_none() {
-            self.status.gaps += 1;
-            self.buffer.end_run();
+            self.end_run();
             return stepped.map(|_| Duration::ZERO);
         }
         self.run = Some(run);
@@ -140,7 +154,20 @@ impl Shipper {
         }))
     }
 
+    fn end_run(&mut self) {
+        self.status.gaps += 1;
+        self.buffer.end_run();
+        let now = self.buffer.now();
+        let is_short = now < self.run_due + SHORT_RUN;
+        let pause = if is_short { self.pause_after_short_run } else { Duration::ZERO };
+        self.run_due = now + pause;
+        self.pause_after_short_run = (2 * pause).clamp(Duration::from_secs(1), SHORT_RUN);
+    }
+
     fn begin_run(&mut self, member: &mut dyn Member) -> Option<Run> {
+        if self.buffer.now() < self.run_due {
+            return None;
+        }
         self.is_confirmed = self.is_confirmed || member.is_up_to_date();
         let image = self.is_confirmed.then(|| member.poll_image())??;
         self.is_confirmed = false;

@@ -347,6 +347,19 @@ fn a_full_buffer_ends_the_run_as_late_as_it_can_and_a_slow_base_is_spooled() {
 }
 
 #[test]
+fn a_load_that_overflows_the_buffer_again_and_again_causes_few_bases() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    for _ in 0..120 {
+        cluster.put(100);
+        cluster.ship(Duration::from_secs(1));
+    }
+    assert!((5..=9).contains(&place.catalog().runs.len()), "{}", place.catalog().runs.len());
+    cluster.ship(HOUR);
+    assert_eq!(place.find(Point::Newest, None), Ok((12_002, 1)));
+}
+
+#[test]
 fn a_clock_that_was_a_year_ahead_ends_its_run() {
     let mut place = Place::new();
     let mut cluster = place.start(1, 1);

@@ -55,12 +55,12 @@ impl Sources {
                 Notice::Used { name, value } => logger
                     .info("recognized and used environment variable")
                     .text("variable-name", name)
-                    .text("variable-value", value)
+                    .text("variable-value", loggable(name, value))
                     .send(),
                 Notice::QuotedValue { name, value } => logger
                     .warn(QUOTED_VALUE)
                     .text("variable-name", name)
-                    .text("variable-value", value)
+                    .text("variable-value", loggable(name, value))
                     .send(),
                 Notice::Unknown { variable, advice } => {
                     let line = logger.warn("unrecognized environment variable");
@@ -83,6 +83,10 @@ impl Sources {
             }
         }
     }
+}
+
+fn loggable<'a>(variable: &str, value: &'a str) -> &'a str {
+    if variable == "ETCD_BACKUP_URL" { member::loggable_backup_urls(value) } else { value }
 }
 
 /// Returns the errors in the options of the member and of its log.

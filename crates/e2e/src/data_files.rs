@@ -17,6 +17,8 @@ pub enum Files {
     Db,
     /// The snapshots of raft, `member/snap/*.snap`.
     Snapshots,
+    /// The segments of a backup in a directory, `v1/RUN/log/*`.
+    Backup,
 }
 
 impl Files {
@@ -26,6 +28,7 @@ impl Files {
             Self::Log => path.extension().is_some_and(|extension| extension == "wal"),
             Self::Db => path.ends_with("snap/db"),
             Self::Snapshots => path.extension().is_some_and(|extension| extension == "snap"),
+            Self::Backup => path.parent().is_some_and(|dir| dir.ends_with("log")),
         }
     }
 

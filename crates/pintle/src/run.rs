@@ -82,10 +82,20 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     }
 }
 
-/// Logs the arguments, with replacement characters for invalid UTF-8.
+/// Logs the arguments, without secrets, and with replacement characters for invalid UTF-8.
 #[track_caller]
 pub(crate) fn log_command_line(logger: &Logger, arguments: &[OsString]) {
-    let arguments = arguments.iter().map(|argument| argument.display().to_string());
+    let is_backup_url = |flag: &str| flag.trim_start_matches('-') == "backup-url";
+    let mut previous = String::new();
+    let arguments = arguments.iter().map(|argument| {
+        let text = argument.display().to_string();
+        let is_value = is_backup_url(&std::mem::replace(&mut previous, text.clone()));
+        match text.split_once('=').filter(|(flag, _)| is_backup_url(flag)) {
+            Some((flag, value)) => format!("{flag}={}", config::loggable_backup_urls(value)),
+            None if is_value => config::loggable_backup_urls(&text).to_owned(),
+            None => text,
+        }
+    });
     logger.info("Running: ").list("args", arguments).send();
 }
 

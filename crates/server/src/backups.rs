@@ -93,6 +93,9 @@ impl Backups {
             return Ok(None);
         }
         let stores = open_stores(config).map_err(anyhow::Error::msg)?;
+        if config.backups.key_file.as_os_str().is_empty() {
+            logger.warn("backups are not encrypted, since --backup-key-file is empty").send();
+        }
         let families = Families::new(node.metrics_registry());
         let targets = (0..).zip(&config.backups.urls).zip(stores).map(|((number, url), store)| {
             Arc::new(Target {

@@ -88,7 +88,19 @@ fn to_io_error(error: &Error) -> io::Error {
         Error::NotFound { .. } => ErrorKind::NotFound,
         _ => ErrorKind::Other,
     };
-    io::Error::new(kind, without_queries(&error.to_string()))
+    io::Error::new(kind, without_queries(&without_xml(&error.to_string())))
+}
+
+/// Replaces the document in which S3 and Azure describe an error by its code and message.
+fn without_xml(text: &str) -> String {
+    let field = |name: &str| {
+        let (_, rest) = text.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once(&format!("</{name}>"))?.0)
+    };
+    match (text.find("<?xml").or(text.find("<Error>")), field("Code"), field("Message")) {
+        (Some(start), Some(code), Some(message)) => format!("{}{code}: {message}", &text[..start]),
+        _ => text.to_owned(),
+    }
 }
 
 /// Returns a text in one line, without the queries of its URLs, which may have a token.
@@ -108,5 +120,12 @@ mod tests {
     fn errors_have_no_token_of_a_url() {
         let text = "PUT https://a.example/c/v1?sv=1&sig=secret in 1s\n - 403 <?xml?>";
         assert_eq!(without_queries(text), "PUT https://a.example/c/v1 in 1s - 403 <?xml?>");
+    }
+
+    #[test]
+    fn errors_have_code_and_message_in_place_of_xml() {
+        let text = "403: <?xml?>\n<Error><Code>Denied</Code><Message>No.</Message><Id/></Error>";
+        assert_eq!(without_xml(text), "403: Denied: No.");
+        assert_eq!(without_xml("502: <html>"), "502: <html>");
     }
 }

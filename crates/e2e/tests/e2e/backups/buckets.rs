@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use e2e::{Client, Cluster, RunningCommand, Server, TempDir, in_path};
+use e2e::{CertificateAuthority, Client, Cluster, RunningCommand, Server, TempDir, in_path};
 use proto::etcdserverpb::PutRequest;
 
 use super::bad_proxy::{BadProxy, Fault};
@@ -49,7 +49,13 @@ impl Store {
     }
 
     fn minio(test: &str) -> Option<Self> {
+        Self::minio_with(test, |_| {})
+    }
+
+    /// `prepare` gets the home directory of the store.
+    fn minio_with(test: &str, prepare: impl FnOnce(&TempDir)) -> Option<Self> {
         Self::start(test, |dir, port| {
+            prepare(dir);
             fs::create_dir_all(dir.join("data/backups")).unwrap();
             let mut command = Command::new(in_path("minio"));
             command.env_clear().env("MINIO_ROOT_USER", "test").env("MINIO_ROOT_PASSWORD", SECRET);
@@ -109,6 +115,24 @@ fn minio_behind_a_bad_proxy_restores_each_revision() {
         return;
     };
     assert_round_trip_with_faults(&store, s3_url);
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
+fn https_needs_the_authority_of_the_store() {
+    let add_certificate = |home: &TempDir| {
+        let authority = CertificateAuthority::new(&home.join(".minio/certs")).unwrap();
+        authority.issue("public", 1).unwrap();
+        fs::rename(authority.file("public.key"), authority.file("private.key")).unwrap();
+    };
+    let Some(store) = Store::minio_with("https_needs_the_authority_of_the_store", add_certificate)
+    else {
+        return;
+    };
+    let url = format!("s3://backups/prod?endpoint=https://127.0.0.1:{}", store.port);
+    assert_fails(&backup(url.clone(), SECRET).utl("list", &[]), "certificate");
+    let cacert = store.dir.join(".minio/certs/ca.crt");
+    assert_round_trip(&backup(format!("{url}&cacert={}", cacert.display()), SECRET));
 }
 
 #[test]
@@ -186,6 +210,22 @@ fn another_member_continues_without_a_gap_after_a_kill() {
     [before, between, after].iter().for_each(|state| backup.assert_restores(state, &[]));
     assert_eq!(backup.json("list", &[])["gaps"], serde_json::json!([]));
     backup.json("verify", &[]);
+}
+
+#[test]
+#[ignore = "needs MinIO and network namespaces"]
+fn another_member_continues_if_uploads_fail() {
+    let Some(store) = Store::minio("another_member_continues_if_uploads_fail") else { return };
+    let (right, wrong) = (backup(s3_url(store.port), SECRET), backup(s3_url(store.port), "d3Jv"));
+    let flags = [&right.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("backups", &[&wrong.pintle; 3], &flags).unwrap();
+    let failing = || (0..3).find(|at| metric(cluster.member(*at), "failing") == 1.0);
+    let other = (e2e::wait_until(TIMEOUT, failing).expect("a member tries to upload") + 1) % 3;
+    cluster.stop(other).unwrap();
+    cluster.restart_as(other, &right.pintle).unwrap();
+    let state = write_keys(cluster.member(other), "a");
+    wait_for(cluster.member(other), "last_revision", state.0);
+    right.assert_restores(&state, &[]);
 }
 
 #[test]

@@ -4,9 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use e2e::{Client, Member, Server, TempDir, all_keys, member_flags};
+use e2e::{
+    Client, Cluster, Files, Member, RunningCommand, Server, TempDir, all_keys, member_flags,
+};
 
-use super::{Backup, assert_fails, assert_round_trip, read_keys, text, wait_for, write_keys};
+use super::{
+    Backup, QUICK_UPLOADS, assert_fails, assert_round_trip, read_keys, text, wait_for, write_keys,
+};
 use crate::timing::TIMEOUT;
 
 /// Returns the files of the only run that are in its log, the oldest first.
@@ -104,6 +108,84 @@ fn the_data_of_a_wiped_cluster_stays_and_a_restore_asks_for_the_run() {
     let listed = backup.json("list", &[]);
     let run = listed["ranges"][0]["runs"][0].as_str().unwrap();
     backup.assert_restores(&before, &["--run", run]);
+}
+
+#[test]
+fn a_target_that_hangs_holds_up_no_write() {
+    let backup = Backup::in_directory();
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let cluster = Cluster::start_with_sync_faults("hang", &[&backup.pintle], &flags).unwrap();
+    let member = cluster.member(0);
+    wait_for(member, "last_revision", 1);
+    cluster.stall_syncs(0, Files::Backup);
+    write_keys(member, "a");
+    cluster.wait_for_held_sync(0).unwrap();
+    let during = write_keys(member, "b");
+    assert_eq!(member.get("/readyz").unwrap().0, 200);
+    cluster.heal_syncs(0);
+    wait_for(member, "last_revision", during.0);
+    backup.assert_restores(&during, &[]);
+}
+
+#[test]
+fn a_new_run_begins_if_the_directory_vanishes() {
+    let backup = Backup::in_directory();
+    let mut member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", write_keys(&member, "a").0);
+    fs::rename(backup.dir.join("target"), backup.dir.join("unmounted")).unwrap();
+    // The base is looked for after an upload.
+    let has_new_base = || {
+        write_keys(&member, "b");
+        member.log().matches("uploaded a full backup").nth(1).map(drop)
+    };
+    e2e::wait_until(TIMEOUT, has_new_base).expect("a new run begins");
+    let last = write_keys(&member, "c");
+    member.stop().unwrap();
+    backup.assert_restores(&last, &[]);
+}
+
+#[test]
+fn a_killed_restore_leaves_no_member_and_can_be_repeated() {
+    let backup = Backup::in_directory();
+    let mut member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    let (_, keys) = write_keys(&member, "a");
+    member.stop().unwrap();
+    // The restore waits for a writer when it opens this pipe.
+    let (last, kept) = (segments(&backup).pop().unwrap(), backup.dir.join("segment"));
+    fs::rename(&last, &kept).unwrap();
+    assert!(Command::new("mkfifo").arg(&last).status().unwrap().success());
+    let dir = TempDir::new("restored");
+    let data_dir = format!("--data-dir={}", text(&dir.join("data")));
+    let mut restore = Command::new(&backup.pintle.path);
+    restore.args(["utl", "backup", "restore", &backup.url, &data_dir]);
+    let running = RunningCommand::start(&mut restore, "", backup.dir.path()).unwrap();
+    let has_db = || {
+        let find = Command::new("find").arg(dir.path()).args(["-name", "db"]).output().unwrap();
+        (!find.stdout.is_empty()).then_some(())
+    };
+    e2e::wait_until(TIMEOUT, has_db).expect("the base is written");
+    drop(running);
+    assert!(!dir.join("data/member").exists());
+
+    fs::rename(&kept, &last).unwrap();
+    backup.json("restore", &[&data_dir]);
+    assert_eq!(read_keys(&Member::start(&backup.pintle, dir.path(), &[]).unwrap()).1, keys);
+}
+
+#[test]
+fn a_refused_url_is_not_logged() {
+    let (backup, url) = (Backup::in_directory(), "s3://key:s3cr3t@backups/prod");
+    let mut by_variable = Command::new(&backup.pintle.path);
+    by_variable.env_clear().env("ETCD_BACKUP_URL", url).current_dir(backup.dir.path());
+    for output in [
+        backup.run(&["--backup-url", url]),
+        backup.run(&[&format!("-backup-url={url}")]),
+        e2e::run(&mut by_variable, "", backup.dir.path()).unwrap(),
+    ] {
+        assert_fails(&output, "URL 1 of --backup-url");
+        assert!(!format!("{output:?}").contains("s3cr3t"), "{output:?}");
+    }
 }
 
 #[test]
