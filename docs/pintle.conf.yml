@@ -53,6 +53,10 @@ data-dir: /var/lib/etcd/default
 # Encrypts them. Create it with `openssl rand -hex 32`, and keep a copy elsewhere.
 #backup-key-file: /etc/etcd/backup.key
 
+# A web console at /console on the client URLs, and the permission to change keys with it.
+#enable-console: true
+#console-allow-writes: true
+
 # A separate address for /metrics, /health, /livez and /readyz.
 #listen-metrics-urls: http://127.0.0.1:2381
 

@@ -5,5 +5,10 @@ const globals = require('globals');
 
 module.exports = [
   js.configs.recommended,
-  { languageOptions: { globals: globals.node } },
+  { ignores: ['crates/console/web/**'], languageOptions: { globals: globals.node } },
+  {
+    files: ['crates/console/web/**', 'crates/e2e/clients/browser/**'],
+    languageOptions: { globals: globals.browser },
+    rules: { 'max-len': ['error', 100] },
+  },
 ];

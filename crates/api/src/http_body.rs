@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
 use http::{Response, request};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -28,6 +28,34 @@ pub(crate) struct BodyAborted;
 /// Returns an empty body.
 pub(crate) fn empty_body() -> RequestBody {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
+}
+
+/// Bytes of a body without a meaning that are read, so that the connection can be used again. It is
+/// the limit of Go.
+const DISCARDED_BYTES: usize = 256 << 10;
+
+/// Reads a body up to about `limit` bytes. The rest is discarded.
+pub(crate) async fn read_body(body: &mut RequestBody, limit: usize) -> Result<Bytes, BodyAborted> {
+    let mut first = Bytes::new();
+    let mut whole = BytesMut::new();
+    let mut discarded = 0;
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else { continue };
+        if whole.len().max(first.len()) >= limit {
+            discarded += data.len();
+            if discarded > DISCARDED_BYTES {
+                break;
+            }
+        } else if first.is_empty() {
+            first = data;
+        } else {
+            if whole.is_empty() {
+                whole.extend_from_slice(&first);
+            }
+            whole.extend_from_slice(&data);
+        }
+    }
+    Ok(if whole.is_empty() { first } else { whole.freeze() })
 }
 
 /// A request of plain HTTP.

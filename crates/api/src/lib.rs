@@ -61,7 +61,7 @@ pub use http_body::{HttpBody, Request};
 pub use http_response::{text_response, typed_response};
 pub use limits::{ClientLimits, Keepalive, Limits};
 pub use metrics::register_metric;
-pub use ops::{Access, MetricsPage, pprof_page};
+pub use ops::{Access, ConsoleHandler, ConsoleRequest, MetricsPage, pprof_page};
 pub use rpc::{
     BoxFuture, Caller, Credentials, Kind, Replies, Requests, Row, Rpc, Streaming, Table, Unary,
     next, send,

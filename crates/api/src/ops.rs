@@ -3,6 +3,7 @@
 //! `routes` is the table of all paths with their handlers.
 
 mod access;
+mod console;
 mod debug_vars;
 mod go_metrics;
 mod health;
@@ -12,7 +13,7 @@ mod process_metrics;
 mod redirect;
 mod routes;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::header::{ALLOW, ORIGIN};
@@ -21,6 +22,7 @@ use node::Node;
 use prometheus::Registry;
 
 pub use access::Access;
+pub use console::{ConsoleHandler, ConsoleRequest};
 use health::HealthMetrics;
 pub use metrics::MetricsPage;
 pub use pprof::answer as pprof_page;
@@ -42,6 +44,7 @@ pub(crate) struct Router {
     has_pprof: bool,
     has_v2: bool,
     pub(crate) v2: V2Api,
+    pub(crate) console: OnceLock<ConsoleHandler>,
     metrics_page: MetricsPage,
     health_metrics: HealthMetrics,
 }
@@ -60,6 +63,7 @@ impl Router {
             has_pprof: limits.pprof,
             has_v2: limits.v2,
             v2,
+            console: OnceLock::new(),
             metrics_page: MetricsPage::new(registry, limits.go_metrics),
             health_metrics: HealthMetrics::new(registry),
         }
@@ -83,6 +87,10 @@ pub(crate) async fn answer(
     }
     let origin = parts.headers.get(ORIGIN).cloned();
     let route = routes::find(router, listener, parts.uri.path());
+    if route.is_some_and(|route| matches!(route.handler, Handler::Console)) {
+        // Scripts of other origins must not use it, whatever `--cors` says.
+        return respond(router, host, route, request).await;
+    }
     let lacks_slash = |path: &str| routes::lacks_slash(router, listener, path);
     let mut response = if parts.method == Method::OPTIONS {
         HttpBody::whole(Response::new(Bytes::new()))
@@ -124,6 +132,10 @@ async fn respond(
     match route.handler {
         Handler::Immediate(handler) => HttpBody::whole(handler(router, parts)),
         Handler::Async(handler) => handler(router, request).await,
+        Handler::Console => HttpBody::whole(match router.console.get() {
+            Some(handler) => Box::pin(console::answer(handler, host, request)).await,
+            None => not_found(),
+        }),
         Handler::JsonGateway => {
             debug_assert!(gateway::is_gateway_path(parts.uri.path()), "the gateway has this path");
             // Boxed, so that other requests do not need its memory.

@@ -106,6 +106,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "resume" => (&CATCH_UP_OPTIONS, |arguments| catch_up(arguments, CatchUpCase::Resume)),
         "replay" => (&CATCH_UP_OPTIONS, |arguments| catch_up(arguments, CatchUpCase::Replay)),
         "steady" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Steady)),
+        "console" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Console)),
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),

@@ -12,6 +12,7 @@
 //!  bench scale --pintle PATH --etcd PATH                       measures a member with many keys
 //!  bench runaway --pintle PATH --etcd PATH                     measures beside a runaway client
 //!  bench backups --pintle PATH                                 measures backups and a restore
+//!  bench console --pintle PATH                                 measures the web console
 //!
 //!  compare --starts--> server <--h2-- load (one thread, closed loop) --> histogram, counts
 //!                        ^                                                    |
@@ -34,7 +35,7 @@
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
-//! `steady`, `scale`, `returning`, `runaway`, `backups`.
+//! `steady`, `scale`, `returning`, `runaway`, `backups`, `console`.
 
 mod arguments;
 mod auth;
@@ -42,6 +43,7 @@ mod backups;
 mod bounded;
 mod catch_up;
 mod compare;
+mod console;
 mod event_counter;
 mod failover;
 mod fill;
@@ -93,6 +95,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
+        Command::Console(options) => print(&console::console(&options)?),
         Command::Backups(options) => print(&backups::backups(&options)?),
         Command::Scale(options) => print(&scale::scale(&options)?),
         Command::Return(options) => print(&returning::return_to_cluster(&options)?),

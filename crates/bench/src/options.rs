@@ -80,6 +80,9 @@ bench steady [options]       measure the latency of puts while a member does oth
 bench backups [options]      measure puts without and with backups to a directory, and a restore
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
 
+bench console [options]      time the tree and searches of the web console, and puts beside them
+  --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
+
 bench return [options]       kill a follower, write to the others, restart it; print the time until
                              it has all writes
   --pintle PATH, --etcd PATH, --members (3), --rounds (3), --dir as above
@@ -150,6 +153,7 @@ pub(crate) enum Command {
     CatchUp(CatchUpOptions),
     Steady(SteadyOptions),
     Backups(SteadyOptions),
+    Console(SteadyOptions),
     Scale(ScaleOptions),
     Return(ReturnOptions),
     Runaway(RunawayOptions),

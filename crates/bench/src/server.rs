@@ -34,6 +34,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) relay: bool,
     /// Continuous backups of pintle, to [`backup_dir`].
     pub(crate) backups: bool,
+    /// The web console of pintle.
+    pub(crate) console: bool,
 }
 
 /// A cluster with one or more members on free loopback ports, with its own directory. Dropping it
@@ -358,6 +360,7 @@ impl MemberConfig {
         if self.features.backups {
             arguments.push(format!("--backup-url={}", backup_dir(data_dir).display()));
         }
+        arguments.extend(self.features.console.then(|| "--enable-console".to_owned()));
         arguments
     }
 }

@@ -3,6 +3,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use net::LocalDialer;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -64,6 +65,8 @@ pub struct Channel {
 #[derive(Debug)]
 struct Inner {
     options: ChannelOptions,
+    /// Makes the connections, if the server runs in this process.
+    dialer: Option<LocalDialer>,
     /// The runtime on which connections run, independent of the callers' runtimes.
     runtime: Handle,
     subchannels: Mutex<Vec<Arc<Subchannel>>>,
@@ -107,12 +110,21 @@ type Picked = (Arc<Subchannel>, Arc<Connection>);
 impl Channel {
     /// Creates a channel. It connects when the first call is made, on the current runtime.
     pub fn new(options: ChannelOptions) -> Result<Channel, Error> {
+        Channel::with_dialer(options, None)
+    }
+
+    /// Like [`Channel::new`]. With a dialer, the endpoints only name the server.
+    pub fn with_dialer(
+        options: ChannelOptions,
+        dialer: Option<LocalDialer>,
+    ) -> Result<Channel, Error> {
         let subchannels = Mutex::new(subchannels(&options.endpoints)?);
         let runtime = Handle::current();
         let (next_subchannel, state_changed) = (AtomicUsize::new(0), Notify::new());
         Ok(Channel {
             inner: Arc::new(Inner {
                 options,
+                dialer,
                 runtime,
                 subchannels,
                 next_subchannel,
@@ -123,7 +135,7 @@ impl Channel {
 
     /// Creates another channel with the same options, which shares no connection with this one.
     pub fn with_own_connections(&self) -> Result<Channel, Error> {
-        Channel::new(self.inner.options.clone())
+        Channel::with_dialer(self.inner.options.clone(), self.inner.dialer.clone())
     }
 
     /// Replaces the endpoints. Connections to endpoints that remain are kept. Returns false if the
@@ -352,11 +364,9 @@ impl Inner {
     async fn connect(inner: Arc<Self>, subchannel: Arc<Subchannel>) {
         let Self { options, .. } = &*inner;
         let needs_settings = inner.needs_settings(&subchannel);
-        let connected = timeout(
-            options.dial_timeout,
-            Connection::connect_with(&subchannel.endpoint, &options.tls, needs_settings),
-        )
-        .await;
+        let (endpoint, dialer) = (&subchannel.endpoint, inner.dialer.as_ref());
+        let connecting = Connection::connect_with(endpoint, &options.tls, dialer, needs_settings);
+        let connected = timeout(options.dial_timeout, connecting).await;
         let connected = connected.unwrap_or_else(|_| {
             let endpoint = subchannel.endpoint.to_string();
             Err(Error::Unreachable { endpoint, reason: "i/o timeout".to_owned() })

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use h2::{Ping, PingPong};
 use http::{HeaderValue, Request};
-use net::Stream;
+use net::{LocalDialer, Stream};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 
@@ -50,16 +50,20 @@ impl Drop for Connection {
 
 impl Connection {
     pub(crate) async fn connect(endpoint: &Endpoint, tls: &Tls) -> Result<Connection, Error> {
-        Connection::connect_with(endpoint, tls, false).await
+        Connection::connect_with(endpoint, tls, None, false).await
     }
 
     /// Connects. With `needs_settings`, waits for the server's settings even without TLS.
     pub(crate) async fn connect_with(
         endpoint: &Endpoint,
         tls: &Tls,
+        dialer: Option<&LocalDialer>,
         needs_settings: bool,
     ) -> Result<Connection, Error> {
-        let stream = open_stream(endpoint, tls).await?;
+        let stream = match dialer {
+            Some(dialer) => dialer.connect().map_err(|error| unreachable(endpoint, &error))?,
+            None => open_stream(endpoint, tls).await?,
+        };
         let is_secure = endpoint.is_secure(tls.by_default);
         // Only a caller that has a choice of servers should be sent away by a member.
         let insists = !needs_settings;

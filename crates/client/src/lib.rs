@@ -24,16 +24,18 @@
 //!
 //! This crate does not depend on the files of a member or on who is the leader.
 //!
-//! Files in reading order: `client`, `watch`, `channel`, `cluster_client`, `watcher`, `endpoint`,
-//! `connection`, `call`, `error`; `v2`.
+//! Files in reading order: `client`, `watch`, `channel`, `cluster_client`, `watcher`,
+//! `past_events`, `connector`, `endpoint`, `connection`, `call`, `error`; `v2`.
 
 mod call;
 mod channel;
 mod client;
 mod cluster_client;
 mod connection;
+mod connector;
 mod endpoint;
 mod error;
+mod past_events;
 #[cfg(test)]
 mod tests;
 mod v2;
@@ -45,8 +47,10 @@ pub use channel::{Channel, ChannelOptions, RetryPolicy};
 pub use client::{Client, Options, Tls, User};
 pub use cluster_client::{ClusterClient, Stream};
 pub use connection::{Metadata, connect};
+pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;
+pub use past_events::read_past_events;
 pub use v2::{V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
 pub use watch::Watch;
 pub use watcher::{Watcher, cancel_reason};

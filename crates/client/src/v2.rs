@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method};
+use net::LocalDialer;
 use proto::json::encode_base64;
 
 pub use response::{V2Error, V2Event, V2Node, V2Response};
@@ -48,6 +49,7 @@ pub struct V2Client {
     endpoints: Vec<Endpoint>,
     tls: Tls,
     proxy: Option<Proxy>,
+    dialer: Option<LocalDialer>,
     authorization: Option<HeaderValue>,
     response_timeout: Duration,
     uses_path_prefixes: bool,
@@ -80,6 +82,7 @@ impl V2Client {
             endpoints,
             tls: options.tls,
             proxy: proxy.transpose()?,
+            dialer: None,
             authorization: options.user.map(|user| basic(&user.name, &user.password)),
             response_timeout: RESPONSE_TIMEOUT,
             uses_path_prefixes: false,
@@ -91,6 +94,11 @@ impl V2Client {
     /// Changes the time limit for a response, which is also one for connecting.
     pub fn with_response_timeout(self, response_timeout: Duration) -> V2Client {
         V2Client { response_timeout, ..self }
+    }
+
+    /// Connects to a server in this process, if there is a dialer. The endpoints only name it then.
+    pub fn with_dialer(self, dialer: Option<LocalDialer>) -> V2Client {
+        V2Client { dialer, ..self }
     }
 
     /// Puts the path of an endpoint before that of each request, for a server behind a reverse
@@ -105,6 +113,7 @@ impl V2Client {
             endpoints: vec![endpoint.clone()],
             tls: self.tls.clone(),
             proxy: self.proxy.clone(),
+            dialer: self.dialer.clone(),
             authorization: self.authorization.clone(),
             response_timeout: self.response_timeout,
             uses_path_prefixes: self.uses_path_prefixes,
@@ -232,7 +241,8 @@ impl V2Client {
     async fn connect(&self, index: usize) -> Result<Connection, SendError> {
         let endpoint = self.endpoints.get(index).expect("the index is that of an endpoint");
         let limit = self.response_timeout.min(DIAL_TIMEOUT);
-        Connection::connect(endpoint, &self.tls, self.proxy.as_ref(), limit).await
+        Connection::connect(endpoint, &self.tls, self.proxy.as_ref(), self.dialer.as_ref(), limit)
+            .await
     }
 
     async fn send_on(

@@ -315,6 +315,9 @@ pub struct Http {
     pub pprof: bool,
     /// Serve the v2 API.
     pub v2: bool,
+    /// Serve the web console.
+    pub console: bool,
+    pub console_allows_writes: bool,
     /// Allowed origins; `*` allows all.
     pub cors: Vec<String>,
     /// Allowed host names; `*` allows all.
@@ -657,6 +660,8 @@ fn http(settings: &Settings) -> Http {
         extensive_metrics: settings.text("metrics") == "extensive",
         pprof: settings.flag("enable-pprof"),
         v2: settings.flag("enable-v2"),
+        console: settings.flag("enable-console"),
+        console_allows_writes: settings.flag("console-allow-writes"),
         cors: settings.list("cors"),
         host_whitelist: settings.list("host-whitelist"),
     }

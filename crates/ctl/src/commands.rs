@@ -5,6 +5,7 @@ mod auth;
 mod check;
 mod compaction;
 mod completion;
+mod console;
 mod context;
 mod del;
 mod diagnose;
@@ -29,7 +30,6 @@ mod top;
 mod txn;
 mod undelete;
 mod user;
-mod v2_keys;
 mod version;
 mod watch;
 mod words;
@@ -107,6 +107,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             diagnose::COMMAND,
             takeover::COMMAND,
             top::COMMAND,
+            console::COMMAND,
             options::COMMAND,
             Command {
                 usage: "help [command]",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cli::Flags;
 use cli::program::Arguments;
-use client::{ClusterClient, Tls, User};
+use client::{ClusterClient, Connector, Tls, User};
 use print::{Printable, Style};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio::time::Instant;
@@ -107,6 +107,12 @@ impl Context {
     ) -> Result<(ClusterClient, Duration), Error> {
         let settings = self.settings().await?;
         Ok((settings.client(&[endpoint.to_owned()])?, settings.dial_timeout()))
+    }
+
+    /// Returns all that is needed to reach any member as the user.
+    pub(crate) async fn connector(&mut self) -> Result<Connector, Error> {
+        self.endpoints().await?;
+        self.settings().await?.connector()
     }
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use cli::Flags;
-use client::{Channel, ChannelOptions, ClusterClient, Tls, User, split_endpoints};
+use client::{Channel, ChannelOptions, ClusterClient, Connector, Tls, User, split_endpoints};
 use net::{ClientTls, TlsInfo};
 use print::{Decode, Format, Style};
 
@@ -77,6 +77,17 @@ impl Settings {
             Channel::new(options).map_err(|error| Error::bad_connection(error.to_string()))?;
         ClusterClient::new(channel, self.user.clone(), self.token.as_deref())
             .map_err(|_| Error::failed("invalid token"))
+    }
+
+    /// Returns all that is needed to reach any member as the user.
+    pub(crate) fn connector(&self) -> Result<Connector, Error> {
+        Ok(Connector {
+            options: self.options.clone(),
+            http_tls: self.http_tls(true)?,
+            unverified_tls: self.http_tls(false)?,
+            user: self.user.clone(),
+            token: self.token.clone(),
+        })
     }
 
     /// Returns the user to authenticate as.

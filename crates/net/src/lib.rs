@@ -28,6 +28,7 @@ mod default_host;
 mod dns;
 mod initial_cluster;
 mod listener;
+mod local_dialer;
 mod percent_encoding;
 mod stream;
 mod tls;
@@ -46,6 +47,7 @@ pub use initial_cluster::InitialCluster;
 pub use listener::{
     BindError, BoundSocket, Connection, Listener, LocalAddress, SocketOptions, set_tcp_options,
 };
+pub use local_dialer::LocalDialer;
 pub use stream::Stream;
 pub use tls::{
     AcceptedStream, CertificateInfo, ClientTls, Endpoint, Security, SelfSignedCertificate,

@@ -27,6 +27,11 @@ pub fn to_yaml(value: &[u8]) -> Option<String> {
     yaml(&Value::Object(decode(value)?))
 }
 
+/// Returns the YAML of an object or array in JSON, with sorted keys; `None` for other values.
+pub fn json_to_yaml(value: &[u8]) -> Option<String> {
+    yaml(&serde_json::from_slice(value).ok().filter(|it: &Value| it.is_object() || it.is_array())?)
+}
+
 /// Returns the YAML of a value. One that no kube-apiserver has written is a string or binary data,
 /// and an empty one has no text.
 pub(crate) fn value_yaml(value: &[u8]) -> String {

@@ -30,6 +30,7 @@ mod block_on;
 mod bootstrap;
 mod certificates;
 mod config;
+mod console_thread;
 mod data_dir;
 mod error;
 mod failure_log;

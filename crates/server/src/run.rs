@@ -20,7 +20,7 @@ use crate::healing::Healer;
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
-use crate::{Error, StopReason, audit_log, bootstrap, span_exporter};
+use crate::{Error, StopReason, audit_log, bootstrap, console_thread, span_exporter};
 
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
@@ -137,6 +137,7 @@ fn run_parts(
     running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;
+    console_thread::start(config, &services).map_err(as_kind(Error::Config))?;
     let backups = Backups::start(config, logger, (running.node(), &dialer), program.as_ref());
     let backups = backups.map_err(as_kind(Error::Config))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -239,6 +240,7 @@ async fn serve(
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
         listeners.serve_clients(logger, server).map_err(as_kind(Error::Listen))?;
+        console_thread::log_addresses(config, &listeners.urls, logger);
         let healing = async {
             let Some((healer, dialer)) = healer else {
                 phase.send_replace(Phase::Ready);

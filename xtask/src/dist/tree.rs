@@ -22,9 +22,10 @@ use super::sbom::Component;
 use crate::command::{cargo, run_command};
 
 /// Files to copy, with their places.
-const FILES: [(&str, &str); 5] = [
+const FILES: [(&str, &str); 6] = [
     ("packaging/linux/pintle.service", "lib/systemd/system/pintle.service"),
     ("LICENSE", "share/doc/pintle/LICENSE"),
+    ("crates/console/web/vendor/LICENSES.txt", "share/doc/pintle/console-licenses.txt"),
     ("docs/install.md", "share/doc/pintle/install.md"),
     ("docs/takeover.md", "share/doc/pintle/takeover.md"),
     ("docs/pintle.conf.yml", "share/doc/pintle/pintle.conf.yml"),

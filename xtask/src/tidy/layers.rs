@@ -16,15 +16,18 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 32] = [
-    row(8, "bench", &[]),
-    row(8, "e2e", &[]),
-    row(8, "oracle", &[]),
-    row(8, "pintle", &[]),
-    row(8, "sim", &[]),
-    row(7, "server", &[]),
+const CRATES: [Crate; 34] = [
+    row(9, "bench", &[]),
+    row(9, "e2e", &[]),
+    row(9, "oracle", &[]),
+    row(9, "pintle", &[]),
+    row(9, "sim", &[]),
+    row(8, "server", &[]),
     // It works on files only through `utl`.
-    row(7, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    row(8, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    // These two are clients of the API.
+    row(7, "console", &["api", "raft", "wal", "bolt", "mvcc", "state", "node"]),
+    row(6, "diagnose", &["api", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     // It knows no flags and no terminal.
     row(6, "mirror", &["cli", "print", "utl", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     // It sends requests to members through `client`.
@@ -61,7 +64,7 @@ const CRATES: [Crate; 32] = [
 const TEST_SUPPORT: &str = "testkit";
 
 /// The layer of the binaries. Crates of lower layers must not use them, not even in tests.
-const BINARY_LAYER: u8 = 8;
+const BINARY_LAYER: u8 = 9;
 
 /// The lowest layer that may use sockets and async tasks.
 const ASYNC_LAYER: u8 = 4;

@@ -41,9 +41,11 @@ pub(super) enum Handler {
     Async(fn(&Router, Request) -> BoxFuture<'_, Response<HttpBody>>),
     /// Calls the rpc table.
     JsonGateway,
+    /// Calls the web console.
+    Console,
 }
 
-use Handler::{Async, Immediate, JsonGateway};
+use Handler::{Async, Console, Immediate, JsonGateway};
 use PathPattern::{Exact, Prefix, Raw, Subtree};
 
 const ANY: &[Method] = &[];
@@ -59,6 +61,7 @@ static ROUTES: &[Route] = &[
     route(Subtree("/v3/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
     route(Prefix("/v3beta/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
     route(Raw("/v2/"), ANY, CLIENT, V2).enabled_if(has_v2),
+    route(Subtree("/console/"), ANY, CLIENT, Console).enabled_if(has_console),
     route(Exact("/version"), GET, CLIENT, Immediate(version)),
     route(Exact("/debug/vars"), GET, CLIENT, Immediate(variables)),
     route(Prefix("/debug/pprof/"), ANY, CLIENT, Immediate(profile)).enabled_if(has_pprof),
@@ -139,6 +142,10 @@ fn has_gateway(router: &Router) -> bool {
 
 fn has_v2(router: &Router) -> bool {
     router.has_v2
+}
+
+fn has_console(router: &Router) -> bool {
+    router.console.get().is_some()
 }
 
 fn has_pprof(router: &Router) -> bool {

@@ -21,7 +21,7 @@ use crate::host::Host;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::{Keepalive, Limits};
 use crate::metrics::{ClientMetrics, WatchMetrics};
-use crate::ops::{self, Access, Router};
+use crate::ops::{self, Access, ConsoleHandler, Router};
 use crate::pipeline::{CallDurations, Pipeline};
 use crate::rpc::{BoxFuture, Caller, Kind, Row, Rpc, Table};
 use crate::status::Status;
@@ -93,6 +93,11 @@ impl Services {
     /// Sets the tracer for all calls from now on. It cannot be replaced.
     pub fn trace(&self, tracer: Arc<Tracer>) {
         let _ = self.pipeline.tracer.set(tracer);
+    }
+
+    /// Sets the handler of `/console/`. It cannot be replaced.
+    pub fn serve_console(&self, handler: ConsoleHandler) {
+        let _ = self.router.console.set(handler);
     }
 
     /// Has the gRPC health service report that the member is ready.

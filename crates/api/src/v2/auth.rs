@@ -6,9 +6,9 @@ use node::Node;
 use proto::etcdserverpb;
 use v2store::auth::{self, Call, Reply, Step};
 
-use super::response::{add_header, read_body, status_code};
+use super::response::{add_header, status_code};
 use super::{V2Api, client};
-use crate::http_body::Request;
+use crate::http_body::{Request, read_body};
 use crate::status::Status;
 
 /// Maximum size of a body, which is that of etcd's forms. etcd has no limit here.

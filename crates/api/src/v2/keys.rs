@@ -13,13 +13,13 @@ use v2store::{
     RejectedRequest, WatchRequest,
 };
 
-use super::response::{self, read_body};
+use super::response;
 use super::watch::WatchBody;
 use super::{V2Api, client, load};
 use crate::budget::{READ_BYTES, ReplyMemory, SMALL_BYTES, Share, Stage, WriteTurn};
 use crate::client_id::ClientId;
 use crate::error;
-use crate::http_body::{HttpBody, Request};
+use crate::http_body::{HttpBody, Request, read_body};
 use crate::rpc::{BoxFuture, Caller};
 use crate::status::Status;
 

@@ -13,8 +13,7 @@ use serde_json::Value;
 use v2store::auth::Client;
 
 use super::error_response::{JSON, json_error, method_not_allowed};
-use super::response::read_body;
-use crate::http_body::Request;
+use crate::http_body::{Request, read_body};
 use crate::http_response::{text_response, typed_response};
 
 const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use net::{Stream, Url};
+use net::{LocalDialer, Stream, Url};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -83,10 +83,14 @@ impl Connection {
         endpoint: &Endpoint,
         tls: &Tls,
         proxy: Option<&Proxy>,
+        dialer: Option<&LocalDialer>,
         limit: Duration,
     ) -> Result<Connection, SendError> {
         let connecting = async {
-            let stream = open_stream(endpoint, tls, proxy).await?;
+            let stream = match dialer {
+                Some(dialer) => dialer.connect()?,
+                None => open_stream(endpoint, tls, proxy).await?,
+            };
             http1::handshake(TokioIo::new(stream)).await.map_err(std::io::Error::other)
         };
         let not_sent =

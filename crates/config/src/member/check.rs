@@ -105,6 +105,7 @@ const CHECKS: &[Check] = &[
     Check::Problem(&["disk-stall-timeout"], |settings| negative(settings, "disk-stall-timeout")),
     Check::Problem(&["backup-url"], |settings| backups::urls(settings).err()),
     Check::Problem(&backups::RANGED_OPTIONS, backups::out_of_range),
+    Check::Problem(&["console-allow-writes", "enable-console"], writes_without_console),
     Check::Problem(&["scrub-interval"], |settings| negative(settings, "scrub-interval")),
     Check::Problem(
         &["join-user", "join-password-file", "join-cert", "join-key"],
@@ -169,6 +170,11 @@ fn checkpoints_without_persistence(settings: &Settings) -> Option<Warning> {
              feature gate LeaseCheckpointPersist",
         )
     })
+}
+
+fn writes_without_console(settings: &Settings) -> Option<String> {
+    (settings.flag("console-allow-writes") && !settings.flag("enable-console"))
+        .then(|| "--console-allow-writes needs --enable-console".to_owned())
 }
 
 fn default_name(settings: &Settings) -> Option<Warning> {

@@ -568,6 +568,8 @@ pub const OPTIONS: &[OptionRow] = &[
         "24h0m0s",
         "Time between two rehearsals of a restore; 0 disables them.",
     ),
+    extension("enable-console", BOOL, "false", "Serve a web console at /console on client URLs."),
+    extension("console-allow-writes", BOOL, "false", "Let the console change and delete keys."),
     extension(
         "disk-stall-timeout",
         DURATION,

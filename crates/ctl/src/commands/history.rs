@@ -2,25 +2,18 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cli::{Flag, FlagKind, flag};
-use client::{ClusterClient, Watcher};
+use client::ClusterClient;
 use env::RealDisk;
 use print::key_history::{History, KeyVersion};
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
-use tokio::time::{Instant, timeout};
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, Backup};
 
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
-
-/// The interval in which the server is asked whether it has sent all events.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
-/// The least time for which a server may search its history without an answer.
-const SEARCH_TIME: Duration = Duration::from_secs(60);
 
 pub(super) const FROM_BACKUP: Flag =
     flag("from-backup", FlagKind::Text, "", "URL of a continuous backup to read the keys from");
@@ -93,40 +86,16 @@ pub(super) async fn call_by_call(context: &mut Context) -> Result<ClusterClient,
 pub(super) async fn read_changes(
     client: &ClusterClient,
     watch: WatchCreateRequest,
-    mut on_event: impl FnMut(Event),
+    on_event: impl FnMut(Event),
 ) -> Result<i64, Error> {
     let probe =
         RangeRequest { key: watch.key.clone(), count_only: true, ..RangeRequest::default() };
     let current = client.read(&probe).await?.header.unwrap_or_default().revision;
-    let from = |start_revision| {
-        let client = client.clone().with_call_timeout(None);
-        Watcher::new(client, WatchCreateRequest { start_revision, ..watch.clone() })
-    };
-    let (mut watcher, mut compacted, mut answered_at) = (from(1), 0, Instant::now());
-    loop {
-        let Ok(response) = timeout(PROGRESS_INTERVAL, watcher.next()).await else {
-            if answered_at.elapsed() > SEARCH_TIME {
-                return Err(Error::failed("the server does not send its history"));
-            }
-            watcher.request_progress();
-            continue;
-        };
-        answered_at = Instant::now();
-        if response.compact_revision > compacted {
-            (compacted, watcher) = (response.compact_revision, from(response.compact_revision));
-            continue;
-        }
-        if response.canceled {
-            return Err(Error::failed(client::cancel_reason(&response)));
-        }
-        let last = response.events.last().and_then(|event| event.kv.as_ref());
-        let header = response.header.unwrap_or_default();
-        let reached = last.map_or(header.revision, |kv| kv.mod_revision);
-        response.events.into_iter().for_each(&mut on_event);
-        if reached >= current {
-            return Ok(compacted);
-        }
-    }
+    client::read_past_events(client, watch, current, on_event).await.map_err(|error| match error {
+        client::Error::Timeout => Error::failed("the server does not send its history"),
+        client::Error::Canceled(reason) => Error::failed(reason),
+        other => other.into(),
+    })
 }
 
 /// Runs work with the backup of `--from-backup` and the value of `--run`, on a thread of its own.

@@ -7,10 +7,11 @@ use std::path::Path;
 
 use cli::{FlagKind, flag};
 use client::{V2Client, V2Event, V2Options};
+use diagnose::{Checks, Cluster};
 use http::Method;
 use print::finding::Finding;
 
-use super::diagnose::{self, Cluster, data_dirs, examine, report};
+use super::diagnose::{data_dirs, examine, report};
 use super::{Command, MAINTENANCE};
 use crate::{Context, Error};
 
@@ -63,7 +64,7 @@ async fn check(context: &mut Context) -> Result<(), Error> {
         findings.extend(utl::check(data_dir, wal_dir));
         findings.extend(utl::check_takeover(data_dir, wal_dir));
     } else {
-        let cluster = examine(context, false).await?;
+        let cluster = examine(context, Checks::default()).await?;
         findings.extend(diagnose::findings(&cluster));
         findings.extend(version_findings(&cluster));
         findings.extend(v2_findings(&cluster, read_v2_root(context).await?.as_ref()));

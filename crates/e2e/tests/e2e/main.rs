@@ -9,6 +9,7 @@ mod boundary_values;
 mod clients;
 mod cluster;
 mod comparison;
+mod console;
 mod ctl;
 mod defragment;
 mod descriptors;

@@ -1,12 +1,12 @@
 use cli::{FlagKind, flag};
 use client::{V2Client, V2Options};
+use diagnose::Metrics;
 use http::Method;
 
 use super::load::Amount;
 use super::test_keys::{Puts, TestKeys};
 use super::{AUTO_COMPACT, AUTO_DEFRAG, Size, free_space, write_now};
 use crate::commands::Command;
-use crate::commands::diagnose::Metrics;
 use crate::{Context, Error};
 
 const KEY_BYTES: usize = 512;

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use cli::{GoDuration, human_bytes, os_error_text};
 use client::Stream;
+use diagnose::v2_keys;
 use env::BulkWriter;
 use print::json::Object;
 use print::progress::{Progress, Unit};
@@ -27,7 +28,6 @@ use utl::ChecksumVerifier;
 
 use super::{Command, MAINTENANCE, files};
 use crate::commands::signals::Signals;
-use crate::commands::v2_keys;
 use crate::{Context, Error};
 use part_file::{PartFile, ignore_unsupported};
 use target::Target;

@@ -1,0 +1,49 @@
+//! The table of calls. Each is `POST /console/api/NAME` with its arguments and `login` as JSON.
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::error::{Error, Kind};
+use crate::session::{Cluster, Login, Visitor};
+use crate::{keys, leases, overview, users};
+
+#[derive(Deserialize)]
+struct Envelope {
+    #[serde(default)]
+    login: Login,
+}
+
+pub(crate) async fn run(
+    cluster: &Cluster,
+    visitor: Option<Visitor>,
+    name: &str,
+    body: &[u8],
+) -> Result<Value, Error> {
+    let session = &cluster.session(visitor, parse::<Envelope>(body)?.login)?;
+    match name {
+        "settings" => session.settings().await,
+        "login" => session.log_in(parse(body)?).await,
+        "members" => overview::members(session).await,
+        "findings" => overview::findings(session).await,
+        "top" => overview::top(session).await,
+        "list" => keys::list(session, parse(body)?).await,
+        "search" => keys::search(session, parse(body)?).await,
+        "get" => keys::get(session, parse(body)?).await,
+        "history" => keys::history(session, parse(body)?).await,
+        "changes" => keys::wait_for_change(session, parse(body)?).await,
+        "count" => keys::count(session, parse(body)?).await,
+        "leases" => leases::list(session, parse(body)?).await,
+        "users" => users::list(session).await,
+        "put" | "delete" if !cluster.allows_writes => {
+            Err(Error::new(Kind::Denied, "this console is read-only"))
+        }
+        "put" => keys::put(session, parse(body)?).await,
+        "delete" => keys::delete(session, parse(body)?).await,
+        _ => Err(Error::new(Kind::NotFound, "there is no such call")),
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(body).map_err(|it| Error::new(Kind::Refused, format!("bad call: {it}")))
+}

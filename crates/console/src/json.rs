@@ -1,0 +1,45 @@
+//! The JSON forms of bytes, revisions and ids. JavaScript would round numbers above 2^53.
+
+use bytes::Bytes;
+use proto::json::{Alphabet, decode_base64, encode_base64};
+use serde::Deserialize;
+
+/// Bytes, in base64.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Base64(pub(crate) Bytes);
+
+/// A revision, or an index of the v2 API, as a decimal text.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Revision(pub(crate) i64);
+
+impl TryFrom<String> for Base64 {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let mut bytes = Vec::new();
+        let decoded = decode_base64(text.as_bytes(), Alphabet::Standard, true, &mut bytes);
+        decoded.map(|()| Self(bytes.into())).map_err(|_| "bytes are not in base64")
+    }
+}
+
+impl TryFrom<String> for Revision {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let number = text.parse().ok().filter(|number| (0..i64::MAX).contains(number));
+        number.map(Self).ok_or_else(|| format!("{text:?} is not a revision"))
+    }
+}
+
+pub(crate) fn base64(bytes: &[u8]) -> String {
+    let mut text = Vec::new();
+    encode_base64(bytes, &mut text);
+    String::from_utf8(text).expect("base64 is ASCII")
+}
+
+/// Returns the id of a lease as etcdctl prints it; `None` for no lease.
+pub(crate) fn lease_id(id: i64) -> Option<String> {
+    (id != 0).then(|| format!("{id:016x}"))
+}

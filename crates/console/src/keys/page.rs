@@ -1,0 +1,160 @@
+//! The pages of a listing and of a search, made from keys in their order.
+
+use bytes::Bytes;
+use memchr::memmem::Finder;
+use serde_json::{Value, json};
+
+use crate::json::base64;
+
+/// The number of entries in a page of a listing, and of a search.
+pub(super) const LISTED_ENTRIES: usize = 200;
+const MATCHES: usize = 50;
+/// The number of bytes of a value that are shown before and after a match.
+const CONTEXT_BYTES: usize = 40;
+
+/// A key, or a directory: all keys with a prefix that ends with a slash.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) key: Bytes,
+    /// For a directory, its number of keys.
+    pub(super) count: Option<i64>,
+}
+
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) prefix: Bytes,
+    pub(super) is_flat: bool,
+    pub(super) entries: Vec<Entry>,
+}
+
+impl Listing {
+    pub(super) fn new(prefix: Bytes, is_flat: bool) -> Self {
+        Self { prefix, is_flat, entries: Vec::new() }
+    }
+
+    /// Adds a key that has the prefix. Returns false if it belongs to the next page.
+    pub(super) fn add(&mut self, key: &Bytes) -> bool {
+        let rest = key.get(self.prefix.len()..).filter(|_| !self.is_flat).unwrap_or_default();
+        let directory = memchr::memchr(b'/', rest).map(|at| &key[..=self.prefix.len() + at]);
+        if let Some(Entry { key: last, count: Some(count) }) = self.entries.last_mut()
+            && directory == Some(last)
+        {
+            *count += 1;
+            return true;
+        }
+        let has_room = self.entries.len() < LISTED_ENTRIES;
+        if has_room {
+            let key = Bytes::copy_from_slice(directory.unwrap_or(key));
+            self.entries.push(Entry { key, count: directory.map(|_| 1) });
+        }
+        has_room
+    }
+
+    pub(super) fn to_json(&self, next: Option<&[u8]>, total: Option<i64>, revision: i64) -> Value {
+        let entries = self.entries.iter().map(|Entry { key, count }| {
+            json!({ "key": base64(key), "is_directory": count.is_some(), "count": count })
+        });
+        json!({
+            "entries": Vec::from_iter(entries),
+            "next": next.map(base64),
+            "total": total,
+            "revision": revision.to_string(),
+        })
+    }
+}
+
+/// A search for a text, in which ASCII letters match in either case.
+#[derive(Debug)]
+pub(super) struct Search {
+    finder: Finder<'static>,
+    pub(super) in_values: bool,
+    lowered: Vec<u8>,
+    searched: u64,
+    matches: Vec<Value>,
+}
+
+impl Search {
+    pub(super) fn new(text: &[u8], in_values: bool) -> Self {
+        let finder = Finder::new(&text.to_ascii_lowercase()).into_owned();
+        Self { finder, in_values, lowered: Vec::new(), searched: 0, matches: Vec::new() }
+    }
+
+    /// Looks at a key. Returns false if it belongs to the next page.
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
+        if self.matches.len() == MATCHES {
+            return false;
+        }
+        self.searched += 1;
+        let in_value = if self.in_values { self.find(value) } else { None };
+        if in_value.is_some() || self.find(key).is_some() {
+            let excerpt = in_value.map(|at| base64(self.excerpt(value, at)));
+            self.matches.push(json!({ "key": base64(key), "excerpt": excerpt }));
+        }
+        true
+    }
+
+    pub(super) fn has_matches(&self) -> bool {
+        !self.matches.is_empty()
+    }
+
+    fn find(&mut self, bytes: &[u8]) -> Option<usize> {
+        self.lowered.clear();
+        self.lowered.extend(bytes.iter().map(u8::to_ascii_lowercase));
+        self.finder.find(&self.lowered)
+    }
+
+    /// Returns a match with the bytes around it, without cutting a character of UTF-8.
+    fn excerpt<'a>(&self, value: &'a [u8], at: usize) -> &'a [u8] {
+        let boundary = |at: usize| {
+            let inside = value[at..].iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80);
+            at + inside.count()
+        };
+        let end = value.len().min(at + self.finder.needle().len() + CONTEXT_BYTES);
+        &value[boundary(at.saturating_sub(CONTEXT_BYTES)).min(at)..boundary(end)]
+    }
+
+    pub(super) fn to_json(&self, next: Option<&[u8]>) -> Value {
+        json!({ "entries": self.matches, "next": next.map(base64), "searched": self.searched })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_is_in_one_entry_whatever_its_slashes() {
+        let keys = ["a/", "a//", "a//b", "a/b", "a/b-", "a/b/", "a/b/c/d", "a/b0"];
+        let mut listing = Listing::new("a/".into(), false);
+        assert!(keys.iter().all(|key| listing.add(&Bytes::from(*key))));
+        let expected = [
+            ("a/", None),
+            ("a//", Some(2)),
+            ("a/b", None),
+            ("a/b-", None),
+            ("a/b/", Some(2)),
+            ("a/b0", None),
+        ];
+        assert_eq!(listing.entries, expected.map(|(key, count)| Entry { key: key.into(), count }));
+    }
+
+    #[test]
+    fn a_full_page_still_counts_the_keys_of_its_last_directory() {
+        let mut listing = Listing::new(Bytes::new(), false);
+        assert!((0..LISTED_ENTRIES).all(|at| listing.add(&format!("{at:03}/a").into())));
+        assert!(listing.add(&"199/b".into()) && !listing.add(&"200/a".into()));
+    }
+
+    #[test]
+    fn a_search_ignores_the_case_and_cuts_no_character() {
+        let mut search = Search::new(b"NeedLe", true);
+        let value = format!("{0}needle{0}", "中".repeat(20));
+        for (key, value) in [("a", value.as_str()), ("b", "needl"), ("NEEDLE", "")] {
+            search.add(key.as_bytes(), value.as_bytes());
+        }
+        let excerpt = base64(format!("{}needle{}", "中".repeat(13), "中".repeat(14)).as_bytes());
+        let expected =
+            json!([{ "key": "YQ==", "excerpt": excerpt }, { "key": "TkVFRExF", "excerpt": null }]);
+        assert_eq!(search.to_json(None)["entries"], expected);
+    }
+}

@@ -1,0 +1,195 @@
+//! The calls of the overview: members with their metrics, the findings of `diagnose`, and `top`.
+
+use std::time::Duration;
+
+use client::{ClusterClient, Error as CallError, V2Client, V2Options};
+use diagnose::{Checks, Metrics};
+use env::{Clock as _, RealClock};
+use futures_util::future::join_all;
+use http::Method;
+use print::Printable;
+use print::finding::Findings;
+use print::top::{ClusterLoad, Order, Top};
+use proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
+use proto::pintlepb::TopRequest;
+use serde_json::{Value, json};
+
+use crate::error::{Error, Kind};
+use crate::session::Session;
+
+/// The time limit for one member, so that a dead one does not hold up the page.
+const MEMBER_TIMEOUT: Duration = Duration::from_millis(1500);
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
+const TOP_INTERVAL: Duration = Duration::from_secs(2);
+const TOP_ROWS: usize = 6;
+const UNIMPLEMENTED: u32 = 12;
+
+/// The counters from which a page computes its charts, by their names there.
+const COUNTERS: [(&str, &str); 5] = [
+    ("requests", "grpc_server_handled_total"),
+    ("latency_sum", "etcd_server_request_duration_seconds_sum"),
+    ("latency_count", "etcd_server_request_duration_seconds_count"),
+    ("sync_sum", "etcd_disk_wal_fsync_duration_seconds_sum"),
+    ("sync_count", "etcd_disk_wal_fsync_duration_seconds_count"),
+];
+
+/// A member, with the clients that reach it.
+struct Target {
+    member: Member,
+    /// The error is the reason why the console cannot ask it.
+    clients: Result<Vec<(ClusterClient, V2Client)>, String>,
+}
+
+/// Returns the reason why a console in a member cannot ask other members: it cannot even reach its
+/// own member at the advertised URL.
+async fn find_obstacle(session: &Session<'_>) -> Option<String> {
+    let url = session.connector.options.endpoints.first().filter(|_| session.is_in_member())?;
+    let reached = async { http_client(session, url)?.send(Method::GET, "/version", &[]).await };
+    let error = reached.await.err()?;
+    Some(format!(
+        "a member has no certificate for the console, and cannot use the client URL {url} \
+         ({error}). `pintle ctl console` can show all members"
+    ))
+}
+
+fn http_client(session: &Session<'_>, url: &str) -> Result<V2Client, client::V2Error> {
+    let options = V2Options { tls: session.connector.http_tls.clone(), ..V2Options::default() };
+    Ok(V2Client::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
+}
+
+async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
+    let list = session.client.read(&MemberListRequest { linearizable: false });
+    let (list, obstacle) = tokio::join!(list, find_obstacle(session));
+    let list = list?;
+    let own_id = list.header.map(|header| header.member_id).filter(|_| session.is_in_member());
+    let mut targets = Vec::new();
+    for member in list.members {
+        let at = |url: &String| {
+            Some((session.connector.client_at(url).ok()?, http_client(session, url).ok()?))
+        };
+        let clients = match &obstacle {
+            _ if Some(member.id) == own_id => {
+                Ok(vec![(session.client.clone(), session.http_client()?)])
+            }
+            Some(obstacle) => Err(obstacle.clone()),
+            None => Ok(member.client_urls.iter().filter_map(at).collect()),
+        };
+        targets.push(Target { member, clients });
+    }
+    targets.sort_by(|a, b| (&a.member.name, a.member.id).cmp(&(&b.member.name, b.member.id)));
+    Ok(targets)
+}
+
+impl Target {
+    /// Returns the status at the first client URL that answers, with the clients of that URL.
+    async fn status(&self) -> Result<(StatusResponse, &(ClusterClient, V2Client)), Error> {
+        let clients = self.clients.as_ref().map_err(|reason| Error::new(Kind::Refused, reason))?;
+        let mut result = Err(Error::new(Kind::Unavailable, "it has not started yet"));
+        for clients in clients {
+            let client = clients.0.clone().with_call_timeout(Some(MEMBER_TIMEOUT));
+            result = match client.read(&StatusRequest {}).await {
+                Ok(status) => return Ok((status, clients)),
+                Err(CallError::Timeout) => Err(Error::new(Kind::Unavailable, "it does not answer")),
+                Err(error) => Err(error.into()),
+            };
+        }
+        result
+    }
+
+    async fn describe(&self) -> Value {
+        let Member { id, name, client_urls, is_learner, .. } = &self.member;
+        let mut member = json!({ "id": format!("{id:x}"), "name": name, "urls": client_urls, "is_learner": is_learner });
+        match self.status().await {
+            Ok((status, (_, http))) => {
+                let metrics = Metrics::read(http).await.unwrap_or_default().0;
+                member["status"] = describe_status(*id, &status, &metrics);
+            }
+            Err(error) => member["error"] = json!(error),
+        }
+        member
+    }
+}
+
+fn describe_status(id: u64, status: &StatusResponse, metrics: &Metrics) -> Value {
+    let counters = COUNTERS
+        .map(|(name, metric)| (name.to_owned(), metrics.values(metric).sum::<f64>().into()));
+    let highest = |name| metrics.values(name).reduce(f64::max);
+    let backup = highest("pintle_backup_last_timestamp_seconds").map(|time| {
+        let age = (time > 0.0).then(|| (RealClock::new().unix().as_secs_f64() - time).max(0.0));
+        json!({ "age": age, "is_failing": highest("pintle_backup_failing") == Some(1.0) })
+    });
+    json!({
+        "is_leader": status.leader == id,
+        "has_leader": status.leader != 0,
+        "program": if metrics.is_pintle() { "pintle" } else { "etcd" },
+        "version": status.version,
+        "revision": status.header.unwrap_or_default().revision.to_string(),
+        "applied_index": status.raft_applied_index,
+        "db_bytes": status.db_size,
+        "used_bytes": status.db_size_in_use,
+        "quota_bytes": metrics.value("etcd_server_quota_backend_bytes"),
+        "keys": metrics.value("etcd_debugging_mvcc_keys_total"),
+        "problems": status.errors,
+        "backup": backup,
+        "counters": serde_json::Map::from_iter(counters),
+    })
+}
+
+/// The call `members`.
+pub(crate) async fn members(session: &Session<'_>) -> Result<Value, Error> {
+    let targets = targets(session).await?;
+    let members = join_all(targets.iter().map(Target::describe)).await;
+    // The list of members needs no user in some versions.
+    match members.iter().all(|member| member["error"]["kind"] == json!(Kind::Login)) {
+        true => Err(Error::new(Kind::Login, "the status of the members needs a user")),
+        false => Ok(json!({ "members": members })),
+    }
+}
+
+/// The call `findings`. It leaves out the checks that read all keys.
+pub(crate) async fn findings(session: &Session<'_>) -> Result<Value, Error> {
+    // A missing user would look like a fault of each member.
+    if let Err(error) = session.client.read(&StatusRequest {}).await.map_err(Error::from)
+        && error.kind != Kind::Unavailable
+    {
+        return Err(error);
+    }
+    if let Some(obstacle) = find_obstacle(session).await {
+        return Err(Error::new(Kind::Refused, obstacle));
+    }
+    let cluster = diagnose::examine(&session.connector, DIAGNOSIS_TIMEOUT, Checks::default()).await;
+    let cluster = cluster.map_err(|error| Error::new(Kind::Login, error.to_string()))?;
+    Ok(as_value(&Findings::new(diagnose::findings(&cluster))))
+}
+
+/// The call `top`, which takes [`TOP_INTERVAL`].
+pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
+    let request = TopRequest { interval_ms: TOP_INTERVAL.as_millis() as u64, depth: 2 };
+    let measure = async |target: &Target| {
+        let client = target.status().await?.1.0.clone();
+        let reply = client.with_call_timeout(Some(2 * TOP_INTERVAL)).read(&request).await;
+        reply.map_err(|error| match error {
+            CallError::Status { code: UNIMPLEMENTED, .. } => {
+                Error::new(Kind::NotFound, "only members of pintle record their load")
+            }
+            error => error.into(),
+        })
+    };
+    let (mut load, mut failure) = (ClusterLoad::default(), None);
+    for reply in join_all(targets(session).await?.iter().map(measure)).await {
+        match reply {
+            Ok(reply) => load.add(reply),
+            Err(error) if error.kind == Kind::Unavailable => drop(failure.get_or_insert(error)),
+            Err(error) => failure = Some(error),
+        }
+    }
+    match failure.filter(|_| load.is_empty()) {
+        Some(error) => Err(error),
+        None => Ok(as_value(&Top { load: &load, order: Order::All, rows: TOP_ROWS })),
+    }
+}
+
+/// Returns what `ctl` prints with `-w json`.
+fn as_value(reply: &impl Printable) -> Value {
+    serde_json::from_str(&reply.json(false)).unwrap_or_default()
+}

@@ -1,0 +1,126 @@
+// The replies of the calls in `src/calls.rs`. Keys, values and excerpts are in base64.
+
+export interface Failure {
+  kind: string;
+  message: string;
+}
+
+export interface Settings {
+  allows_writes: boolean;
+  in_member: boolean;
+  endpoint: string | null;
+  has_v2: boolean;
+  has_own_user: boolean;
+  certificate_name: string;
+}
+
+export interface Status {
+  is_leader: boolean;
+  has_leader: boolean;
+  program: string;
+  version: string;
+  revision: string;
+  applied_index: number;
+  db_bytes: number;
+  used_bytes: number;
+  quota_bytes: number | null;
+  keys: number | null;
+  problems: string[];
+  backup: { age: number | null; is_failing: boolean } | null;
+  counters: Record<string, number>;
+}
+
+export interface Member {
+  id: string;
+  name: string;
+  urls: string[];
+  is_learner: boolean;
+  status?: Status;
+  error?: Failure;
+}
+
+export interface Finding {
+  severity: 'error' | 'warning' | 'info';
+  text: string;
+  remedy: string;
+}
+
+export interface Load {
+  name: string;
+  requests_per_second: number;
+  received_bytes_per_second: number;
+  sent_bytes_per_second: number;
+  watches: number;
+}
+
+export interface Entry {
+  key: string;
+  is_directory?: boolean;
+  count?: number | null;
+  excerpt?: string | null;
+}
+
+export interface Found {
+  value: string;
+  revision: string;
+  create_revision: string;
+  yaml: string | null;
+  is_kubernetes: boolean;
+  version?: number;
+  lease?: string | null;
+  ttl?: number | null;
+}
+
+export interface Version {
+  revision: string;
+  /** A revision at which `get` returns this version. Its own may be compacted. */
+  readable_at: string;
+  /** 0 for a deletion. */
+  version: number;
+}
+
+export interface Lease {
+  id: string;
+  ttl: number;
+  granted_ttl: number;
+  key_count: number;
+  keys: string[];
+}
+
+export interface Lock {
+  name: string;
+  count: number;
+  queue: { key: string; lease: string | null; value: string }[];
+}
+
+export interface Permission {
+  reads: boolean;
+  writes: boolean;
+  key: string;
+  range_end: string;
+}
+
+export interface Users {
+  is_enabled: boolean | null;
+  is_complete: boolean;
+  users: { name: string; roles: string[] }[];
+  roles: { name: string; permissions: Permission[] }[];
+}
+
+export interface Replies {
+  settings: Settings;
+  login: { name?: string; token: string };
+  members: { members: Member[] };
+  findings: { findings: Finding[] };
+  top: { clients: Load[]; prefixes: Load[] };
+  list: { entries: Entry[]; next: string | null; total: number | null; revision: string };
+  search: { entries: Entry[]; next: string | null; searched: number; total: number };
+  get: { found: Found | null; revision: string };
+  history: { versions: Version[]; next: string | null; is_compacted: boolean };
+  changes: { changed: boolean };
+  count: { count: number; revision: string };
+  put: object;
+  delete: { revision: string | null };
+  leases: { total: number; next: string | null; leases: Lease[]; locks: Lock[] };
+  users: Users;
+}

@@ -1,0 +1,196 @@
+// The keys below a prefix: as a tree, as a list, or those that a search finds.
+
+import { call, session } from './api.js';
+import { fromEscaped, toEscaped } from './bytes.js';
+import { DeleteDialog } from './delete.js';
+import { asCallError, changeOf, useLoaded } from './hooks.js';
+import { directoryOf, keyLink, link, prefixLink } from './route.js';
+import { html, useEffect, useState } from './vendor/libraries.js';
+import {
+  breadcrumbs,
+  counted,
+  empty,
+  failure,
+  formatNumber,
+  ifWritable,
+  onSubmit,
+  pager,
+  readable,
+  tabs,
+  whenLoaded,
+} from './widgets.js';
+
+/** @import { CallError } from './api.js' */
+/** @import { Entry } from './calls.js' */
+/** @import { Route } from './route.js' */
+/** @typedef {{prefix: string, v2: boolean, parameters: Route['parameters']}} Place */
+
+/** A search pauses after this number of further matches. */
+const MATCHES = 100;
+
+/** Marks the first match of a text in bytes. @param {string} bytes @param {string} text */
+function marked(bytes, text) {
+  /** @param {string} it */
+  const lower = (it) => it.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  const start = text ? lower(bytes).indexOf(lower(text)) : -1;
+  if (start < 0) return readable(bytes);
+  const end = start + text.length;
+  const [before, match, after] = [bytes.slice(0, start), bytes.slice(start, end), bytes.slice(end)];
+  return html`${readable(before)}<mark>${readable(match)}</mark>${readable(after)}`;
+}
+
+/** @param {Entry[]} entries @param {Place} place */
+function entryList(entries, { prefix, v2, parameters }) {
+  const { search = '' } = parameters;
+  const items = entries.map(({ key: encoded, is_directory, count, excerpt }) => {
+    const key = atob(encoded);
+    const name = search ? key : key.slice(directoryOf(prefix).length);
+    return html`<li key=${encoded}>
+      <a class=${is_directory ? 'directory' : 'key'}
+        href=${(is_directory ? prefixLink : keyLink)(key, v2)}>
+        <span>
+          ${name ? marked(name, search) : html`<em>the key ${readable(key)} itself</em>`}
+          ${excerpt && html`<small>${marked(atob(excerpt), search)}</small>`}
+        </span>
+        ${count ? html`<span class="muted">${counted(count, 'key')}</span>` : null}
+      </a>
+    </li>`;
+  });
+  return html`<ul class="entries">${items}</ul>`;
+}
+
+/** @param {{place: Place}} props */
+function Listing({ place }) {
+  const { prefix, v2, parameters } = place;
+  const [keys, flat] = [{ v2, key: btoa(prefix) }, parameters.view === 'list'];
+  const loaded = useLoaded(
+    (signal) => call('list', { ...keys, flat, from: btoa(parameters.from ?? '') }, signal),
+    changeOf({ ...keys, is_prefix: true }),
+  );
+  /** @param {string} from */
+  const pageLink = (from) => link('keys', { ...parameters, from });
+  const advice = session.settings?.allows_writes
+    ? 'Add one with “New key”.'
+    : 'New ones show here at once.';
+  return whenLoaded(
+    loaded,
+    ({ entries, next, total }) => html`<section class="card">
+    ${entries.length > 0 ? entryList(entries, place) : empty('There are no keys here', advice)}
+    <footer>
+      <span class="muted">${total !== null && `${counted(total, 'key')} with this prefix`}</span>
+      ${pager(Boolean(parameters.from) && pageLink(''), next !== null && pageLink(atob(next)))}
+    </footer>
+  </section>`,
+  );
+}
+
+/** @param {{place: Place}} props */
+function Search({ place }) {
+  const { prefix, v2, parameters } = place;
+  const start = { entries: /** @type {Entry[]} */ ([]), searched: 0, total: 0 };
+  const [found, setFound] = useState({ ...start, next: /** @type {string | null} */ ('') });
+  const [wanted, setWanted] = useState(MATCHES);
+  const [error, setError] = useState(/** @type {CallError | undefined} */ (undefined));
+  const isRunning = found.next !== null && found.entries.length < wanted && !error;
+  useEffect(() => {
+    if (!isRunning) return;
+    const controller = new AbortController();
+    const [text, in_values] = [btoa(parameters.search ?? ''), parameters.in !== 'keys'];
+    call(
+      'search',
+      { v2, key: btoa(prefix), from: found.next, text, in_values },
+      controller.signal,
+    ).then(
+      (page) => {
+        const entries = [...found.entries, ...page.entries];
+        setFound({ ...page, entries, searched: found.searched + page.searched });
+      },
+      (error) => controller.signal.aborted || setError(asCallError(error)),
+    );
+    return () => controller.abort();
+  }, [isRunning, found]);
+  const resume = () => {
+    setError(undefined);
+    setWanted(found.entries.length + MATCHES);
+  };
+  const progress =
+    found.next === null
+      ? `in ${counted(found.searched, 'key')}`
+      : `in the first ${formatNumber(found.searched)} of ${counted(found.total, 'key')}`;
+  const result = `${formatNumber(found.entries.length)} found ${progress}`;
+  const nothing = empty('Nothing found', 'Try a shorter text, or search from a directory above.');
+  const isEmpty = found.next === null && found.entries.length === 0;
+  return html`${failure(error, resume)}<section class="card">
+    <header>
+      <span class=${isRunning ? 'loading' : 'muted'} role="status">
+        ${found.searched === 0 && isRunning ? 'Searching…' : result}
+      </span>
+      ${
+        found.next !== null &&
+        html`<button onClick=${isRunning ? () => setWanted(0) : resume}>
+        ${isRunning ? 'Stop' : 'Search further'}
+      </button>`
+      }
+    </header>
+    ${isEmpty ? nothing : entryList(found.entries, place)}
+  </section>`;
+}
+
+/** @param {Place} place */
+function searchForm({ prefix, v2, parameters }) {
+  const submit = onSubmit((fields) => {
+    const text = fromEscaped(fields.text);
+    const search = { v2: v2 && '1', prefix, search: text, in: text && fields.scope };
+    const isJump = fields.scope === 'start';
+    location.hash = isJump ? prefixLink(directoryOf(prefix) + text, v2) : link('keys', search);
+  });
+  return html`<form class="search" role="search" onSubmit=${submit}>
+    <input name="text" type="search" aria-label="Text to search" placeholder="Search here and below"
+      autocapitalize="off" spellcheck=${false} defaultValue=${toEscaped(parameters.search ?? '')} />
+    <select name="scope" aria-label="Where to search">
+      <option value="">in keys and values</option>
+      <option value="keys" defaultSelected=${parameters.in === 'keys'}>in keys</option>
+      ${!v2 && html`<option value="start">at the start of names</option>`}
+    </select>
+    <button>Search</button>
+  </form>`;
+}
+
+/** @param {{parameters: Route['parameters']}} props */
+export function KeysPage({ parameters }) {
+  const v2 = Boolean(parameters.v2);
+  const prefix = parameters.prefix ?? (v2 ? '/' : '');
+  const place = { prefix, v2, parameters };
+  const [isDeleting, setIsDeleting] = useState(false);
+  /** @param {string} text @param {string | undefined} view @returns {[string, string, boolean]} */
+  const viewTab = (text, view) => [
+    text,
+    link('keys', { v2: parameters.v2, prefix: parameters.prefix, view }),
+    !parameters.search && parameters.view === view,
+  ];
+  const deletes = prefix !== (v2 ? '/' : '') && !parameters.search;
+  const [open, close] = [true, false].map((isOpen) => () => setIsDeleting(isOpen));
+  const actions = html`<div class="actions">
+    ${deletes && html`<button class="danger" onClick=${open}>Delete prefix</button>`}
+    <a class="button primary" href=${link('new', { v2: parameters.v2, key: prefix })}>New key</a>
+  </div>`;
+  return html`
+    <div class="title">
+      <h1>Keys</h1>
+      ${
+        session.settings?.has_v2 &&
+        tabs('API', [
+          ['v3', prefixLink(''), !v2],
+          ['v2', prefixLink('', true), v2],
+        ])
+      }
+      ${ifWritable(actions)}
+    </div>
+    ${breadcrumbs(prefix, v2)}
+    <div class="toolbar">
+      ${searchForm(place)}${tabs('View', [viewTab('Tree', undefined), viewTab('List', 'list')])}
+    </div>
+    <${parameters.search ? Search : Listing} place=${place} />
+    ${isDeleting && html`<${DeleteDialog} name=${prefix} v2=${v2} onClose=${close} />`}
+  `;
+}

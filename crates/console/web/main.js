@@ -1,0 +1,115 @@
+// The shell of the console: navigation, theme, login, and the choice of the page.
+
+import { call, logIn, logOut, session, storedLogin, takeSecretFromUrl } from './api.js';
+import { toEscaped } from './bytes.js';
+import { NewKeyPage } from './edit.js';
+import { useAction, useLoaded } from './hooks.js';
+import { KeyPage } from './key.js';
+import { KeysPage } from './keys.js';
+import { LeasesPage } from './leases.js';
+import { OverviewPage } from './overview.js';
+import { currentRoute, link } from './route.js';
+import { UsersPage } from './users.js';
+import { html, render, useLayoutEffect, useRef, useState } from './vendor/libraries.js';
+import { Dialog, badge, empty, failure, navigationLink, onSubmit, whenLoaded } from './widgets.js';
+
+/** @import { LoginRequest } from './api.js' */
+
+const THEME = 'pintle-theme';
+/** The entries of the navigation, each with its pages. The first of them is its link. */
+const SECTIONS = Object.entries({
+  Overview: { '': OverviewPage },
+  Keys: { keys: KeysPage, key: KeyPage, new: NewKeyPage },
+  Leases: { leases: LeasesPage },
+  Users: { users: UsersPage },
+}).map(([title, pages]) => ({ title, pages: new Map(Object.entries(pages)) }));
+
+function toggleTheme() {
+  const { dataset } = document.documentElement;
+  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  dataset.theme = (dataset.theme || system) === 'dark' ? 'light' : 'dark';
+  localStorage.setItem(THEME, dataset.theme === system ? '' : dataset.theme);
+}
+
+/** @param {{request: LoginRequest}} props */
+function LoginDialog({ request: { isV2, hasExpired, end } }) {
+  const { run, error, isBusy } = useAction();
+  const submit = onSubmit(({ name, password }) =>
+    run(() => logIn({ name, password }, isV2).then(() => end(true))),
+  );
+  const reasons = isV2
+    ? ['The v2 API has users of its own.', 'The v2 API does not allow this to that user.']
+    : ['This cluster asks for a user. You get the rights of that user.', 'Your login has expired.'];
+  return html`<${Dialog} title="Log in" onClose=${() => end(false)}>
+    <form class="fields" onSubmit=${submit}>
+      <p>${reasons[Number(hasExpired)]}</p>
+      ${failure(error)}
+      <label>
+        User<input name="name" required autocomplete="username" autocapitalize="off" />
+      </label>
+      <label>
+        Password<input name="password" type="password" autocomplete="current-password" />
+      </label>
+      <footer><button class="primary" aria-disabled=${isBusy}>Log in</button></footer>
+    </form>
+  <//>`;
+}
+
+/** @param {string | undefined} current the title of the section */
+function header(current) {
+  const { settings } = session;
+  const login = storedLogin();
+  const name = login.name ?? settings?.certificate_name;
+  const option = settings?.in_member ? '--console-allow-writes' : '--allow-writes';
+  const links = SECTIONS.map(({ title, pages }) => {
+    const [page] = pages.keys();
+    return navigationLink([title, link(page), title === current]);
+  });
+  return html`<header class="top">
+    <a class="brand" href=${link('')}><img src="icon.svg" alt="" width="26" height="26" />pintle</a>
+    <nav aria-label="Main">${links}</nav>
+    <div class="account">
+      ${
+        settings &&
+        !settings.allows_writes &&
+        html`<span title="Changes need ${option}">${badge('plain', 'read-only')}</span>`
+      }
+      ${name && html`<span class="user">${name}</span>`}
+      ${login.token && !settings?.has_own_user && html`<button onClick=${logOut}>Log out</button>`}
+      <button class="theme" onClick=${toggleTheme} aria-label="Switch between dark and light" />
+    </div>
+  </header>`;
+}
+
+function App() {
+  const [route, setRoute] = useState(currentRoute);
+  const [, setTurn] = useState(0);
+  const main = useRef(/** @type {HTMLElement | null} */ (null));
+  const settings = useLoaded(async () => (session.settings = await call('settings')), null);
+  const section = SECTIONS.find(({ pages }) => pages.has(route.page));
+  useLayoutEffect(() => {
+    session.onChange = () => setTurn((turn) => turn + 1);
+    addEventListener('hashchange', () => {
+      if (takeSecretFromUrl()) location.reload();
+      setRoute(currentRoute());
+      main.current?.focus({ preventScroll: true });
+      scrollTo(0, 0);
+    });
+  }, []);
+  const subject = toEscaped((route.parameters.key ?? route.parameters.prefix ?? '').slice(0, 200));
+  document.title = [subject, section?.title, 'pintle'].filter(Boolean).join(' · ');
+  const Page = section?.pages.get(route.page);
+  const page = () =>
+    Page
+      ? html`<${Page} key=${link(route.page, route.parameters)} parameters=${route.parameters} />`
+      : html`<h1>Not found</h1>${empty('There is no such page', 'Choose one above.')}`;
+  return html`
+    ${header(section?.title)}
+    <main ref=${main} tabindex="-1">${whenLoaded(settings, page)}</main>
+    ${session.loginRequest && html`<${LoginDialog} request=${session.loginRequest} />`}
+  `;
+}
+
+takeSecretFromUrl();
+document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? '';
+render(html`<${App} />`, document.body);

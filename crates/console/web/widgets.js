@@ -1,0 +1,179 @@
+// The parts that all pages use.
+
+import { session } from './api.js';
+import { toParts } from './bytes.js';
+import { prefixLink } from './route.js';
+import { html, useLayoutEffect, useRef } from './vendor/libraries.js';
+
+/** @import { CallError } from './api.js' */
+/** @import { Loaded } from './hooks.js' */
+
+/** Longer keys are cut in lists and titles. */
+const MAX_SHOWN_BYTES = 500;
+
+/** @type {Record<string, string>} */
+const ADVICE = {
+  offline: 'Check that it runs, or open the console of another member.',
+  unavailable: 'The overview shows whether the cluster has a leader.',
+  denied: 'Log in as another user, or ask for a role that allows this.',
+  login: 'Log in to continue.',
+  login_v2: 'Log in as a user of the v2 API.',
+  compacted: 'With continuous backups, `pintle ctl history --from-backup` may have it.',
+};
+
+/** @param {number} number @param {number} digits */
+export const formatNumber = (number, digits = 0) =>
+  number.toLocaleString('en', { maximumFractionDigits: digits });
+
+/** @param {number} count @param {string} noun */
+export const counted = (count, noun) => `${formatNumber(count)} ${noun}${count === 1 ? '' : 's'}`;
+
+/** @param {number} bytes */
+export function formatBytes(bytes) {
+  const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), 4);
+  const size = bytes / 1000 ** power;
+  const unit = ['B', 'kB', 'MB', 'GB', 'TB'][power];
+  return `${formatNumber(size, power > 0 && size < 10 ? 1 : 0)} ${unit}`;
+}
+
+/** @param {number} time in seconds */
+export function formatSeconds(time) {
+  const [seconds, minutes, hours] = [time, time / 60, time / 3600].map(Math.floor);
+  if (hours >= 48) return `${formatNumber(Math.floor(hours / 24))} d ${hours % 24} h`;
+  if (hours > 0) return `${hours} h ${minutes % 60} min`;
+  return minutes > 0 ? `${minutes} min ${seconds % 60} s` : `${seconds} s`;
+}
+
+/** Returns a message of the server as a sentence. @param {string} message */
+export function sentence(message) {
+  const text = message.replace(/^etcdserver: (mvcc: )?/, '');
+  // The first word may be the name of a member or an option.
+  return `${text.replace(/^[a-z]+(?= )/, (word) => word[0].toUpperCase() + word.slice(1))}.`;
+}
+
+/** Returns a text in which commands between backquotes are code. @param {string} text */
+export const withCode = (text) =>
+  text.split('`').map((part, at) => (at % 2 === 1 ? html`<code>${part}</code>` : part));
+
+/** Returns bytes as text, with escapes for those that are none. @param {string} bytes */
+export function readable(bytes) {
+  const parts = toParts(bytes.slice(0, MAX_SHOWN_BYTES)).map(({ text, isEscape }) =>
+    isEscape ? html`<span class="escape">${text}</span>` : text,
+  );
+  return html`<bdi class="bytes">${parts}${bytes.length > MAX_SHOWN_BYTES && '…'}</bdi>`;
+}
+
+/** @param {'good' | 'warning' | 'error' | 'info' | 'plain'} tone @param {unknown} text */
+export const badge = (tone, text) => html`<span class="badge ${tone}">${text}</span>`;
+
+/** @param {number} value @param {number} max @param {string} label */
+export const meter = (value, max, label) =>
+  html`<progress value=${value} max=${max} aria-label=${label} />`;
+
+/** Returns the facts that have a value, by their names. @param {Record<string, unknown>} facts */
+export function factList(facts) {
+  const given = Object.entries(facts).filter(([, fact]) => fact);
+  const items = given.map(([name, fact]) => html`<div><dt>${name}</dt><dd>${fact}</dd></div>`);
+  return html`<dl class="facts">${items}</dl>`;
+}
+
+/** @param {string} title @param {string} advice */
+export const empty = (title, advice) =>
+  html`<div class="empty"><strong>${title}</strong><p>${withCode(advice)}</p></div>`;
+
+/** @param {CallError | undefined} error @param {() => void} [retry] */
+export function failure(error, retry) {
+  if (!error) return null;
+  const [problem, advice] = [sentence(error.message), ADVICE[error.kind] ?? ''].map(withCode);
+  const action = error.kind.startsWith('login') ? 'Log in' : 'Try again';
+  return html`<div class="notice error" role="alert">
+    <p><strong>${problem}</strong> ${advice}</p>
+    ${retry && html`<button onClick=${retry}>${action}</button>`}
+  </div>`;
+}
+
+/** @template T @param {Loaded<T>} loaded @param {(data: T) => unknown} show */
+export function whenLoaded({ data, error, reload }, show) {
+  const waiting = !error && html`<p class="loading" role="status">Loading…</p>`;
+  return html`${failure(error, reload)}${data === undefined ? waiting : show(data)}`;
+}
+
+/** @param {string} title @param {unknown} content @param {unknown} [tools] */
+export const card = (title, content, tools) =>
+  html`<section class="card"><header><h2>${title}</h2>${tools}</header>${content}</section>`;
+
+/**
+ * Returns a table, whose rows become blocks on a phone. A title after `>` aligns its column right.
+ * @param {string[]} columns @param {unknown[][]} rows
+ */
+export function table(columns, rows) {
+  const titles = columns.map((column) => column.replace('>', ''));
+  const kinds = columns.map((column) => (column.startsWith('>') ? 'number' : undefined));
+  const cells = (/** @type {unknown[]} */ row) =>
+    row.map(
+      (cell, at) => html`<td class=${kinds[at]} data-title=${titles[at]}><div>${cell}</div></td>`,
+    );
+  return html`<table>
+    <thead><tr>${titles.map((title, at) => html`<th class=${kinds[at]}>${title}</th>`)}</tr></thead>
+    <tbody>${rows.map((row) => html`<tr>${cells(row)}</tr>`)}</tbody>
+  </table>`;
+}
+
+/** @typedef {[text: string, href: string, isCurrent: boolean]} Link */
+
+/** @param {Link} link */
+export const navigationLink = ([text, href, isCurrent]) =>
+  html`<a href=${href} aria-current=${isCurrent ? 'page' : undefined}>${text}</a>`;
+
+/** @param {string} label @param {Link[]} links */
+export const tabs = (label, links) =>
+  html`<nav class="tabs" aria-label=${label}>${links.map(navigationLink)}</nav>`;
+
+/**
+ * Returns the links to the first and the next page.
+ * @param {string | false} first @param {string | false} next
+ */
+export const pager = (first, next) =>
+  (first || next) &&
+  html`<nav class="pager" aria-label="Pages">
+    ${first && html`<a class="button" href=${first}>First page</a>`}
+    ${next && html`<a class="button" href=${next}>Next page</a>`}
+  </nav>`;
+
+/** Returns the links to the directories of a prefix. @param {string} prefix @param {boolean} v2 */
+export function breadcrumbs(prefix, v2) {
+  const parts = Array.from(prefix.matchAll(/[^/]*\/|[^/]+/g)).slice(v2 ? 1 : 0);
+  const links = parts.map(({ 0: name, index }) => {
+    const href = prefixLink(prefix.slice(0, index + name.length), v2);
+    return html`<a href=${href}>${readable(name)}</a>`;
+  });
+  return html`<nav class="breadcrumbs" aria-label="Directories">
+    <a href=${prefixLink('', v2)}>${v2 ? 'All v2 keys' : 'All keys'}</a>${links}
+  </nav>`;
+}
+
+/** @param {unknown} control */
+export const ifWritable = (control) => session.settings?.allows_writes && control;
+
+/**
+ * Returns a handler that gets the fields of a form, which the browser then does not send.
+ * @param {(fields: Record<string, string>) => void} handle
+ */
+export const onSubmit = (handle) => (/** @type {SubmitEvent} */ event) => {
+  event.preventDefault();
+  const fields = new FormData(/** @type {HTMLFormElement} */ (event.target));
+  handle(Object.fromEntries(Array.from(fields, ([name, value]) => [name, String(value)])));
+};
+
+/** @param {{title: string, onClose: () => void, children: unknown}} props */
+export function Dialog({ title, onClose, children }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    const opener = /** @type {HTMLElement | null} */ (document.activeElement);
+    dialog.current?.showModal();
+    return () => queueMicrotask(() => opener?.focus());
+  }, []);
+  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+    <h2>${title}</h2>${children}
+  </dialog>`;
+}

@@ -1,0 +1,76 @@
+//! Users and roles.
+
+use std::collections::BTreeSet;
+
+use client::ClusterClient;
+use print::finding::Finding;
+use proto::etcdserverpb::{
+    AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
+};
+
+use crate::Cluster;
+
+/// The number of users whose roles are read.
+const MAX_USERS: usize = 200;
+
+/// Users and roles of a cluster.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Access {
+    /// Whether authentication is enabled; `None` with etcd 3.4, which does not tell.
+    pub(crate) is_enabled: Option<bool>,
+    /// The users with their roles; `None` if they may not be read.
+    pub(crate) users: Option<Vec<(String, Vec<String>)>>,
+    /// All roles.
+    pub(crate) roles: Vec<String>,
+}
+
+/// Reads users and roles.
+pub(crate) async fn examine(client: &ClusterClient) -> Option<Access> {
+    let status = client.read(&AuthStatusRequest {});
+    let is_enabled = status.await.ok().map(|status| status.enabled);
+    let users = client.read(&AuthUserListRequest {});
+    let Ok(users) = users.await else {
+        return Some(Access { is_enabled, ..Access::default() });
+    };
+    let mut users_with_roles = Vec::new();
+    for name in users.users.into_iter().take(MAX_USERS) {
+        let request = AuthUserGetRequest { name: name.clone() };
+        let user = client.read(&request);
+        users_with_roles.push((name, user.await.ok()?.roles));
+    }
+    let roles = client.read(&AuthRoleListRequest {});
+    let roles = roles.await.ok()?.roles;
+    Some(Access { is_enabled, users: Some(users_with_roles), roles })
+}
+
+/// Returns the findings about users and roles.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let Some(access) = &cluster.access else { return Vec::new() };
+    let Some(users) = &access.users else {
+        let text =
+            "users, keys and leases are left out, since only the user root may read them all";
+        return vec![Finding::info(format!("{text}: add --user=root"))];
+    };
+    let mut findings = Vec::new();
+    if access.is_enabled == Some(false) && !users.is_empty() {
+        let text =
+            "there are users, but authentication is off: everybody may read and write all keys";
+        findings.push(Finding::warning(text, cluster.command("auth enable")));
+    }
+    // `auth enable` gives the role root to the user root.
+    let without_roles = users.iter().filter(|(name, roles)| roles.is_empty() && name != "root");
+    let without_roles: Vec<_> = without_roles.map(|(name, _)| name.as_str()).collect();
+    if !without_roles.is_empty() {
+        let text =
+            format!("users without a role, who may read nothing: {}", without_roles.join(", "));
+        findings.push(Finding::warning(text, cluster.command("user grant-role USER ROLE")));
+    }
+    let used: BTreeSet<_> = users.iter().flat_map(|(_, roles)| roles).collect();
+    let unused = access.roles.iter().filter(|role| !used.contains(role) && *role != "root");
+    let unused: Vec<_> = unused.map(String::as_str).collect();
+    if !unused.is_empty() && users.len() < MAX_USERS {
+        let text = format!("roles that no user has: {}", unused.join(", "));
+        findings.push(Finding::info(text));
+    }
+    findings
+}

@@ -1,0 +1,56 @@
+//! The age, gaps and failures of continuous backups.
+
+use std::collections::BTreeSet;
+
+use print::finding::Finding;
+
+use crate::Cluster;
+
+/// An idle member uploads once a minute.
+const MAX_AGE_SECONDS: f64 = 180.0;
+
+/// Returns the findings about each target that a member has.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let members = || cluster.answering().map(|(state, _)| &state.metrics);
+    let samples = |name: &str| {
+        let name = format!("pintle_backup_{name}");
+        members().flat_map(|metrics| metrics.values_by(&name, "target")).collect::<Vec<_>>()
+    };
+    let mut findings = Vec::new();
+    for target in samples("shipping").into_iter().map(|it| it.0).collect::<BTreeSet<_>>() {
+        let highest = |name| {
+            let values = samples(name).into_iter().filter(|(label, _)| *label == target);
+            values.map(|(_, value)| value).fold(0.0, f64::max)
+        };
+        let age = |name| {
+            Some(highest(name)).filter(|at| *at > 0.0).map(|at| (cluster.now as f64 - at).max(0.0))
+        };
+        let newest = match age("last_timestamp_seconds") {
+            Some(age) => format!("has revision {}, {age:.0} s old", highest("last_revision")),
+            None => "has nothing from the running members yet".to_owned(),
+        };
+        let rehearsal = match age("verified_timestamp_seconds") {
+            Some(age) => format!("a restore was rehearsed {age:.0} s ago"),
+            None => "no rehearsal of a restore has passed since their start".to_owned(),
+        };
+        let (subject, remedy) = (format!("the backup {target}"), "see the logs of the members");
+        findings.push(if highest("failing") > 0.0 {
+            Finding::warning(format!("{subject} cannot be written, and {newest}"), remedy)
+        } else if age("last_timestamp_seconds").is_none_or(|age| age > MAX_AGE_SECONDS) {
+            Finding::warning(format!("{subject} {newest}"), remedy)
+        } else {
+            Finding::info(format!("{subject} {newest}; {rehearsal}"))
+        });
+        for (name, text, command) in [
+            ("gaps_total", "has had gaps", "list"),
+            ("verify_failures_total", "has failed a rehearsal", "verify"),
+        ] {
+            let remedy = format!("run `pintle utl backup {command}`");
+            findings.extend(
+                (highest(name) > 0.0)
+                    .then(|| Finding::warning(format!("{subject} {text}"), remedy)),
+            );
+        }
+    }
+    findings
+}

@@ -1,0 +1,57 @@
+//! Certificates that expire soon, or lack a name.
+
+use net::{CertificateInfo, Url};
+use print::finding::Finding;
+
+use crate::Cluster;
+
+/// Certificates that are valid for less time should be renewed, in days.
+const MIN_DAYS: i64 = 30;
+
+/// Returns the findings about all certificates.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for state in &cluster.endpoints {
+        let Some(certificate) = &state.certificate else { continue };
+        let owner = cluster.title(state);
+        findings.extend(expiry(&owner, certificate, cluster.now));
+        let member = cluster.members().iter().find(|it| Some(it.id) == state.member_id);
+        let urls = member.map_or(&[][..], |member| &member.client_urls);
+        findings.extend(missing_name(&owner, certificate, urls));
+    }
+    for (url, certificate) in &cluster.peer_certificates {
+        let owner = format!("the peer URL {url}");
+        findings.extend(expiry(&owner, certificate, cluster.now));
+        findings.extend(missing_name(&owner, certificate, std::slice::from_ref(url)));
+    }
+    if let Some(certificate) = &cluster.client_certificate {
+        findings.extend(expiry("--cert", certificate, cluster.now));
+    }
+    findings
+}
+
+fn expiry(owner: &str, certificate: &CertificateInfo, now: i64) -> Option<Finding> {
+    let days = (certificate.not_after - now).div_euclid(86_400);
+    let end = jiff::Timestamp::from_second(certificate.not_after).ok()?;
+    let remedy = "renew it. Members read the new file without a restart";
+    if certificate.not_after < now {
+        let text = format!("the certificate of {owner} has expired at {end}");
+        return Some(Finding::error(text, remedy));
+    }
+    let text = format!("the certificate of {owner} expires in {days} days, at {end}");
+    (days < MIN_DAYS).then(|| Finding::warning(text, remedy))
+}
+
+/// Finds a host of the URLs for which the certificate is not valid.
+fn missing_name(owner: &str, certificate: &CertificateInfo, urls: &[String]) -> Option<Finding> {
+    let hosts = urls.iter().filter(|url| url.starts_with("https:"));
+    let hosts = hosts.filter_map(|url| Some(Url::parse(url).ok()?.hostname().to_owned()));
+    let missing: Vec<_> = hosts.filter(|host| !certificate.is_valid_for(host)).collect();
+    if missing.is_empty() {
+        return None;
+    }
+    let missing = missing.join(", ");
+    let text =
+        format!("the certificate of {owner} is not valid for {missing}, where clients connect");
+    Some(Finding::error(text, format!("issue one with the subject alternative name {missing}")))
+}

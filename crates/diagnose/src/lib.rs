@@ -1,0 +1,149 @@
+//! Examines a running cluster, and reports each problem with a remedy.
+//!
+//! ```text
+//!  endpoints --probe--> Cluster --members, hashes, storage, certificates, access--> findings
+//! ```
+//!
+//! The guarantee: there is an error if a member cannot read or write within the time limit, has
+//! lost its log, or has other keys than the rest. Writes and compactions of clients cause none.
+//!
+//! The rules depend only on a [`Cluster`], so their tests need no server. A rule is a function that
+//! appends its findings; [`findings`] calls all of them.
+//!
+//! Files in reading order: this one, `probe`, then the rules.
+
+mod access;
+mod backups;
+mod certificates;
+mod hashes;
+mod key_usage;
+mod members;
+mod metrics;
+mod probe;
+mod remedies;
+mod storage;
+#[cfg(test)]
+mod tests;
+pub mod v2_keys;
+
+use std::collections::HashSet;
+
+use net::CertificateInfo;
+use print::finding::Finding;
+use print::key_usage::KeyUsage;
+use proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
+
+use access::Access;
+pub use metrics::Metrics;
+pub use probe::{Checks, EndpointState, Error, examine};
+
+/// Applies all rules.
+pub fn findings(cluster: &Cluster) -> Vec<Finding> {
+    if let Some(finding) = members::other_cluster(cluster) {
+        // The replies cannot be compared.
+        return vec![finding];
+    }
+    let mut findings = members::findings(cluster);
+    findings.extend(hashes::finding(cluster));
+    findings.extend(storage::findings(cluster));
+    findings.extend(backups::findings(cluster));
+    findings.extend(certificates::findings(cluster));
+    findings.extend(access::findings(cluster));
+    findings
+}
+
+/// The replies of a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Cluster {
+    /// The replies of each member, and endpoints without a known member.
+    endpoints: Vec<EndpointState>,
+    /// The active alarms.
+    alarms: Vec<AlarmMember>,
+    /// The number of leases, if they may be read.
+    lease_count: Option<usize>,
+    /// Users and roles, if they may be read.
+    access: Option<Access>,
+    /// The number of keys and the largest prefixes, unless they are left out or cannot be read.
+    key_usage: Option<(u64, KeyUsage)>,
+    /// The number of keys of the v2 API, if it is served and they may be read.
+    v2_key_count: Option<usize>,
+    /// The comparison of the members' keys, unless it is left out.
+    comparison: Option<hashes::Comparison>,
+    /// The certificates that the members show each other, with their URLs.
+    peer_certificates: Vec<(String, CertificateInfo)>,
+    /// The certificate of `--cert`.
+    client_certificate: Option<CertificateInfo>,
+    /// The time here, in seconds since 1970.
+    now: i64,
+}
+
+impl Cluster {
+    /// Creates a cluster from the replies of all endpoints. A member that has answered at one
+    /// endpoint is not reported as missing at another.
+    fn new(mut endpoints: Vec<EndpointState>, now: i64) -> Cluster {
+        let known = newest_members(&endpoints).to_vec();
+        for state in endpoints.iter_mut().filter(|state| state.member_id.is_none()) {
+            let member = known.iter().find(|member| probe::has_url(member, &state.endpoint));
+            state.member_id = member.map(|member| member.id);
+        }
+        // Answers first, so that they are kept.
+        endpoints.sort_by_cached_key(|state| (state.status.is_none(), state.endpoint.clone()));
+        let mut seen = HashSet::new();
+        endpoints.retain(|state| state.member_id.is_none_or(|id| seen.insert(id)));
+        endpoints.sort_by_cached_key(|state| {
+            let member = known.iter().find(|member| Some(member.id) == state.member_id);
+            member.map(|member| member.name.clone())
+        });
+        Cluster { endpoints, now, ..Cluster::default() }
+    }
+
+    /// Returns the members, as the one knows them that has applied most.
+    fn members(&self) -> &[Member] {
+        newest_members(&self.endpoints)
+    }
+
+    /// Returns the members that answer, with their status.
+    pub fn answering(&self) -> impl Iterator<Item = (&EndpointState, &StatusResponse)> {
+        self.endpoints.iter().filter_map(|state| Some((state, state.status.as_ref()?)))
+    }
+
+    /// Returns an endpoint with a quorum behind it.
+    fn working_endpoint(&self) -> Option<&str> {
+        let reading = self.endpoints.iter().filter(|state| matches!(state.read, Some(Ok(_))));
+        let best = reading.min_by_key(|state| (!state.works(), state.has_lost_log()));
+        best.map(|state| state.endpoint.as_str())
+    }
+
+    /// Returns the name of a member, or its id if it has none.
+    pub fn name(&self, id: u64) -> String {
+        let member = self.members().iter().find(|member| member.id == id);
+        let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
+        name.unwrap_or_else(|| format!("{id:x}"))
+    }
+
+    /// Returns the name of a member with its endpoint.
+    fn title(&self, state: &EndpointState) -> String {
+        match state.member_id {
+            Some(id) => format!("{} ({})", self.name(id), state.endpoint),
+            None => state.endpoint.clone(),
+        }
+    }
+
+    /// Returns a command line for the cluster.
+    fn command(&self, command: &str) -> String {
+        let any = self.answering().next().map(|(state, _)| state.endpoint.as_str());
+        command_at(self.working_endpoint().or(any).unwrap_or("ENDPOINT"), command)
+    }
+}
+
+/// Returns a command line for an endpoint.
+fn command_at(endpoint: &str, command: &str) -> String {
+    format!("etcdctl --endpoints={endpoint} {command}")
+}
+
+fn newest_members(endpoints: &[EndpointState]) -> &[Member] {
+    let lists = endpoints.iter().filter(|state| !state.members.is_empty());
+    let newest = lists
+        .max_by_key(|state| state.status.as_ref().map_or(0, |status| status.raft_applied_index));
+    newest.map_or(&[], |state| state.members.as_slice())
+}

@@ -1,0 +1,310 @@
+//! Quorum, and problems of single members.
+
+use std::time::Duration;
+
+use cli::GoDuration;
+use print::finding::Finding;
+use proto::etcdserverpb::Member;
+
+use crate::{Cluster, EndpointState, command_at, remedies};
+
+/// A member that is more entries behind has trouble.
+const MAX_LAG: u64 = 5000;
+/// The largest difference between two clocks, in seconds. The times of replies are only exact to a
+/// second.
+const MAX_CLOCK_DIFFERENCE: i64 = 2;
+/// The leader's interval of heartbeats by default. Replies should take less time.
+const HEARTBEAT: Duration = Duration::from_millis(100);
+/// More elections per hour are a problem, if there were several.
+const MAX_ELECTIONS_PER_HOUR: f64 = 1.0;
+const MIN_ELECTIONS: f64 = 5.0;
+
+/// Returns the findings about all members.
+pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    quorum(cluster, &mut findings);
+    unreachable(cluster, &mut findings);
+    member_list(cluster, &mut findings);
+    different_lists(cluster, &mut findings);
+    versions(cluster, &mut findings);
+    for state in &cluster.endpoints {
+        findings.extend(lost_log(cluster, state));
+        findings.extend(no_rejoin(cluster, state));
+        findings.extend(no_progress(cluster, state));
+        replication(cluster, state, &mut findings);
+        latency(cluster, state, &mut findings);
+    }
+    clocks(cluster, &mut findings);
+    findings
+}
+
+/// Compares the members that answer with the number that must.
+fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    let voters = cluster.members().iter().filter(|member| !member.is_learner);
+    let voters: Vec<u64> = voters.map(|member| member.id).collect();
+    let answering = cluster.answering().filter_map(|(state, _)| state.member_id);
+    let answering = answering.filter(|id| voters.contains(id)).count();
+    let (count, needed) = (voters.len(), voters.len() / 2 + 1);
+    if count == 0 {
+        return;
+    }
+    let of_all = format!("{answering} of {count} voting members answer");
+    if cluster.working_endpoint().is_none() {
+        let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
+        let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
+        let remedy = match answering < needed {
+            true => remedies::REGAIN_QUORUM,
+            false => "check the members' disks, and whether they reach each other's peer URLs",
+        };
+        let text = format!("the cluster is not available: {of_all}, {needed} are needed{reason}");
+        findings.push(Finding::error(text, remedy));
+    } else if answering == needed && answering < count {
+        let text = format!("{of_all}, and all of them are needed");
+        findings.push(Finding::warning(text, "start the missing members before you stop another"));
+    } else if count == 2 {
+        let text = "the cluster stops if one of its two voting members fails";
+        let remedy = cluster.command("member add NAME --learner --peer-urls=URL");
+        findings.push(Finding::warning(text, remedy));
+    }
+}
+
+fn unreachable(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    for state in cluster.endpoints.iter().filter(|state| state.status.is_none()) {
+        let text = format!("{} does not answer: {}", cluster.title(state), state.error);
+        let remedy = match state.member_id {
+            None if state.is_connected => {
+                "check --endpoints and the TLS flags, and the member's disk".to_owned()
+            }
+            None => "check --endpoints and the TLS flags".to_owned(),
+            Some(id) => or_remove(cluster, remedies::START, "If its data is lost", id),
+        };
+        findings.push(Finding::error(text, remedy));
+    }
+}
+
+/// Adds the command that removes a member to a remedy, if that is safe.
+fn or_remove(cluster: &Cluster, remedy: &str, case: &str, id: u64) -> String {
+    match remedies::remove_command(cluster, id) {
+        None => format!("{remedy}. Keep it and its files: it may have the only copy of a write"),
+        Some(remove) => format!("{remedy}. {case}: {remove}"),
+    }
+}
+
+fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    let id = state.member_id.filter(|_| state.has_lost_log())?;
+    let text = format!("{} has lost a part of its log, and does not vote", cluster.title(state));
+    let remedy = match remedies::remove_command(cluster, id) {
+        Some(remove) => format!("{remove}, then add it again with another data directory"),
+        None => {
+            "remove no member until `etcdctl diagnose` finds that the others work and have the \
+                 same keys"
+                .to_owned()
+        }
+    };
+    Some(Finding::error(text, format!("{remedy}. A restart only hides the loss")))
+}
+
+/// Finds a member with `--auto-rejoin` that would wait after a loss of its data.
+fn no_rejoin(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    state.metrics.value("pintle_member_rejoin_ready").filter(|is_ready| *is_ready == 0.0)?;
+    let text = format!("{} could not replace itself after a loss of data", cluster.title(state));
+    let is_other_learner =
+        |member: &&Member| member.is_learner && Some(member.id) != state.member_id;
+    Some(match cluster.members().iter().find(is_other_learner) {
+        Some(learner) => Finding::warning(
+            format!("{text}: the learner {} has the place that it needs", cluster.name(learner.id)),
+            "promote or remove the learner, or raise --max-learners on all members",
+        ),
+        None => Finding::warning(
+            text,
+            "see its log. It needs three voters, their URLs in --join or --initial-cluster, and \
+             with auth --join-user and --join-password-file",
+        ),
+    })
+}
+
+/// Finds a member that answers, but is cut off or waits for its disk.
+fn no_progress(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    let (status, title) = (state.status.as_ref()?, cluster.title(state));
+    if let Some(age) = state.stalled_sync {
+        let text =
+            format!("{title} has a stalled disk: an operation has taken {} so far", rounded(age));
+        return Some(Finding::error(text, "check its volume, and the kernel's log on its host"));
+    }
+    // Without a quorum, one finding covers all members.
+    cluster.working_endpoint()?;
+    let network = "whether it and the leader reach each other at their peer URLs";
+    if status.leader == 0 {
+        let text = format!("{title} is cut off from the leader");
+        return Some(Finding::error(text, format!("check {network}")));
+    }
+    let text = match (&state.read, &state.write_error) {
+        (Some(Err(reason)), _) => format!("{title} cannot serve linearizable reads: {reason}"),
+        (_, Some(reason)) => format!("{title} does not apply new log entries: {reason}"),
+        _ => return None,
+    };
+    Some(Finding::error(text, format!("check its disk and the leader's, and {network}")))
+}
+
+/// Finds members that have not joined yet, and those that clients cannot find.
+fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    for member in cluster.members() {
+        let (id, urls) = (member.id, member.peer_urls.join(","));
+        if member.name.is_empty() {
+            let text = format!("the member {id:x} ({urls}) was added but never started");
+            let start = "start it with --initial-cluster-state=existing";
+            let remedy = or_remove(cluster, start, "If it is not needed", id);
+            findings.push(Finding::warning(text, remedy));
+        } else if cluster.endpoints.iter().all(|state| state.member_id != Some(id)) {
+            let (name, urls) = (&member.name, member.client_urls.join(","));
+            let text = format!("{name} cannot be examined: its client URL is \"{urls}\"");
+            let remedy = "set --advertise-client-urls to a URL at which clients reach this member";
+            findings.push(Finding::error(text, remedy));
+        } else if member.is_learner {
+            let text = format!("{} is a learner, which does not vote", member.name);
+            let remedy = cluster.command(&format!("member promote {id:x}"));
+            findings.push(Finding::warning(text, remedy));
+        }
+    }
+}
+
+/// Finds an endpoint of another cluster.
+pub(crate) fn other_cluster(cluster: &Cluster) -> Option<Finding> {
+    let ids = cluster.answering().filter_map(|(state, status)| Some((state, status.header?)));
+    let ids: Vec<_> = ids.map(|(state, header)| (&state.endpoint, header.cluster_id)).collect();
+    let (first, id) = ids.first()?;
+    let (other, _) = ids.iter().find(|(_, other)| other != id)?;
+    let text = format!("the endpoints {first} and {other} belong to different clusters");
+    Some(Finding::error(text, "examine one cluster at a time"))
+}
+
+/// Compares the member lists. Members that are behind can have an older one.
+fn different_lists(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    for state in cluster.endpoints.iter().filter(|state| has_other_list(cluster, state)) {
+        let title = cluster.title(state);
+        let text = format!("{title} has another member list than the other members");
+        let list = command_at(&state.endpoint, "member list --consistency=s");
+        let remedy = format!("see `{list}`. If it stays different, {}", remedies::RECONCILE);
+        findings.push(Finding::error(text, remedy));
+    }
+}
+
+pub(crate) fn has_other_list(cluster: &Cluster, state: &EndpointState) -> bool {
+    !state.members.is_empty() && different(&state.members, cluster.members())
+}
+
+/// Returns whether members, peer URLs or learners differ. The order has no meaning.
+fn different(a: &[Member], b: &[Member]) -> bool {
+    let sorted = |members: &[Member]| {
+        let mut rows: Vec<_> = members
+            .iter()
+            .map(|member| {
+                let mut urls = member.peer_urls.clone();
+                urls.sort();
+                (member.id, member.is_learner, urls)
+            })
+            .collect();
+        rows.sort();
+        rows
+    };
+    sorted(a) != sorted(b)
+}
+
+fn versions(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    let versions = cluster.answering().map(|(state, status)| {
+        let name = state.member_id.map(|id| cluster.name(id)).unwrap_or_default();
+        (status.version.as_str(), name)
+    });
+    let versions: Vec<_> = versions.collect();
+    if versions.iter().any(|(version, _)| Some(*version) != versions.first().map(|first| first.0)) {
+        let list = versions.iter().map(|(version, name)| format!("{name} {version}"));
+        let text =
+            format!("the members have different versions: {}", list.collect::<Vec<_>>().join(", "));
+        findings.push(Finding::warning(text, "install the same version on all members"));
+    }
+    let downgrades = cluster.answering().filter_map(|(_, status)| status.downgrade_info.as_ref());
+    if let Some(downgrade) = downgrades.into_iter().find(|downgrade| downgrade.enabled) {
+        let text = format!("a downgrade to {} is in progress", downgrade.target_version);
+        let cancel = cluster.command("downgrade cancel");
+        let remedy = format!("install that version on all members, or: {cancel}");
+        findings.push(Finding::warning(text, remedy));
+    }
+}
+
+/// Finds members that are behind, or without a stable leader.
+fn replication(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
+    let Some(status) = &state.status else { return };
+    let title = cluster.title(state);
+    let newest = cluster.answering().map(|(_, status)| status.raft_applied_index).max();
+    let lag = newest.unwrap_or_default().saturating_sub(status.raft_applied_index);
+    // The replies are from different moments. A member that has served a read has caught up.
+    if lag > MAX_LAG && !state.works() {
+        let text = format!("{title} is {lag} log entries behind");
+        findings.push(Finding::warning(text, "check its disk, its CPU load and its network"));
+    }
+    let term = cluster.answering().map(|(_, status)| status.raft_term).max();
+    if Some(status.raft_term) != term {
+        let text = format!(
+            "{title} is in term {}, others are in term {}",
+            status.raft_term,
+            term.unwrap_or_default()
+        );
+        let remedy = "repeat the command. If it stays so, the member does not reach the others at \
+                      their peer URLs";
+        findings.push(Finding::warning(text, remedy));
+    }
+    let elections = state.metrics.value("etcd_server_leader_changes_seen_total").unwrap_or(0.0);
+    let hours = state.uptime().map_or(0.0, |uptime| uptime / 3600.0);
+    if elections >= MIN_ELECTIONS && elections > hours * MAX_ELECTIONS_PER_HOUR {
+        let text =
+            format!("{title} has seen {elections} changes of the leader in {hours:.1} hours");
+        let remedy = "find out what delays heartbeats: a slow disk, the CPU load or the network. \
+                      For slow networks, raise --heartbeat-interval and --election-timeout";
+        findings.push(Finding::warning(text, remedy));
+    }
+}
+
+fn latency(cluster: &Cluster, state: &EndpointState, findings: &mut Vec<Finding>) {
+    if state.status.is_none() {
+        return;
+    }
+    let peers = state.metrics.slowest_percent("etcd_network_peer_round_trip_time_seconds");
+    let read = state.read.as_ref().and_then(|read| read.as_ref().ok()).copied();
+    for (what, time, remedy) in [
+        ("connecting to it takes", Some(state.connect_time), "check the network from here"),
+        ("a linearizable read takes", read, "check the disks and the network of the members"),
+        (
+            "1% of the round trips to other members take up to",
+            peers,
+            "check the network between the members, or raise --heartbeat-interval to the time of a \
+             round trip and --election-timeout to ten times as much",
+        ),
+    ] {
+        if let Some(time) = time.filter(|time| *time > HEARTBEAT) {
+            let text = format!("{}: {what} {}", cluster.title(state), rounded(time));
+            findings.push(Finding::warning(text, remedy));
+        }
+    }
+}
+
+/// Returns a duration with at most two decimals of milliseconds.
+pub(crate) fn rounded(time: Duration) -> GoDuration {
+    let step = if time < Duration::from_millis(10) { 10_000 } else { 1_000_000 };
+    let nanos = GoDuration::from_std(time).0;
+    GoDuration(nanos - nanos % step)
+}
+
+fn clocks(cluster: &Cluster, findings: &mut Vec<Finding>) {
+    let mut offsets: Vec<i64> = cluster.endpoints.iter().filter_map(|it| it.clock_offset).collect();
+    offsets.sort_unstable();
+    let Some(&middle) = offsets.get(offsets.len() / 2) else { return };
+    for state in &cluster.endpoints {
+        let difference = state.clock_offset.map_or(0, |offset| offset - middle);
+        if difference.abs() > MAX_CLOCK_DIFFERENCE {
+            let direction = if difference > 0 { "ahead of" } else { "behind" };
+            let (title, seconds) = (cluster.title(state), difference.abs());
+            let text = format!("the clock of {title} is {seconds} s {direction} the others");
+            findings.push(Finding::warning(text, "run NTP or chrony on its host"));
+        }
+    }
+}

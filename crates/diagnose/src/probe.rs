@@ -1,0 +1,432 @@
+//! Collects the replies of all members. No request changes any data.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use client::{ClusterClient, Connector, Error as CallError, Tls, V2Client, V2Options};
+use env::{Clock as _, RealClock};
+use net::CertificateInfo;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{
+    AlarmRequest, LeaseLeasesRequest, Member, MemberListRequest, RangeRequest, StatusRequest,
+    StatusResponse,
+};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::metrics::Metrics;
+use crate::{Cluster, access, hashes, key_usage, v2_keys};
+
+/// The gRPC status codes for a read without a user or permission. The member has a leader then.
+pub(crate) const NOT_ALLOWED: [u32; 2] = [3, 7];
+/// The gRPC status code for an invalid argument. A request without arguments gets it for a wrong
+/// user name or password.
+const INVALID_ARGUMENT: u32 = 3;
+/// The gRPC status code of a member that has too many requests.
+const RESOURCE_EXHAUSTED: u32 = 8;
+/// The time between two looks at a member's progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A slower response does not tell when the member has read its clock.
+const MAX_CLOCK_DELAY: Duration = Duration::from_secs(1);
+
+/// The parts of an examination that take long in a large store.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Checks {
+    /// Look for the largest prefixes.
+    pub keys: bool,
+    /// Compare the data of the members.
+    pub hashes: bool,
+}
+
+/// The reason why there is no examination.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A member has rejected the user name or the password.
+    #[error("{0}")]
+    Login(String),
+    /// An endpoint or the token is not valid.
+    #[error(transparent)]
+    Client(#[from] CallError),
+}
+
+/// The replies of an endpoint.
+#[derive(Debug, Clone, Default)]
+pub struct EndpointState {
+    /// The endpoint: one of `--endpoints`, or a client URL from the member list.
+    pub(crate) endpoint: String,
+    /// The member, if it is known.
+    pub member_id: Option<u64>,
+    /// The reason why there is no status.
+    pub(crate) error: String,
+    /// The server has rejected the user name or the password.
+    pub(crate) rejects_login: bool,
+    /// The endpoint has accepted a connection.
+    pub(crate) is_connected: bool,
+    /// The time for connecting, with the TLS handshake.
+    pub(crate) connect_time: Duration,
+    /// The certificate of the server, even if it is not accepted.
+    pub(crate) certificate: Option<CertificateInfo>,
+    /// The status.
+    pub status: Option<StatusResponse>,
+    /// The members that this one knows; empty for a learner, which does not tell.
+    pub(crate) members: Vec<Member>,
+    /// The time of a linearizable read, or the reason why it failed.
+    pub(crate) read: Option<Result<Duration, String>>,
+    /// The reason why a new log entry was not applied.
+    pub(crate) write_error: Option<String>,
+    /// The age of a sync that has not returned within the time limit.
+    pub(crate) stalled_sync: Option<Duration>,
+    /// The client of a member that answers.
+    pub(crate) client: Option<ClusterClient>,
+    /// The metrics; empty if they are not available.
+    pub metrics: Metrics,
+    /// The member's clock, in seconds since 1970.
+    pub(crate) clock: Option<i64>,
+    /// The member's clock minus the one of this host, in seconds.
+    pub(crate) clock_offset: Option<i64>,
+}
+
+impl EndpointState {
+    /// Returns whether the member is a voter that reads with a quorum, and does not fail to write.
+    pub(crate) fn works(&self) -> bool {
+        matches!(self.read, Some(Ok(_)))
+            && self.write_error.is_none()
+            && self.stalled_sync.is_none()
+    }
+
+    /// Returns whether the member reports that it lacks entries which it has acknowledged.
+    pub(crate) fn has_lost_log(&self) -> bool {
+        let mut errors = self.status.iter().flat_map(|status| &status.errors);
+        errors.any(|error| error.starts_with("etcdserver: raft log lost"))
+    }
+
+    /// Returns the time since the member's start, in seconds.
+    pub(crate) fn uptime(&self) -> Option<f64> {
+        Some(self.clock? as f64 - self.metrics.value("process_start_time_seconds")?)
+    }
+}
+
+/// The options for all endpoints.
+#[derive(Debug, Clone)]
+struct Prober {
+    tls: Tls,
+    /// Accepts any certificate, so that it can be examined.
+    unverified_tls: Tls,
+    dial_timeout: Duration,
+    command_timeout: Duration,
+    clock: RealClock,
+}
+
+/// Asks all members. Those that do not answer delay each step by the time limits at most.
+pub async fn examine(
+    connector: &Connector,
+    command_timeout: Duration,
+    checks: Checks,
+) -> Result<Cluster, Error> {
+    let prober = Prober {
+        tls: connector.http_tls.clone(),
+        unverified_tls: connector.unverified_tls.clone(),
+        dial_timeout: connector.options.dial_timeout,
+        command_timeout,
+        clock: RealClock::new(),
+    };
+    let (endpoints, deadline) = (&connector.options.endpoints, || Instant::now() + command_timeout);
+    let target = |endpoint: &str| {
+        let client = connector.client_at(endpoint)?.with_deadline(deadline());
+        Ok::<_, CallError>((endpoint.to_owned(), client))
+    };
+    let mut probes = JoinSet::new();
+    for endpoint in endpoints {
+        let targets = vec![target(endpoint)?];
+        probes.spawn(prober.clone().probe(None, targets));
+    }
+    let (mut states, mut known) = (Vec::new(), HashSet::new());
+    while let Some(state) = probes.join_next().await {
+        let state: EndpointState = state.expect("a probe does not panic");
+        if state.rejects_login {
+            return Err(Error::Login(state.error));
+        }
+        known.extend(state.member_id);
+        for member in &state.members {
+            let is_given = endpoints.iter().any(|endpoint| has_url(member, endpoint));
+            if is_given || member.client_urls.is_empty() || !known.insert(member.id) {
+                continue;
+            }
+            let mut targets = Vec::new();
+            for url in &member.client_urls {
+                targets.push(target(url)?);
+            }
+            probes.spawn(prober.clone().probe(Some(member.id), targets));
+        }
+        states.push(state);
+    }
+    let mut cluster = Cluster::new(states, unix_seconds(&prober.clock));
+    cluster.peer_certificates = prober.peer_certificates(cluster.members()).await;
+    cluster.client_certificate = prober.tls.client.as_ref().and_then(|tls| tls.certificate());
+    probe_writes(&mut cluster, command_timeout).await;
+    prober.probe_syncs(&mut cluster).await;
+    if let Some(endpoint) = cluster.working_endpoint() {
+        let (endpoint, client) = target(endpoint)?;
+        add_shared_state(&mut cluster, &client, checks.keys).await;
+        if checks.keys {
+            cluster.v2_key_count =
+                v2_keys::count(&endpoint, prober.tls, prober.command_timeout).await;
+        }
+    }
+    if checks.hashes {
+        cluster.comparison = hashes::examine(&cluster, deadline()).await;
+    }
+    Ok(cluster)
+}
+
+/// Runs tasks at the same time, and returns their results in their order.
+async fn join_in_order<T: Send + 'static>(
+    tasks: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
+) -> Vec<T> {
+    let tasks = tasks.enumerate().map(|(at, task)| async move { (at, task.await) });
+    let mut results = tasks.collect::<JoinSet<_>>().join_all().await;
+    results.sort_by_key(|(at, _)| *at);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+/// Asks members that have answered before at the same time. The replies are in their order.
+pub(crate) async fn ask_each<T: Send + 'static, Reply: Future<Output = T> + Send + 'static>(
+    members: &[&EndpointState],
+    deadline: Instant,
+    ask: impl Fn(ClusterClient) -> Reply,
+) -> Vec<T> {
+    let clients = members.iter().map(|it| it.client.clone().expect("the member has answered"));
+    join_in_order(clients.map(|client| ask(client.with_deadline(deadline)))).await
+}
+
+/// Asks each voter for the alarms. This request goes through the log like a write, so it finds a
+/// stalled disk in an idle cluster, where reads still work.
+async fn probe_writes(cluster: &mut Cluster, time_limit: Duration) {
+    let voters: Vec<_> = cluster.endpoints.iter().filter(|state| state.works()).collect();
+    let ask = |client: ClusterClient| async move {
+        let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
+        // Twice, since a member may apply an entry that others have synced before its own sync.
+        client.read(&request).await?;
+        client.read(&request).await
+    };
+    let replies = ask_each(&voters, Instant::now() + time_limit, ask).await;
+    let has_written = replies.iter().any(Result::is_ok);
+    for (state, reply) in cluster.endpoints.iter_mut().filter(|it| it.works()).zip(replies) {
+        match reply {
+            Ok(reply) if cluster.alarms.is_empty() => cluster.alarms = reply.alarms,
+            Ok(_) | Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) => {}
+            Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => {}
+            Err(error) => state.write_error = Some(reason(error)),
+        }
+    }
+    // A learner refuses the request, but must apply those of the voters.
+    for state in &mut cluster.endpoints {
+        if let (Some(status), Some(client)) = (&state.status, &state.client)
+            && status.is_learner
+            && has_written
+        {
+            let client = client.clone().with_deadline(Instant::now() + time_limit);
+            let progress = wait_for_entry_after(&client, status.raft_applied_index);
+            state.write_error = progress.await.err().map(reason);
+        }
+    }
+}
+
+async fn wait_for_entry_after(client: &ClusterClient, index: u64) -> Result<(), CallError> {
+    while read_status(client).await?.raft_applied_index <= index {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn read_status(client: &ClusterClient) -> Result<StatusResponse, CallError> {
+    client.read(&StatusRequest {}).await
+}
+
+/// Adds the replies that are the same from all members.
+async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_keys: bool) {
+    let lease_request = LeaseLeasesRequest {};
+    let leases = client.read(&lease_request);
+    let keys = async { if with_keys { key_usage::examine(client).await } else { None } };
+    let (leases, access, keys) = tokio::join!(leases, access::examine(client), keys);
+    cluster.lease_count = leases.ok().map(|reply| reply.leases.len());
+    cluster.access = access;
+    cluster.key_usage = keys;
+}
+
+/// Returns whether an endpoint is one of the member's client URLs, with or without the scheme.
+pub(crate) fn has_url(member: &Member, endpoint: &str) -> bool {
+    let address = |url: &str| client::endpoint_url(url).map(|url| url.address());
+    member.client_urls.iter().any(|url| address(url) == address(endpoint))
+}
+
+fn unix_seconds(clock: &RealClock) -> i64 {
+    i64::try_from(clock.unix().as_secs()).unwrap_or(i64::MAX)
+}
+
+impl Prober {
+    /// Returns the replies of the first of several endpoints of a member that works, or else the
+    /// error of the first one.
+    async fn probe(
+        self,
+        member: Option<u64>,
+        targets: Vec<(String, ClusterClient)>,
+    ) -> EndpointState {
+        let mut failed = None;
+        for (endpoint, client) in targets {
+            let mut state = self.probe_endpoint(endpoint, &client).await;
+            if let (Some(expected), Some(found)) = (member, state.member_id)
+                && expected != found
+            {
+                let error = format!("this URL leads to the member {found:x}");
+                state = EndpointState { endpoint: state.endpoint, error, ..Default::default() };
+            }
+            if state.status.is_some() {
+                return state;
+            }
+            failed.get_or_insert(EndpointState { member_id: member, ..state });
+        }
+        failed.unwrap_or_default()
+    }
+
+    async fn probe_endpoint(&self, endpoint: String, client: &ClusterClient) -> EndpointState {
+        let mut state = EndpointState { endpoint, ..EndpointState::default() };
+        if let Err(error) = self.connect(&mut state).await {
+            state.error = reason(error);
+            return state;
+        }
+        let status = match read_status(client).await {
+            Ok(status) => status,
+            Err(error) => {
+                state.rejects_login =
+                    matches!(error, CallError::Status { code: INVALID_ARGUMENT, .. });
+                state.error = reason(error);
+                return state;
+            }
+        };
+        state.member_id = status.header.map(|header| header.member_id);
+        // A learner answers neither of these, and without a leader the read would only wait.
+        let (answers, has_leader) = (!status.is_learner, status.leader != 0);
+        let members = async { if answers { read_members(client).await } else { Vec::new() } };
+        let read = async {
+            match (answers, has_leader) {
+                (false, _) => None,
+                (true, false) => Some(Err("there is no leader".to_owned())),
+                (true, true) => Some(measure_read(client).await),
+            }
+        };
+        state.status = Some(status);
+        state.client = Some(client.clone());
+        let (members, read, ()) = tokio::join!(members, read, self.add_metrics(&mut state));
+        EndpointState { members, read, ..state }
+    }
+
+    async fn add_metrics(&self, state: &mut EndpointState) {
+        let start = Instant::now();
+        let Some((metrics, clock)) = self.metrics(&state.endpoint).await else { return };
+        (state.metrics, state.clock) = (metrics, clock);
+        let clock = clock.filter(|_| start.elapsed() < MAX_CLOCK_DELAY);
+        state.clock_offset = clock.map(|clock| clock - unix_seconds(&self.clock));
+    }
+
+    /// Finds syncs that hang in members of pintle, whose requests do not wait for the db file.
+    async fn probe_syncs(&self, cluster: &mut Cluster) {
+        let members = cluster.endpoints.iter_mut().filter(|state| state.metrics.is_pintle());
+        let members: Vec<_> = members.collect();
+        let probes = members.iter().map(|it| self.clone().stalled_sync(it.endpoint.clone()));
+        let ages = join_in_order(probes).await;
+        for (state, age) in members.into_iter().zip(ages) {
+            state.stalled_sync = age;
+        }
+    }
+
+    /// Follows a member's oldest pending sync. Returns its age if it outlasts the time limit.
+    async fn stalled_sync(self, endpoint: String) -> Option<Duration> {
+        let mut least_age = Duration::from_millis(1);
+        loop {
+            let (metrics, _) = self.metrics(&endpoint).await?;
+            let age_ms = metrics.value("pintle_disk_pending_sync_milliseconds")?;
+            let age = Duration::from_millis(age_ms as u64);
+            if age < least_age {
+                return None;
+            }
+            if age >= self.command_timeout {
+                return Some(age);
+            }
+            // Half, because the member has another clock.
+            least_age = age + POLL_INTERVAL / 2;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Connects, and adds time and certificate.
+    async fn connect(&self, state: &mut EndpointState) -> Result<(), CallError> {
+        let start = Instant::now();
+        let connecting = client::connect(&state.endpoint, &self.tls);
+        let result = timeout(self.dial_timeout, connecting).await;
+        let result = result.unwrap_or(Err(CallError::Timeout));
+        state.connect_time = start.elapsed();
+        let stream = match &result {
+            Ok(stream) => stream.peer_certificate(),
+            Err(CallError::Timeout) => None,
+            Err(_) => self.certificate(&state.endpoint).await,
+        };
+        state.certificate = stream;
+        state.is_connected = result.is_ok();
+        result.map(drop)
+    }
+
+    /// Returns the certificate of a server, whether it is valid or not.
+    async fn certificate(&self, endpoint: &str) -> Option<CertificateInfo> {
+        let connecting = client::connect(endpoint, &self.unverified_tls);
+        timeout(self.dial_timeout, connecting).await.ok()?.ok()?.peer_certificate()
+    }
+
+    /// Returns the certificates that the members show each other, with their URLs.
+    async fn peer_certificates(&self, members: &[Member]) -> Vec<(String, CertificateInfo)> {
+        let mut tasks = JoinSet::new();
+        for url in members.iter().flat_map(|member| &member.peer_urls) {
+            if url.starts_with("https:") {
+                let (prober, url) = (self.clone(), url.clone());
+                tasks.spawn(async move { Some((prober.certificate(&url).await?, url)) });
+            }
+        }
+        let found = tasks.join_all().await.into_iter().flatten();
+        let mut found: Vec<_> = found.map(|(certificate, url)| (url, certificate)).collect();
+        found.sort_by(|(a, _), (b, _)| a.cmp(b));
+        found
+    }
+
+    /// Returns the metrics and the clock of a member.
+    async fn metrics(&self, endpoint: &str) -> Option<(Metrics, Option<i64>)> {
+        let options = V2Options { tls: self.tls.clone(), ..V2Options::default() };
+        let client = V2Client::new(vec![endpoint.to_owned()], options).ok()?;
+        Metrics::read(&client.with_response_timeout(self.command_timeout)).await
+    }
+}
+
+/// Returns the reason why an endpoint does not answer.
+pub(crate) fn reason(error: CallError) -> String {
+    match error {
+        CallError::Unreachable { reason, .. } => reason,
+        CallError::Timeout => "there is no reply in time".to_owned(),
+        error => error.to_string(),
+    }
+}
+
+async fn read_members(client: &ClusterClient) -> Vec<Member> {
+    let request = MemberListRequest { linearizable: false };
+    let reply = client.read(&request);
+    reply.await.map(|reply| reply.members).unwrap_or_default()
+}
+
+/// Returns the time of a linearizable read, for which the member needs a quorum.
+async fn measure_read(client: &ClusterClient) -> Result<Duration, String> {
+    let start = Instant::now();
+    let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
+    match client.read(&request).await {
+        Ok(_) => Ok(start.elapsed()),
+        Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => Ok(start.elapsed()),
+        Err(error) => Err(reason(error)),
+    }
+}

@@ -1,0 +1,42 @@
+//! The remedies that give up the data of a member.
+//!
+//! The guarantee: none removes a member that could hold the only copy of a write.
+
+use proto::etcdserverpb::AlarmType;
+
+use crate::hashes::Comparison;
+use crate::{Cluster, members};
+
+/// The remedy for members that disagree. Two of three can have lost the same write.
+pub(crate) const RECONCILE: &str = "remove no member, since each may have the only copy of a \
+    write. Stop the clients, run `etcdctl snapshot save` for each member, and compare the files \
+    with `etcdutl dump-db iterate-bucket FILE key --decode`. Restore all members from the best \
+    one into new directories, and put the keys that it lacks";
+
+/// The remedy for a member that is down. The others cannot tell that they have lost a write.
+pub(crate) const START: &str = "start it, or check its client URL and its disk. Copy its data \
+    directory first if another member was restored, rolled back or wiped meanwhile: the leader \
+    may overwrite writes that only this member has";
+
+/// The remedy for a cluster without a quorum.
+pub(crate) const REGAIN_QUORUM: &str = "start the missing members, which may have the only copies \
+    of the latest writes. Copy their data directories first if another member was restored, rolled \
+    back or wiped meanwhile. Only if their data is lost for good: stop the others, copy their \
+    data directories, start the one whose log has the highest term and then the highest entry \
+    (`etcdutl check`) with --force-new-cluster, and add new members";
+
+/// Returns the command that removes a member, if the others have shown that they have all writes:
+/// they are a working majority without it, none has lost its log, and a comparison has found equal
+/// data.
+pub(crate) fn remove_command(cluster: &Cluster, id: u64) -> Option<String> {
+    let others = || cluster.endpoints.iter().filter(|state| state.member_id != Some(id));
+    let voters = cluster.members().iter().filter(|member| !member.is_learner).count();
+    let disagree = cluster.alarms.iter().any(|alarm| alarm.alarm == AlarmType::Corrupt as i32)
+        || cluster.endpoints.iter().any(|state| members::has_other_list(cluster, state));
+    let is_safe = others().filter(|state| state.works()).count() > voters / 2
+        && others().all(|state| !state.has_lost_log())
+        && matches!(cluster.comparison, Some(Comparison::Equal { .. }))
+        && !disagree;
+    let endpoint = &others().find(|state| state.works())?.endpoint;
+    is_safe.then(|| crate::command_at(endpoint, &format!("member remove {id:x}")))
+}

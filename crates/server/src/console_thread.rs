@@ -1,0 +1,92 @@
+//! The thread of the web console, so that its searches hold up no connection of a client.
+
+use std::sync::Arc;
+
+use api::{ConsoleRequest, Services};
+use client::{ChannelOptions, Connector, Tls};
+use config::{Listen, MemberConfig};
+use console::{Console, Options, Visitor};
+use http::StatusCode;
+use logging::Logger;
+use net::{ClientTls, TlsInfo};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+const DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Serves the console, if it is enabled. The thread ends when the services are dropped.
+pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Result<()> {
+    if !config.http.console {
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
+    let (running, stopped) = oneshot::channel::<()>();
+    let thread = std::thread::Builder::new().name("console".to_owned());
+    thread.spawn(move || drop(runtime.block_on(stopped)))?;
+    let console = {
+        let _entered = handle.enter();
+        Arc::new(Console::new(options(config)?)?)
+    };
+    services.serve_console(Box::new(move |request| {
+        let _keeps_the_thread = &running;
+        let ConsoleRequest { request, is_tls, common_name, dialer } = request;
+        let (console, visitor) = (Arc::clone(&console), Visitor { is_tls, common_name, dialer });
+        // The task is cancelled when this is dropped.
+        let mut task = JoinSet::new();
+        task.spawn_on(async move { console.answer(request, Some(visitor)).await }, &handle);
+        Box::pin(async move {
+            let stopping = || api::text_response(StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
+            task.join_next().await.and_then(Result::ok).unwrap_or_else(stopping)
+        })
+    }));
+    Ok(())
+}
+
+fn options(config: &MemberConfig) -> anyhow::Result<Options> {
+    let urls = [&config.advertise.client, &config.listen.client, &config.listen.client_http];
+    let own_names = urls.into_iter().flatten().map(|url| url.hostname().to_owned());
+    Ok(Options {
+        connector: connector(config)?,
+        allows_writes: config.http.console_allows_writes,
+        host_names: own_names.chain(config.http.host_whitelist.iter().cloned()).collect(),
+        secret: None,
+    })
+}
+
+/// Returns the way to the other members. It has no certificate, which would have rights of its own.
+fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
+    let config::Tls { client, peer, client_auto, .. } = &config.tls;
+    let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
+    let trusted_ca_file = authorities.into_iter().find(|file| !file.is_empty());
+    let tls = |verifies: bool, protocols| {
+        let info = TlsInfo {
+            trusted_ca_file: trusted_ca_file.cloned().unwrap_or_default(),
+            // No client can verify a generated certificate.
+            insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
+            ..TlsInfo::default()
+        };
+        anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), by_default: false })
+    };
+    let options = ChannelOptions {
+        endpoints: config.advertise.client.iter().map(ToString::to_string).collect(),
+        dial_timeout: DIAL_TIMEOUT,
+        keepalive_time: std::time::Duration::ZERO,
+        keepalive_timeout: DIAL_TIMEOUT,
+        permit_without_stream: false,
+        tls: tls(true, &["h2"])?,
+        max_send_bytes: usize::MAX,
+        max_receive_bytes: usize::MAX,
+    };
+    let (http_tls, unverified_tls) = (tls(true, &[])?, tls(false, &[])?);
+    Ok(Connector { options, http_tls, unverified_tls, user: None, token: None })
+}
+
+/// Logs where a browser finds the console.
+pub(crate) fn log_addresses(config: &MemberConfig, bound: &Listen, logger: &Logger) {
+    let urls = if bound.client_http.is_empty() { &bound.client } else { &bound.client_http };
+    for url in urls.iter().filter(|url| config.http.console && !url.scheme().is_unix()) {
+        let line = logger.info("serving the console").text("url", format!("{url}/console/"));
+        line.value("allows-writes", config.http.console_allows_writes).send();
+    }
+}
