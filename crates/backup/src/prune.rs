@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::manifest::Manifest;
 use crate::routes::History;
-use crate::{BaseName, Error, Route, Routes, Run, RunId, UnixMillis};
+use crate::{BaseName, Error, Route, Routes, Run, RunId, Store, UnixMillis};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// The least age at which objects that belong to no base are deleted. Its upload may still go on.
@@ -26,7 +27,7 @@ pub struct Retention {
 
 /// Returns the names of the objects of a cluster that are no longer needed, in groups. Manifests
 /// come first, so that no base is listed that lacks a part. Fails if a base within the retention is
-/// incomplete, since an older one has to replace it.
+/// incomplete, or the oldest of them is damaged, since an older one has to replace it.
 pub fn find_expired(
     routes: &Routes<'_>,
     cluster_id: u64,
@@ -42,9 +43,11 @@ pub fn find_expired(
         (now.minus(retention.time), now.minus(retention.time.max(UPLOAD_TIME)));
     let runs = || catalog.runs.iter().filter(|run| run.id.cluster_id == cluster_id);
     let (undone, mut kept) = (catalog.undone_runs(cluster_id), Vec::new());
+    let mut oldest_needed = None;
     for (at, (time, route)) in own.iter().enumerate() {
         if *time >= cutoff || at + 2 >= own.len() {
             routes.check_base(&route.base)?;
+            oldest_needed.get_or_insert(route.base);
         } else if route.next.is_some() || is_continued(routes, route, &undone)? {
             continue;
         }
@@ -81,7 +84,17 @@ pub fn find_expired(
         });
         rest.extend(segments.map(ToString::to_string));
     }
+    if let Some(base) = oldest_needed.filter(|_| !manifests.is_empty()) {
+        read_parts(routes.store, &base)?;
+    }
     Ok(vec![manifests, rest])
+}
+
+/// Reads all parts of a base, which checks their digests.
+fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
+    let count = Manifest::read(store, base)?.parts();
+    let names: Vec<_> = (0..count).map(|number| base.part(number)).collect();
+    store.read_all(&names).try_for_each(|part| part.map(drop))
 }
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.

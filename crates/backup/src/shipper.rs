@@ -77,8 +77,8 @@ pub struct Shipper {
     options: ShipperOptions,
     random: Random,
     status: ShipperStatus,
-    /// Whether the member was up to date since the last run.
-    is_confirmed: bool,
+    /// A time since the last run at which the member was up to date.
+    confirmed_at: Option<UnixMillis>,
     run: Option<Run>,
     /// The earliest time of the next run, and the pause after it if it is short.
     run_due: Duration,
@@ -114,7 +114,7 @@ impl Shipper {
             options,
             random,
             status: ShipperStatus::default(),
-            is_confirmed: false,
+            confirmed_at: None,
             run: None,
             run_due: Duration::ZERO,
             pause_after_short_run: Duration::ZERO,
@@ -168,11 +168,15 @@ impl Shipper {
         if self.buffer.now() < self.run_due {
             return None;
         }
-        self.is_confirmed = self.is_confirmed || member.is_up_to_date();
-        let image = self.is_confirmed.then(|| member.poll_image())??;
-        self.is_confirmed = false;
+        let asked_at = self.buffer.stamp();
+        self.confirmed_at =
+            self.confirmed_at.or_else(|| member.is_up_to_date().then_some(asked_at));
+        let (confirmed_at, image) = (self.confirmed_at?, member.poll_image()?);
+        self.confirmed_at = None;
         let next_index = self.buffer.begin_run(image.applied().index);
-        let (start, now) = (self.buffer.stamp(), self.buffer.now());
+        let (time, now) = (self.buffer.stamp(), self.buffer.now());
+        // Other members may have applied later entries since then, which is no sign of a rollback.
+        let start = confirmed_at.min(time);
         let (cluster_id, random) = (self.options.cluster_id, self.random.next_u64());
         let mut run = Run {
             id: RunId { start, cluster_id, random },
@@ -190,7 +194,7 @@ impl Shipper {
             check_due: now + CHECK_INTERVAL,
             log_bytes_since_base: 0,
         };
-        self.begin_base(&mut run, image, start);
+        self.begin_base(&mut run, image, time);
         Some(run)
     }
 

@@ -80,6 +80,11 @@ impl Place {
     fn restart(&mut self, cluster: &mut Cluster, cluster_id: u64) {
         let buffer = Buffer::new(Arc::clone(&self.clock) as _, 4000);
         cluster.tap = Box::new(tap(vec![buffer.clone()], cluster.state.views()));
+        cluster.shipper = Some(self.shipper(buffer, cluster_id));
+        cluster.ship(Duration::from_secs(1));
+    }
+
+    fn shipper(&mut self, buffer: Buffer, cluster_id: u64) -> Shipper {
         let options = ShipperOptions {
             cluster_id,
             log_interval: Duration::from_secs(1),
@@ -88,9 +93,7 @@ impl Place {
             object_bytes: NonZeroU64::new(16 << 10).unwrap(),
             spool: Some(Spool { disk: Arc::new(SimDisk::new(2)), path: "/spool".into() }),
         };
-        cluster.shipper =
-            Some(Shipper::new(self.store.clone(), buffer, options, self.random.split()));
-        cluster.ship(Duration::from_secs(1));
+        Shipper::new(self.store.clone(), buffer, options, self.random.split())
     }
 
     fn catalog(&self) -> Catalog {
@@ -256,6 +259,49 @@ fn nothing_is_pruned_while_a_needed_base_lacks_a_part() {
     let (catalog, retention) = (place.catalog(), Retention { time: HOUR, daily_bases: 0 });
     let expired = find_expired(&Routes::find(&place.store, &catalog).unwrap(), 1, retention);
     assert_eq!(expired.unwrap_err().bad_object(), Some(&*part));
+}
+
+#[test]
+fn no_base_is_pruned_if_the_one_that_replaces_it_is_damaged() {
+    let mut place = Place::new();
+    place.start(1, 1).work(20);
+    let part = place.catalog().runs[0].bases.iter().nth_back(1).unwrap().part(0);
+    let file = place.disk.open(&Path::new("/backup").join(&part), env::Access::ReadWrite);
+    file.unwrap().write_all_at(b"flip", 20).unwrap();
+    let (catalog, retention) = (place.catalog(), Retention { time: HOUR, daily_bases: 0 });
+    let expired = find_expired(&Routes::find(&place.store, &catalog).unwrap(), 1, retention);
+    assert_eq!(expired.unwrap_err().bad_object(), Some(&*part));
+}
+
+#[test]
+fn an_entry_that_a_member_gets_just_after_its_first_image_is_no_rollback() {
+    /// While the member makes its image, another one applies and uploads an entry.
+    struct Overtaken<'a>(&'a mut State, &'a mut Cluster);
+
+    impl Member for Overtaken<'_> {
+        fn applied(&self) -> u64 {
+            Member::applied(self.0)
+        }
+
+        fn is_up_to_date(&mut self) -> bool {
+            true
+        }
+
+        fn poll_image(&mut self) -> Option<Image> {
+            self.1.ship(Duration::from_millis(5));
+            self.1.put(1);
+            self.1.ship(Duration::from_secs(1));
+            self.0.poll_image()
+        }
+    }
+
+    let mut place = Place::new();
+    let mut first = place.start(1, 1);
+    let Cluster { mut state, shipper, .. } = Place::new().start(1, 1);
+    drop(shipper);
+    let mut shipper = place.shipper(Buffer::new(Arc::clone(&place.clock) as _, 4000), 1);
+    while shipper.step(&mut Overtaken(&mut state, &mut first)).unwrap().is_zero() {}
+    assert_eq!((place.catalog().runs.len(), place.catalog().undone_runs(1)), (2, vec![]));
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         };
         let rehearsal = match age("verified_timestamp_seconds") {
             Some(age) => format!("a restore was rehearsed {age:.0} s ago"),
-            None => "no rehearsal of a restore has passed since their start".to_owned(),
+            None => "no rehearsal of a restore has passed since the last restart".to_owned(),
         };
         let (subject, remedy) = (format!("the backup {target}"), "see the logs of the members");
         findings.push(if highest("failing") > 0.0 {
@@ -43,7 +43,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         });
         for (name, text, command) in [
             ("gaps_total", "has had gaps", "list"),
-            ("verify_failures_total", "has failed a rehearsal", "verify"),
+            ("verify_failures_total", "has failed a rehearsal since the last restart", "verify"),
         ] {
             let remedy = format!("run `pintle utl backup {command}`");
             findings.extend(

@@ -61,7 +61,7 @@ struct Signals {
     bases: u64,
     /// The size of the db file in the last of them.
     db_bytes: u64,
-    /// The number of times that uploads began to fail, for which a full target may be the reason.
+    /// The number of failed uploads that were logged. A full target may be their reason.
     outages: u64,
     /// Whether a rehearsal has failed, and the run has not ended since.
     needs_new_run: bool,

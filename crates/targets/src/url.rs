@@ -143,7 +143,7 @@ pub(crate) fn parse_endpoint(text: &str) -> Result<String, String> {
         let has_host = uri.authority().is_some_and(|it| !it.as_str().contains('@'));
         matches!(uri.scheme_str(), Some("http" | "https")) && has_host && uri.query().is_none()
     });
-    match is_valid {
+    match is_valid && !text.contains('#') {
         true => Ok(text.trim_end_matches('/').to_owned()),
         false => Err("the endpoint must be https://HOST:PORT or http://HOST:PORT".to_owned()),
     }

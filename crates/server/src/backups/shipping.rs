@@ -162,9 +162,9 @@ impl<'a> Turn<'a> {
             return;
         };
         metrics.failures.inc();
-        self.target.signal(|it| it.outages += u64::from(self.failure_logged_at.is_none()));
         if self.failure_logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
             self.failure_logged_at = Some(now);
+            self.target.signal(|it| it.outages += 1);
             logger
                 .warn("cannot write the backup")
                 .text("target", url.to_string())
