@@ -72,6 +72,10 @@ impl From<CallError> for Error {
     fn from(error: CallError) -> Self {
         let kind = match &error {
             _ if error.needs_new_token() => Kind::Login,
+            _ if error.is_from_learner() => {
+                let text = "this member is a learner: use the console of a voting member";
+                return Self::new(Kind::Refused, text);
+            }
             CallError::Status { code: PERMISSION_DENIED, .. } => Kind::Denied,
             CallError::Status { code: OUT_OF_RANGE, .. } => Kind::Compacted,
             CallError::Status { code: UNAVAILABLE, .. } => Kind::Unavailable,

@@ -47,8 +47,8 @@ async fn find_obstacle(session: &Session<'_>) -> Option<String> {
     let reached = async { http_client(session, url)?.send(Method::GET, "/version", &[]).await };
     let error = reached.await.err()?;
     Some(format!(
-        "a member has no certificate for the console, and cannot use the client URL {url} \
-         ({error}). `pintle ctl console` can show all members"
+        "the console cannot use the client URL {url} ({error}). It shows no certificate, and \
+         trusts `--peer-trusted-ca-file`. `pintle ctl console` can show all members"
     ))
 }
 
@@ -98,7 +98,12 @@ impl Target {
 
     async fn describe(&self) -> Value {
         let Member { id, name, client_urls, is_learner, .. } = &self.member;
-        let mut member = json!({ "id": format!("{id:x}"), "name": name, "urls": client_urls, "is_learner": is_learner });
+        let mut member = json!({
+            "id": format!("{id:x}"),
+            "name": name,
+            "urls": client_urls,
+            "is_learner": is_learner,
+        });
         match self.status().await {
             Ok((status, (_, http))) => {
                 let metrics = Metrics::read(http).await.unwrap_or_default().0;
@@ -158,7 +163,7 @@ pub(crate) async fn findings(session: &Session<'_>) -> Result<Value, Error> {
         return Err(Error::new(Kind::Refused, obstacle));
     }
     let cluster = diagnose::examine(&session.connector, DIAGNOSIS_TIMEOUT, Checks::default()).await;
-    let cluster = cluster.map_err(|error| Error::new(Kind::Login, error.to_string()))?;
+    let cluster = cluster.map_err(|error| Error::new(Kind::Refused, error.to_string()))?;
     Ok(as_value(&Findings::new(diagnose::findings(&cluster))))
 }
 

@@ -123,7 +123,7 @@ impl Session<'_> {
         self.dialer.is_some()
     }
 
-    /// Returns a client for the plain HTTP of the cluster, or of the member that serves the console.
+    /// Returns a client for plain HTTP: of the cluster, or of the member that serves the console.
     pub(crate) fn http_client(&self) -> Result<V2Client, Error> {
         let endpoints = match self.is_in_member() {
             true => vec![THIS_MEMBER.to_owned()],

@@ -40,9 +40,12 @@ pub(crate) async fn list(session: &Session<'_>) -> Result<Value, Error> {
     });
     let users: Vec<_> = users.buffered(PARALLEL).try_collect().await?;
     let roles: Vec<_> = roles.buffered(PARALLEL).try_collect().await?;
-    Ok(
-        json!({ "is_enabled": is_enabled, "is_complete": is_complete, "users": users, "roles": roles }),
-    )
+    Ok(json!({
+        "is_enabled": is_enabled,
+        "is_complete": is_complete,
+        "users": users,
+        "roles": roles,
+    }))
 }
 
 /// Returns the permissions with which the user of the session reads.

@@ -5,6 +5,11 @@
 /** @typedef {{isV2: boolean, hasExpired: boolean, end: (isDone: boolean) => void}} LoginRequest */
 
 const [LOGIN, SECRET] = ['pintle-login', 'pintle-console-token'];
+/**
+ * The time limits of calls in seconds, above those of the server: a frozen one closes nothing.
+ * @type {Record<string, number>}
+ */
+const TIME_LIMITS = { members: 10, changes: 35, history: 90, search: 60, users: 60, other: 20 };
 
 export class CallError extends Error {
   /** @param {string} kind @param {string} message */
@@ -45,12 +50,15 @@ async function send(name, body, signal) {
   let response, text;
   try {
     const headers = { 'X-Console-Token': localStorage.getItem(SECRET) ?? 'none' };
-    const request = { method: 'POST', headers, body: JSON.stringify(body), signal };
+    const limit = AbortSignal.timeout((TIME_LIMITS[name] ?? TIME_LIMITS.other) * 1000);
+    const either = AbortSignal.any([limit, signal ?? limit]);
+    const request = { method: 'POST', headers, body: JSON.stringify(body), signal: either };
     response = await fetch(`api/${name}`, request);
     text = await response.text();
   } catch {
     throw new CallError('offline', 'the server of this page does not answer');
   }
+  if (response.status === 413) throw new CallError('refused', 'request is too large');
   if (response.headers.get('content-type') !== 'application/json') {
     const kind = response.status >= 500 ? 'offline' : 'refused';
     throw new CallError(kind, `the server has answered ${response.status} ${response.statusText}`);
@@ -104,6 +112,9 @@ export async function logIn(user, isV2) {
   else localStorage.setItem(LOGIN, JSON.stringify(await send('login', { user })));
   session.onChange();
 }
+
+// A logout in another tab ends this one too.
+addEventListener('storage', ({ key, newValue }) => key === LOGIN && !newValue && location.reload());
 
 export function logOut() {
   localStorage.removeItem(LOGIN);

@@ -48,8 +48,7 @@ function chart(title, unit, valueOf) {
   /** @param {number} value */
   const text = (value) => `${formatNumber(value, value < 10 ? 2 : 0)}${unit}`;
   const now = points.length > 0 ? valueOf(points[points.length - 1]) : null;
-  const note =
-    known.length > 1 ? `peak ${text(peak)} in ${formatNumber(span / 1000)} s` : 'no data yet';
+  const note = known.length > 0 ? `peak ${text(peak)}` : 'no data yet';
   return html`<section class="card chart">
     <h2>${title}</h2>
     <p><strong>${now === null ? '–' : text(now)}</strong><span class="muted">${note}</span></p>

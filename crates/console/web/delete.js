@@ -3,7 +3,7 @@
 import { call } from './api.js';
 import { useAction, useLoaded } from './hooks.js';
 import { html, useState } from './vendor/libraries.js';
-import { Dialog, counted, failure, readable, whenLoaded } from './widgets.js';
+import { Dialog, counted, failedChange, readable, whenLoaded } from './widgets.js';
 
 /**
  * `name` is a key if its `revision` is given, and else a prefix.
@@ -13,7 +13,7 @@ export function DeleteDialog({ name, revision, v2, onClose }) {
   const keys = { v2, key: btoa(name), is_prefix: revision === undefined };
   // The revision is that of the opening: a later version is not what the user has agreed to.
   const found = useLoaded(
-    async () => (revision ? { count: 1, revision } : call('count', keys)),
+    async () => (revision ? { count: revision === '0' ? 0 : 1, revision } : call('count', keys)),
     null,
   );
   const { run, error, isBusy } = useAction();
@@ -40,14 +40,23 @@ export function DeleteDialog({ name, revision, v2, onClose }) {
     <//>`;
   }
   const title = keys.is_prefix ? 'Delete prefix' : 'Delete key';
-  const question = () => html`<p>This deletes ${subject}.${v2 && ' It cannot be undone.'}</p>`;
+  const scope = keys.is_prefix
+    ? ' The directory goes too, with hidden keys that are not counted.'
+    : '';
+  const warning = v2 && html`${scope} <b>This cannot be undone.</b>`;
+  const isGone = found.data?.count === 0 && !(v2 && keys.is_prefix);
+  const question = () =>
+    isGone
+      ? html`<p>There is nothing to delete.</p>`
+      : html`<p>This deletes ${subject}.${warning}</p>`;
   return html`<${Dialog} title=${title} onClose=${onClose}>
-    ${failure(error)}
+    ${failedChange(error)}
     ${whenLoaded(found, question)}
     <footer>
       <button onClick=${onClose}>Cancel</button>
       ${
         found.data &&
+        !isGone &&
         html`<button class="primary danger" aria-disabled=${isBusy} onClick=${remove}>
         Delete ${counted(found.data.count, 'key')}
       </button>`

@@ -10,7 +10,7 @@ import {
   Dialog,
   breadcrumbs,
   empty,
-  failure,
+  failedChange,
   onSubmit,
   readable,
   whenLoaded,
@@ -21,16 +21,27 @@ import {
 /** @import { Side } from './diff.js' */
 /** @import { Route } from './route.js' */
 
-/** @param {Found | null} found @returns {Side} */
+/** @typedef {Side & {expires?: boolean}} Value `expires` if its key had a lease or a TTL */
+/** @typedef {{id: string, base: Found | null, start: Start, input: string}} Draft */
+/** @typedef {{bytes: string, text: string | null}} Start the text is null for hexadecimal */
+
+/** The last input that was neither saved nor cancelled, for a return by the browser's buttons. */
+let draft = /** @type {Draft | null} */ (null);
+
+/** @param {Found | null} found */
+const expires = (found) => Boolean(found?.lease) || typeof found?.ttl === 'number';
+
+/** @param {Found | null} found @returns {Value} */
 export const sideOf = (found) => ({
   bytes: atob(found?.value ?? ''),
   yaml: found?.is_kubernetes ? found.yaml : null,
+  expires: expires(found),
 });
 
 /**
  * Shows a new value beside the current one, and saves it unless that changes in the meantime.
  * `base` is the revision from which the user has started; 0 for no key.
- * @param {{name: string, v2: boolean, value: Side, base: string, onClose: () => void}} props
+ * @param {{name: string, v2: boolean, value: Value, base: string, onClose: () => void}} props
  */
 export function SaveDialog({ name, v2, value, base, onClose }) {
   const key = { v2, key: btoa(name) };
@@ -43,10 +54,14 @@ export function SaveDialog({ name, v2, value, base, onClose }) {
         current.reload();
         throw error;
       });
+      draft = null;
       location.hash = keyLink(name, v2);
     });
+  const permanent = html`<div class="notice warning" role="alert">
+    <p><strong>This value had a lease or TTL.</strong> The saved key will not expire.</p>
+  </div>`;
   return html`<${Dialog} title="Review the change" onClose=${onClose}>
-    ${error?.kind !== 'conflict' && failure(error)}
+    ${error?.kind !== 'conflict' && failedChange(error)}
     ${whenLoaded(current, ({ found }) => {
       const revision = found?.revision ?? '0';
       const event =
@@ -63,13 +78,14 @@ export function SaveDialog({ name, v2, value, base, onClose }) {
           <p><strong>${event}</strong> Below is what you would change in the key as it is now.</p>
         </div>`
         }
+        ${value.expires && !expires(found) && permanent}
         <p>${readable(name)}${keeps}</p>
         <${Diff} before=${sideOf(found)} after=${value} />
         <footer>
           <button onClick=${onClose}>Back</button>
           <button key=${revision} class="primary ${revision === base ? '' : 'danger'}"
             aria-disabled=${isBusy} onClick=${() => save(revision)}>
-            ${revision === base ? 'Save' : 'Overwrite'}
+            ${isBusy ? 'Saving…' : revision === base ? 'Save' : 'Overwrite'}
           </button>
         </footer>`;
     })}
@@ -82,10 +98,12 @@ export function SaveDialog({ name, v2, value, base, onClose }) {
  */
 export function Editor({ name, v2, found }) {
   // Later changes by others must not replace the input.
-  const [base] = useState(found);
+  const id = keyLink(name, v2);
+  const [kept] = useState(draft?.id === id ? draft : null);
+  const [base] = useState(kept ? kept.base : found);
   const [start, setStart] = useState(() => {
     const bytes = atob(found?.value ?? '');
-    return { bytes, text: toText(bytes) };
+    return kept?.start ?? { bytes, text: toText(bytes) };
   });
   const [change, setChange] = useState(/** @type {{name: string, bytes: string} | null} */ (null));
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
@@ -113,6 +131,11 @@ export function Editor({ name, v2, found }) {
     if (bytes !== null) setChange({ name: base ? name : fromEscaped(fields.key), bytes });
   });
   const clearProblem = () => area.current?.setCustomValidity('');
+  const keepDraft = () => {
+    clearProblem();
+    draft = { id, base, start, input: area.current?.value ?? '' };
+  };
+  const input = kept?.start === start ? kept.input : (start.text ?? toHex(start.bytes));
   const formatButton = html`<button type="button" class="first" onClick=${switchFormat}>
     Edit as ${isHex ? 'text' : 'hex'}
   </button>`;
@@ -128,18 +151,18 @@ export function Editor({ name, v2, found }) {
       }
       <label>${isHex ? 'Value in hexadecimal' : 'Value'}
         <textarea key=${isHex} ref=${area} rows="16" autocapitalize="off" spellcheck=${false}
-          onInput=${clearProblem} onBlur=${clearProblem}
-          defaultValue=${start.text ?? toHex(start.bytes)} />
+          onInput=${keepDraft} onBlur=${clearProblem} defaultValue=${input} />
       </label>
       <footer>
         ${!v2 && formatButton}
-        <a class="button" href=${back}>Cancel</a>
+        <a class="button" href=${back} onClick=${() => (draft = null)}>Cancel</a>
         <button class="primary">Review</button>
       </footer>
     </form>
     ${
       change &&
-      html`<${SaveDialog} name=${change.name} v2=${v2} value=${{ bytes: change.bytes }}
+      html`<${SaveDialog} name=${change.name} v2=${v2}
+      value=${{ bytes: change.bytes, expires: expires(base) }}
       base=${base?.revision ?? '0'} onClose=${() => setChange(null)} />`
     }`;
 }

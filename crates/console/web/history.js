@@ -9,12 +9,12 @@ import { html, useState } from './vendor/libraries.js';
 import { badge, card, empty, ifWritable, whenLoaded } from './widgets.js';
 
 /** @import { Found, Replies, Version } from './calls.js' */
-/** @import { Side } from './diff.js' */
+/** @import { Value } from './edit.js' */
 
 /** @param {{name: string, version: Version, current: Found | null}} props */
 function Change({ name, version: { revision, version, readable_at }, current }) {
   const [restored, setRestored] = useState(
-    /** @type {{value: Side, base: string} | null} */ (null),
+    /** @type {{value: Value, base: string} | null} */ (null),
   );
   /** @param {AbortSignal} signal */
   const load = async (signal) => {
@@ -86,7 +86,7 @@ export function History({ name, current, revision = '' }) {
   return whenLoaded(loaded, ({ versions, next, is_compacted, pages }) => {
     if (versions.length === 0) {
       return is_compacted
-        ? empty('All versions are compacted', '`pintle ctl history --from-backup` may have them.')
+        ? empty('No version since the compaction', '`pintle ctl history --from-backup` sees more.')
         : empty('This key has never existed', 'Check its name.');
     }
     const shown = versions.find((version) => version.revision === selected) ?? versions[0];

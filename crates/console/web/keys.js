@@ -34,9 +34,10 @@ function marked(bytes, text) {
   const lower = (it) => it.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
   const start = text ? lower(bytes).indexOf(lower(text)) : -1;
   if (start < 0) return readable(bytes);
+  const part = (/** @type {string} */ piece) => readable(piece, true);
   const end = start + text.length;
   const [before, match, after] = [bytes.slice(0, start), bytes.slice(start, end), bytes.slice(end)];
-  return html`${readable(before)}<mark>${readable(match)}</mark>${readable(after)}`;
+  return html`${part(before)}<mark>${part(match)}</mark>${part(after)}`;
 }
 
 /** @param {Entry[]} entries @param {Place} place */

@@ -103,8 +103,8 @@ export function LeasesPage({ parameters: { id, from } }) {
     ? empty('This lease does not exist', 'It has expired, or was revoked.')
     : empty('There are no leases', '`pintle ctl lease grant 60` makes one.');
   const denied = html`<section class="card">${empty(
-    'You may not see all keys of these leases',
-    'Open a lease from one of your keys, or by its id.',
+    `You may not see all keys of ${id ? 'this lease' : 'these leases'}`,
+    id ? 'Log in as a user who may.' : 'Open a lease from one of your keys, or by its id.',
   )}</section>`;
   return html`
     <h1>Leases and locks</h1>

@@ -38,7 +38,7 @@ function LoginDialog({ request: { isV2, hasExpired, end } }) {
     run(() => logIn({ name, password }, isV2).then(() => end(true))),
   );
   const reasons = isV2
-    ? ['The v2 API has users of its own.', 'The v2 API does not allow this to that user.']
+    ? ['The v2 API has users of its own.', 'The password is wrong, or that user may not do this.']
     : ['This cluster asks for a user. You get the rights of that user.', 'Your login has expired.'];
   return html`<${Dialog} title="Log in" onClose=${() => end(false)}>
     <form class="fields" onSubmit=${submit}>
@@ -91,6 +91,7 @@ function App() {
     session.onChange = () => setTurn((turn) => turn + 1);
     addEventListener('hashchange', () => {
       if (takeSecretFromUrl()) location.reload();
+      if (session.loginRequest?.isV2) session.loginRequest.end(false);
       setRoute(currentRoute());
       main.current?.focus({ preventScroll: true });
       scrollTo(0, 0);

@@ -40,7 +40,9 @@ function verdict(members, { data, error }) {
   const [statuses, down] = [statusesOf(members), members.filter(isDown).length];
   /** @param {string} severity */
   const has = (severity) => data?.findings.some((finding) => finding.severity === severity);
-  if (statuses.length > 0 && !statuses.some((status) => status.has_leader)) {
+  // A learner does not notice that the leader is gone.
+  const voters = statusesOf(members.filter((member) => !member.is_learner));
+  if (voters.length > 0 && !voters.some((status) => status.has_leader)) {
     return ['error', 'The cluster has no leader'];
   }
   if (down > 0)
@@ -102,7 +104,7 @@ function stateOf(member) {
 function space({ db_bytes, used_bytes, quota_bytes }) {
   const quota = (quota_bytes ?? 0) > 0 ? quota_bytes : null;
   return html`${formatBytes(db_bytes)}${quota && ` of ${formatBytes(quota)}`}
-    ${quota && meter(db_bytes, quota, 'Used part of the quota')}
+    ${quota && meter(db_bytes, quota, 'Used quota', db_bytes > 0.8 * quota ? 'error' : '')}
     <small>${formatBytes(used_bytes)} in use</small>`;
 }
 

@@ -10,15 +10,18 @@ import { html, useLayoutEffect, useRef } from './vendor/libraries.js';
 
 /** Longer keys are cut in lists and titles. */
 const MAX_SHOWN_BYTES = 500;
+const MAX_CRUMBS = 30;
 
-/** @type {Record<string, string>} */
+/** By the kind or the message of an error. @type {Record<string, string>} */
 const ADVICE = {
   offline: 'Check that it runs, or open the console of another member.',
-  unavailable: 'The overview shows whether the cluster has a leader.',
+  unavailable: 'It may have lost its quorum, which logins need too: run `pintle ctl diagnose`.',
   denied: 'Log in as another user, or ask for a role that allows this.',
   login: 'Log in to continue.',
   login_v2: 'Log in as a user of the v2 API.',
   compacted: 'With continuous backups, `pintle ctl history --from-backup` may have it.',
+  'request is too large': 'The limit is `--max-request-bytes`, by default 1.5 MiB.',
+  'database space exceeded': 'The overview has the remedy.',
 };
 
 /** @param {number} number @param {number} digits */
@@ -55,20 +58,30 @@ export function sentence(message) {
 export const withCode = (text) =>
   text.split('`').map((part, at) => (at % 2 === 1 ? html`<code>${part}</code>` : part));
 
-/** Returns bytes as text, with escapes for those that are none. @param {string} bytes */
-export function readable(bytes) {
-  const parts = toParts(bytes.slice(0, MAX_SHOWN_BYTES)).map(({ text, isEscape }) =>
-    isEscape ? html`<span class="escape">${text}</span>` : text,
-  );
-  return html`<bdi class="bytes">${parts}${bytes.length > MAX_SHOWN_BYTES && '…'}</bdi>`;
+/**
+ * Returns bytes as text, with escapes for those that are none, and for spaces at the ends.
+ * @param {string} bytes @param {boolean} isPart whether these are not the ends of the whole
+ */
+export function readable(bytes, isPart = false) {
+  /** @param {string} text */
+  const escape = (text) => text && html`<span class="escape">${text}</span>`;
+  /** @param {string} piece */
+  const show = (piece) => toParts(piece).map((it) => (it.isEscape ? escape(it.text) : it.text));
+  const space = (/** @type {boolean} */ isThere) => (isThere && !isPart ? '\\x20' : '');
+  const [first, last] = [space(bytes.startsWith(' ')), space(bytes.slice(1).endsWith(' '))];
+  const inner = bytes.slice(first ? 1 : 0, last ? -1 : undefined);
+  const half = MAX_SHOWN_BYTES / 2;
+  const isLong = inner.length > MAX_SHOWN_BYTES;
+  const parts = isLong ? [show(inner.slice(0, half)), '…', show(inner.slice(-half))] : show(inner);
+  return html`<bdi class="bytes">${escape(first)}${parts}${escape(last)}</bdi>`;
 }
 
 /** @param {'good' | 'warning' | 'error' | 'info' | 'plain'} tone @param {unknown} text */
 export const badge = (tone, text) => html`<span class="badge ${tone}">${text}</span>`;
 
-/** @param {number} value @param {number} max @param {string} label */
-export const meter = (value, max, label) =>
-  html`<progress value=${value} max=${max} aria-label=${label} />`;
+/** @param {number} value @param {number} max @param {string} label @param {string} [tone] */
+export const meter = (value, max, label, tone) =>
+  html`<progress class=${tone} value=${value} max=${max} aria-label=${label} />`;
 
 /** Returns the facts that have a value, by their names. @param {Record<string, unknown>} facts */
 export function factList(facts) {
@@ -84,12 +97,20 @@ export const empty = (title, advice) =>
 /** @param {CallError | undefined} error @param {() => void} [retry] */
 export function failure(error, retry) {
   if (!error) return null;
-  const [problem, advice] = [sentence(error.message), ADVICE[error.kind] ?? ''].map(withCode);
+  const problem = sentence(error.message);
+  const advice = ADVICE[error.kind] ?? ADVICE[problem.slice(0, -1).toLowerCase()] ?? '';
   const action = error.kind.startsWith('login') ? 'Log in' : 'Try again';
   return html`<div class="notice error" role="alert">
-    <p><strong>${problem}</strong> ${advice}</p>
+    <p><strong>${withCode(problem)}</strong> ${withCode(advice)}</p>
     ${retry && html`<button onClick=${retry}>${action}</button>`}
   </div>`;
+}
+
+/** Like `failure`, for a change. @param {CallError | undefined} error */
+export function failedChange(error) {
+  const isOpen = error?.kind === 'unavailable' || error?.kind === 'offline';
+  const remark = html`<p><b>The change may still be made.</b> Check that before you repeat it.</p>`;
+  return html`${failure(error)}${isOpen && remark}`;
 }
 
 /** @template T @param {Loaded<T>} loaded @param {(data: T) => unknown} show */
@@ -142,7 +163,9 @@ export const pager = (first, next) =>
 
 /** Returns the links to the directories of a prefix. @param {string} prefix @param {boolean} v2 */
 export function breadcrumbs(prefix, v2) {
-  const parts = Array.from(prefix.matchAll(/[^/]*\/|[^/]+/g)).slice(v2 ? 1 : 0);
+  const parts = Array.from(prefix.matchAll(/[^/]*\/|[^/]+/g))
+    .slice(v2 ? 1 : 0)
+    .slice(-MAX_CRUMBS);
   const links = parts.map(({ 0: name, index }) => {
     const href = prefixLink(prefix.slice(0, index + name.length), v2);
     return html`<a href=${href}>${readable(name)}</a>`;

@@ -131,7 +131,8 @@ impl Cluster {
 
     /// Returns a command line for the cluster.
     fn command(&self, command: &str) -> String {
-        let any = self.answering().next().map(|(state, _)| state.endpoint.as_str());
+        let best = self.answering().min_by_key(|(_, status)| status.is_learner);
+        let any = best.map(|(state, _)| state.endpoint.as_str());
         command_at(self.working_endpoint().or(any).unwrap_or("ENDPOINT"), command)
     }
 }

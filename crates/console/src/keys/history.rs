@@ -63,7 +63,8 @@ async fn find_deletion(client: &ClusterClient, key: Bytes, until: i64) -> Result
 /// A deletion has the number 0. A version outlasts the compaction of its own revision, and can be
 /// read at a later one.
 fn version(revision: i64, number: i64, readable_at: i64) -> Value {
-    json!({ "revision": revision.to_string(), "version": number, "readable_at": readable_at.to_string() })
+    let (revision, readable_at) = (revision.to_string(), readable_at.to_string());
+    json!({ "revision": revision, "version": number, "readable_at": readable_at })
 }
 
 /// `next` is the revision up to which the next page goes.

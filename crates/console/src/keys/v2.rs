@@ -15,9 +15,10 @@ fn text<'a>(bytes: &'a [u8], name: &str) -> Result<&'a str, Error> {
     str::from_utf8(bytes).map_err(|_| problem())
 }
 
-/// Returns the path of a key. With `..`, it cannot lead out of the keys.
+/// Returns the path of a key. With `..`, it cannot lead out of the keys. A slash at the end stays,
+/// since a permission for `/a/*` covers `/a/` but not `/a`.
 fn path(key: &[u8]) -> Result<String, Error> {
-    Ok(format!("/v2/keys{}", urltext::clean_path(&format!("/{}", text(key, "key")?))))
+    Ok(format!("/v2/keys{}", urltext::canonical_path(&format!("/{}", text(key, "key")?))))
 }
 
 /// Returns a node if it exists, and the index of the store.
@@ -132,10 +133,14 @@ pub(super) async fn put(
     index: i64,
 ) -> Result<(), Error> {
     let value = ("value", text(&value, "value")?);
+    let node = read(session, &key, false).await?.0;
+    if node.as_ref().is_some_and(|node| node.dir) {
+        return Err(Error::new(Kind::Refused, "there is a directory with this name"));
+    }
     if index == 0 {
         return write(session, Method::PUT, &key, &[value, ("prevExist", "false")]).await;
     }
-    let node = read(session, &key, false).await?.0.ok_or_else(Error::conflict)?;
+    let node = node.ok_or_else(Error::conflict)?;
     let ttl = node.expiration.map(|_| node.ttl.unwrap_or(0).max(1).to_string()).unwrap_or_default();
     write(session, Method::PUT, &key, &[value, ("prevIndex", &index.to_string()), ("ttl", &ttl)])
         .await

@@ -27,11 +27,9 @@ use crate::users;
 const PAGE_TIME: Duration = Duration::from_millis(200);
 /// A search reads at first this many keys at once, and then about this many bytes.
 const FIRST_SEARCH_KEYS: i64 = 16;
-const SEARCH_BYTES: usize = 128 << 10;
-/// The time for which a server that counts all keys of a range in each read, as etcd does, may do so
-/// before the reads get larger, up to this number of keys.
-const SLOW_READ: Duration = Duration::from_millis(5);
-const MAX_SEARCH_KEYS: i64 = 10_000;
+const SEARCH_BYTES: usize = 512 << 10;
+/// The most values in a read, which may be far larger than those before them.
+const MAX_SEARCH_VALUES: i64 = 2000;
 const RESOURCE_EXHAUSTED: u32 = 8;
 
 /// The keys with a prefix that the user may read.
@@ -139,7 +137,6 @@ pub(super) async fn search(
     // Without a match, there is only the progress to show.
     let time_limit = |search: &Search| PAGE_TIME * if search.has_matches() { 1 } else { 3 };
     while let Some(span) = next.take_if(|_| started.elapsed() < time_limit(&search)) {
-        let asked_at = Instant::now();
         let reply =
             match session.client.read(&RangeRequest { keys_only, limit, ..request(&span) }).await {
                 // The reply is too large.
@@ -155,9 +152,10 @@ pub(super) async fn search(
         }
         next = readable.after_reply(&span, &reply);
         let bytes: usize = reply.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-        let wanted = SEARCH_BYTES * if asked_at.elapsed() > SLOW_READ { 16 } else { 1 };
-        let fitting = (wanted * reply.kvs.len() / bytes.max(1)) as i64;
-        limit = fitting.clamp(1, MAX_SEARCH_KEYS.min(8 * limit));
+        let fitting = (SEARCH_BYTES * reply.kvs.len() / bytes.max(1)) as i64;
+        limit =
+            fitting.clamp(1, 8 * limit).min(if keys_only { i64::MAX } else { MAX_SEARCH_VALUES });
+        // Until the next millisecond.
         sleep(Duration::ZERO).await;
     }
     let mut page = search.to_json(next.as_ref().map(|span| &span.start[..]));

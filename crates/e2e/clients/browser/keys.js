@@ -135,6 +135,21 @@ async function editsKeepLeaseAndBytes(page) {
   const { value, lease } = await cluster.get('/app/motd');
   assert.deepEqual([value.toString(), lease], ['\ufeffone\r\n二\r\nnew\r\n3\nfour\rend', LEASE]);
 
+  await cluster.call('lease/grant', { ID: 7, TTL: 3600 });
+  await cluster.put('/app/service', 'up', '7');
+  await open(page, 'key?key=/app/service');
+  await click(page, 'Edit');
+  await page.locator('textarea').fill('a draft');
+  await page.goBack();
+  await see(page, 'Download');
+  await page.goForward();
+  assert.equal(await page.locator('textarea').inputValue(), 'a draft');
+  await cluster.call('lease/revoke', { ID: 7 });
+  await click(page, 'Review');
+  await see(page, 'The saved key will not expire');
+  await page.keyboard.press('Escape');
+  await click(page, 'Cancel');
+
   await open(page, 'keys?prefix=/app/');
   await click(page, 'New key');
   await page.getByLabel('Key').fill('/app/bin\\x00');
@@ -246,11 +261,17 @@ async function v2KeysAreEdited(page) {
   await save(page);
   const { node } = await request('service/leader');
   assert.ok(node.value === 'db-2' && node.ttl > 3000, JSON.stringify(node));
+  await open(page, 'new?v2=1&key=/service');
+  await review(page, 'in place of a directory');
+  await click(page, 'Save');
+  await see(page, 'There is a directory with this name');
+  await click(page, 'Back');
   await click(page, 'All v2 keys');
   await search(page, 'needle', 'in keys and values');
   await entries(page).filter({ hasText: 'a ?b' }).click();
   await click(page, 'service/');
   await click(page, 'Delete prefix');
+  await see(page, 'with hidden keys');
   await click(page, 'Delete 2 keys');
   await click(page, 'Close');
   assert.equal((await request('service')).errorCode, 100);

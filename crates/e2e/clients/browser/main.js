@@ -81,7 +81,8 @@ async function membersDie(page) {
   await see(page, '1 of 3 members does not answer');
   await see(page, 'Remedy:');
   await inspect(page, 'member-down');
-  process.kill(own, 'SIGKILL');
+  // A frozen member does not even close its connections.
+  process.kill(own, 'SIGSTOP');
   await see(page, 'open the console of another member');
   await see(page, 'This is the last known state');
   await inspect(page, 'offline');
