@@ -67,11 +67,15 @@ impl Index {
         key: &[u8],
         update: impl FnOnce(Option<&KeyEntry>) -> Option<(Bytes, Change)>,
     ) {
-        let cached_bytes = self.cached_value_bytes();
+        let (cached_bytes, caches_values) = (self.cached_value_bytes(), self.value_budget > 0);
         self.root.change(key, |entry| {
             let (newest, change) = update(entry)?;
             let mut entry = KeyEntry::new(newest, change);
-            entry.evict_large_value(cached_bytes);
+            if caches_values {
+                entry.evict_large_value(cached_bytes)
+            } else {
+                entry.evict_value()
+            }
             Some(entry.into_newest())
         });
         self.evict_values();

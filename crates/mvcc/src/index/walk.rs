@@ -225,15 +225,15 @@ impl Sweep {
                 }
             }
             SweepTask::EvictValues { bytes } => {
-                for entry in &mut entries[from..] {
-                    if *bytes == 0 {
-                        break;
-                    }
+                // Reading the key of each entry would miss the CPU's cache each time.
+                let enough = entries[from..].iter_mut().position(|entry| {
                     *bytes = bytes.saturating_sub(entry.cached_value_bytes());
                     entry.evict_value();
-                    last = Some(entry.shared_key());
+                    *bytes == 0
+                });
+                if let Some(at) = enough {
+                    (last, done) = (Some(entries[from + at].shared_key()), true);
                 }
-                done = *bytes == 0;
             }
         }
         self.budget = self.budget.saturating_sub(seen);
