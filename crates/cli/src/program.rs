@@ -56,6 +56,9 @@ pub struct Command<R: 'static> {
     pub valid_arguments: &'static [&'static str],
     /// The function that runs it; `None` if it only has commands.
     pub run: Option<R>,
+    /// Whether it came after another command with the same first letters. That one keeps the
+    /// abbreviations which fit both.
+    pub is_newer: bool,
 }
 
 /// The arguments of a command.
@@ -115,6 +118,7 @@ impl<R: 'static> Command<R> {
         commands: &[],
         valid_arguments: &[],
         run: None,
+        is_newer: false,
     };
 
     /// Returns the commands that the help lists.

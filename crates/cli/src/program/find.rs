@@ -81,7 +81,8 @@ impl<R: 'static> Program<R> {
     }
 }
 
-/// Returns the command with this name, or the only one whose name begins with it.
+/// Returns the command with this name, or the only one whose name begins with it. Newer commands
+/// count only if no other one does.
 fn find_command<R: 'static>(
     commands: &'static [Command<R>],
     word: &OsStr,
@@ -89,7 +90,9 @@ fn find_command<R: 'static>(
     let word = word.to_str()?;
     let exact = commands.iter().find(|command| command.name() == word);
     exact.or_else(|| {
-        let mut matches = commands.iter().filter(|command| command.name().starts_with(word));
+        let all = || commands.iter().filter(|command| command.name().starts_with(word));
+        let has_older = all().any(|command| !command.is_newer);
+        let mut matches = all().filter(|command| !(has_older && command.is_newer));
         matches.next().filter(|_| matches.next().is_none())
     })
 }

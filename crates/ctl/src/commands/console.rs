@@ -22,6 +22,7 @@ pub(super) const COMMAND: Command = Command {
         flag("port", FlagKind::Uint(16), "0", "port to listen on; 0 is any free one"),
     ],
     run: Some(|context| Box::pin(run(context))),
+    is_newer: true,
     ..Command::EMPTY
 };
 

@@ -27,6 +27,7 @@ pub(super) const COMMAND: Command = Command {
     group: KEY_VALUE,
     flags: &[BACKUP_KEY_FLAG, FROM_BACKUP, BACKUP_RUN_FLAG],
     run: Some(|context| Box::pin(run(context))),
+    is_newer: true,
     ..Command::EMPTY
 };
 

@@ -50,6 +50,7 @@ pub(super) const COMMAND: Command = Command {
         BACKUP_RUN_FLAG,
     ],
     run: Some(|context| Box::pin(run(context))),
+    is_newer: true,
     ..Command::EMPTY
 };
 

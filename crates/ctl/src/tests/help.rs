@@ -5,6 +5,7 @@ use crate::commands::PROGRAM;
 
 /// The commands and flags that etcdctl does not have.
 const OWN: &[&str] = &[
+    "console",
     "context",
     "diagnose",
     "history",
@@ -41,6 +42,13 @@ fn global_flags_are_those_of_etcdctl() {
         include_str!("global_flags.txt")
     );
     assert_eq!(testkit::without_descriptions(&format!("Usage:\n{output}")), expected);
+}
+
+#[test]
+fn newer_commands_take_no_abbreviation_from_older_ones() {
+    for (short, name) in [("con", "context"), ("cons", "console"), ("h", "help"), ("u", "user")] {
+        assert_eq!(run(&[short, "--help"], &[], ""), run(&[name, "--help"], &[], ""));
+    }
 }
 
 #[test]

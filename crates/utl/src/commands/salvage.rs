@@ -13,6 +13,7 @@ pub(super) const COMMAND: Command = Command {
     short: "Copies a stopped member with what is intact in its db file, and lists what is lost",
     flags: &[WAL_DIR_FLAG],
     run: Some(run),
+    is_newer: true,
     ..Command::EMPTY
 };
 
