@@ -78,7 +78,9 @@ function Listing({ place }) {
     ({ entries, next, total }) => html`<section class="card">
     ${entries.length > 0 ? entryList(entries, place) : empty('There are no keys here', advice)}
     <footer>
-      <span class="muted">${total !== null && `${counted(total, 'key')} with this prefix`}</span>
+      <span class="muted">
+        ${total === null ? `${entries.length} shown` : `${counted(total, 'key')} with this prefix`}
+      </span>
       ${pager(Boolean(parameters.from) && pageLink(''), next !== null && pageLink(atob(next)))}
     </footer>
   </section>`,
