@@ -43,7 +43,7 @@ async function overviewShowsTheLoad(page) {
 async function leasesCountDownAndLocksHaveTheirOrder(page) {
   // The holder has the higher id.
   for (const id of [0x7000000000000003n, 0x7000000000000002n]) {
-    await cluster.call('lease/grant', { ID: `${id}`, TTL: 50 });
+    await cluster.call('lease/grant', { ID: `${id}`, TTL: 3000 });
     await cluster.put(`/locks/deploy/${id.toString(16)}`, `worker-${id % 16n}`, `${id}`);
   }
   await click(page, 'Leases');
