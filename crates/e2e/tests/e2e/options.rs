@@ -1,6 +1,6 @@
 //! Options whose effects are visible only in the files, the log or the health service.
 
-use e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir, all_keys};
+use e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir};
 use proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashRequest, PutRequest,
 };
@@ -25,14 +25,16 @@ fn a_start_defragments_a_db_above_the_threshold() {
         assert!(member.log().contains("Skipping defragmentation"), "{}", member.log_tail());
         let client = Client::connect(&member).unwrap();
         let value = bytes::Bytes::from(vec![7; VALUE_BYTES]);
-        for number in 0..VALUES {
-            let key = format!("k{number}").into();
-            client.call(&PutRequest { key, value: value.clone(), ..Default::default() }).unwrap();
+        // The later values stay, so that the free pages are not the last ones of the file.
+        for (prefix, count) in [("k", VALUES), ("stays", 12)] {
+            for number in 0..count {
+                let (key, value) = (format!("{prefix}{number}").into(), value.clone());
+                client.call(&PutRequest { key, value, ..Default::default() }).unwrap();
+            }
+            // This commits the values to the db file; otherwise they would never be in it.
+            client.call(&HashRequest {}).unwrap();
         }
-        // A hash request commits the values to the db file; otherwise they would never be in it.
-        client.call(&HashRequest {}).unwrap();
-        let all = all_keys(0);
-        let delete = DeleteRangeRequest { key: all.key, range_end: all.range_end, prev_kv: false };
+        let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
         let revision = client.call(&delete).unwrap().header.unwrap().revision;
         client.call(&CompactionRequest { revision, physical: true }).unwrap();
         member.stop().unwrap();
