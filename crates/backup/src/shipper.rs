@@ -175,7 +175,8 @@ impl Shipper {
         self.confirmed_at = None;
         let next_index = self.buffer.begin_run(image.applied().index);
         let (time, now) = (self.buffer.stamp(), self.buffer.now());
-        // Other members may have applied later entries since then, which is no sign of a rollback.
+        // The image has all entries from before the run's start. If the start were later, an entry
+        // that another member has applied meanwhile would make the run look like a rollback.
         let start = confirmed_at.min(time);
         let (cluster_id, random) = (self.options.cluster_id, self.random.next_u64());
         let mut run = Run {

@@ -28,7 +28,8 @@ pub(crate) struct Writes {
     unqueued_bytes: AtomicUsize,
     window: Mutex<WriteWindow>,
     pace: Mutex<WritePace>,
-    /// Set by each large write. The next small one tells the pace its client, and no other does.
+    /// Set by each large write. Only the next small write reports its client to `pace`, so that the
+    /// others take no lock.
     needs_writer: AtomicBool,
     /// The origin of the times of window and pace.
     start: Instant,
