@@ -22,7 +22,10 @@ pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
         {
             let text =
                 format!("the run {} has entries up to {end} that cannot be restored", run.id);
-            let remedy = "its first base may still be uploading; otherwise run `backup verify`";
+            let remedy = match run.bases.is_empty() {
+                true => "its first base may still be uploading; otherwise run `backup verify`",
+                false => "objects are missing, which `backup verify` names",
+            };
             findings.push(Finding::warning(text, remedy));
         }
     }
