@@ -1,5 +1,6 @@
 //! Probes of another member: round-trip time, clock difference, and whether it serves reads.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,25 @@ const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(1);
 /// Upper limit of different errors that are logged for one outage.
 const MAX_LOGGED_ERRORS: usize = 8;
 
+/// The number of probes whose median is recorded as the round-trip time.
+const SMOOTHED_PROBES: usize = 5;
+
+/// The last round-trip times. etcd records a moving average of them. A median keeps a slow probe
+/// out of the histogram entirely, where an average spreads it over many later values.
+#[derive(Debug, Default)]
+struct RecentRoundTrips(VecDeque<Duration>);
+
+impl RecentRoundTrips {
+    /// Adds a time, and returns the median. Of two middle values it is the lower one.
+    fn add(&mut self, time: Duration) -> Duration {
+        self.0.truncate(SMOOTHED_PROBES - 1);
+        self.0.push_front(time);
+        let mut sorted = Vec::from(self.0.clone());
+        sorted.sort();
+        sorted[(sorted.len() - 1) / 2]
+    }
+}
+
 #[derive(Debug, Deserialize)]
 struct ProbeResponse {
     #[serde(rename = "Now")]
@@ -37,6 +57,7 @@ fn parse_time(response: &[u8]) -> Option<Duration> {
 pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
     let mut logged_errors = Vec::new();
     let mut drift_is_logged = false;
+    let mut recent_round_trips = RecentRoundTrips::default();
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         let started = Instant::now();
@@ -59,7 +80,7 @@ pub(crate) async fn probe(shared: Arc<Shared>, peer: Arc<RemotePeer>) {
         };
         logged_errors.clear();
         let round_trip = shared.metrics.round_trip.with_label_values(&[peer.id_text.as_str()]);
-        round_trip.observe(round_trip_time.as_secs_f64());
+        round_trip.observe(recent_round_trips.add(round_trip_time).as_secs_f64());
         let Some(node) = shared.node() else { return };
         let peer_time = parse_time(response.body());
         let drift =
@@ -116,4 +137,17 @@ fn log_unhealthy_peer(peer: &RemotePeer, error: &RequestError, round_trip_time: 
                   `etcdctl member add`",
         "prober detected unhealthy status"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn single_slow_probes_are_not_recorded_but_a_slow_link_is() {
+        let mut recent = RecentRoundTrips::default();
+        let probes = [1, 900, 1, 1, 1, 1, 800, 700, 1, 1, 1, 200, 200, 200];
+        let recorded = probes.map(|ms| recent.add(Duration::from_millis(ms)).as_millis());
+        assert_eq!(recorded, [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 200]);
+    }
 }
