@@ -18,6 +18,7 @@ mod keys;
 mod load;
 mod machines;
 mod members;
+mod metrics;
 mod response;
 mod stats;
 mod watch;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 
 use http::{Response, StatusCode};
 use node::Node;
+use prometheus::Registry;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use urltext::unescape_valid;
@@ -41,6 +43,7 @@ use crate::http_body::{HttpBody, Request};
 use crate::http_response::text_response;
 use crate::load::LoadRecorder;
 use crate::watch_limits::WatchLimits;
+use metrics::KeysMetrics;
 use watch::EventLines;
 
 /// The state that the v2 requests of a member share.
@@ -52,6 +55,7 @@ pub(crate) struct V2Api {
     stop: Receiver<bool>,
     watch_limits: Arc<WatchLimits>,
     load: Arc<LoadRecorder>,
+    metrics: KeysMetrics,
     event_lines: Arc<EventLines>,
     /// Permits to encode large directories. Each keeps a core busy, which other connections need.
     large_reads: Arc<Semaphore>,
@@ -65,6 +69,7 @@ impl V2Api {
         stop: Receiver<bool>,
         watch_limits: Arc<WatchLimits>,
         load: Arc<LoadRecorder>,
+        registry: &Registry,
     ) -> Self {
         let large_reads = Arc::new(Semaphore::new(4));
         Self {
@@ -74,6 +79,7 @@ impl V2Api {
             stop,
             watch_limits,
             load,
+            metrics: KeysMetrics::new(registry),
             event_lines: Arc::default(),
             large_reads,
         }

@@ -55,6 +55,7 @@ impl Services {
             stop.subscribe(),
             Arc::clone(&watch_limits),
             Arc::clone(&load),
+            registry,
         );
         let router = Router::new(node.clone(), &limits, access, v2, registry);
         let pipeline = Pipeline {

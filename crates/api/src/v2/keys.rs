@@ -36,10 +36,18 @@ pub(super) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBo
         Err(rejected) => return whole(node.v2().member_state().reply_to_rejected(&rejected)),
     };
     let Request { parts, client_gone, .. } = request;
-    match run(api, &caller, keys, &parts, client_gone).await {
-        Ok(response) => response,
-        Err(error) => whole(node.v2().member_state().reply_to_error(&error)),
+    let failure = |error: Error| whole(node.v2().member_state().reply_to_error(&error));
+    if let Err(error) = check_access(api, &keys, &parts).await {
+        return failure(error);
     }
+    let method = match &keys.operation {
+        Operation::Replicated(request) if request.method() == "QGET" => "QGET",
+        _ => parts.method.as_str(),
+    };
+    let mut counted = api.metrics.begin(method, matches!(keys.operation, Operation::Watch { .. }));
+    let response = run(api, &caller, keys, &parts, client_gone).await.unwrap_or_else(failure);
+    counted.status = response.status();
+    response
 }
 
 /// Reads a request. A large one comes with its share of the budget.
@@ -80,7 +88,6 @@ async fn run(
     parts: &request::Parts,
     client_gone: Option<BoxFuture<()>>,
 ) -> Result<Response<HttpBody>, Error> {
-    check_access(api, &keys, parts).await?;
     let node = &api.node;
     match keys.operation {
         Operation::Watch { is_stream, wait_index } => {
