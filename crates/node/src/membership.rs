@@ -99,15 +99,20 @@ impl<'a> Membership<'a> {
     /// Promotes a learner to a voter. Only the leader knows whether the learner is ready, so other
     /// members forward the request, with the token of their client.
     pub async fn promote(self, id: u64, token: Option<Bytes>) -> Result<Vec<MemberPb>, Error> {
-        match self.promote_here(id).await {
+        let count_failure = |text: &str| {
+            self.context.metrics.promotions_refused.with_label_values(&[text]).inc();
+        };
+        let given_up = scopeguard::guard((), |()| count_failure("context canceled"));
+        let outcome = self.promote_here(id).await;
+        scopeguard::ScopeGuard::into_inner(given_up);
+        match outcome {
             Ok(members) => {
                 self.context.metrics.learners_promoted.inc();
                 return Ok(members);
             }
             Err(Error::NotLeader) => {}
             Err(error) => {
-                let text = error.to_string();
-                self.context.metrics.promotions_refused.with_label_values(&[text.as_str()]).inc();
+                count_failure(&error.to_string());
                 return Err(error);
             }
         }

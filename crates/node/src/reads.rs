@@ -1,14 +1,21 @@
 //! Ranges and read-only transactions, with their metrics and logs.
 
+mod running_read;
+
+use std::sync::Arc;
+
 use mvcc::{KeyRange, Range, RangeSize, Reader, RemainingRows};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
-use state::{RangeReply, TxnReply};
+use state::{RangeReply, TxnReply, Views};
 
 use crate::Error;
 use crate::context::Context;
 use crate::driver::Driver;
-use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
+use crate::observability::metrics::Metrics;
+use crate::observability::request_metrics::KeyOpCounts;
+use crate::observability::slow_apply_log::{ReadReply, ReadRequest, SlowApplyLog};
+use running_read::RunningRead;
 
 /// Reads of more rows run on a blocking thread, because this one serves other clients too.
 const INLINE_ROWS: usize = 2000;
@@ -77,30 +84,15 @@ impl<'a> Reads<'a> {
         size: RangeSize,
         permit: impl Future<Output = Result<(), Error>>,
     ) -> Result<RangeRead, Error> {
-        let slow_apply_log = &self.context.slow_apply_log;
-        let begun = slow_apply_log.now();
-        self.driver.workers.cpu_holder.hold(begun);
-        let mut confirmed = begun;
+        let mut read = RunningRead::new(self.driver, self.context, ReadRequest::Range(request));
+        self.driver.workers.cpu_holder.hold(read.begun);
         let outcome = async {
-            if !request.serializable {
-                self.driver.read_barrier().await?;
-                confirmed = slow_apply_log.now();
-            }
+            read.confirm(request.serializable).await?;
             permit.await?;
             self.range_up_to(request, size, FIRST_ROWS_BYTES).await
         };
         let outcome = outcome.await;
-        let took = slow_apply_log.now().saturating_sub(begun);
-        if outcome.is_ok() {
-            self.driver.slow_request_log.read_done(
-                RequestKind::Range,
-                took,
-                confirmed.saturating_sub(begun),
-            );
-        }
-        self.context.metrics.observe_request(RequestKind::Range, outcome.is_ok(), took);
-        let rows = outcome.as_ref().map(|read| (&read.reply, read.remaining.as_deref()));
-        slow_apply_log.range_read(took, request, rows);
+        read.end(outcome.as_ref().map(|it| ReadReply::Range(&it.reply, it.remaining.as_deref())));
         outcome
     }
 
@@ -121,22 +113,22 @@ impl<'a> Reads<'a> {
         size: RangeSize,
         max_bytes: usize,
     ) -> Result<RangeRead, Error> {
-        let begun = self.context.slow_apply_log.now();
         let range = state::to_mvcc_range(request);
         let reader = self.driver.views().reader.clone();
-        let outcome = if is_short(reader.estimate_rows(&range, INLINE_ROWS), size) {
-            reader.range_up_to(&range, max_bytes).map_err(Error::from)
-        } else {
-            let reader = reader.clone();
-            match self.driver.run_blocking(move || reader.range_up_to(&range, max_bytes)).await {
-                Ok(outcome) => outcome.map_err(Error::from),
-                Err(error) => Err(error),
-            }
+        let is_short = is_short(reader.estimate_rows(&range, INLINE_ROWS), size);
+        // The read counts itself: on a blocking thread, it goes on if the caller gives up.
+        let read = move |log: &SlowApplyLog| {
+            let begun = log.now();
+            let outcome = reader.range_up_to(&range, max_bytes);
+            log.metrics.observe_range(outcome.is_ok(), log.now().saturating_sub(begun));
+            outcome
         };
-        self.context.metrics.observe_range(
-            outcome.is_ok(),
-            self.context.slow_apply_log.now().saturating_sub(begun),
-        );
+        let outcome = if is_short {
+            read(&self.context.slow_apply_log)
+        } else {
+            let log = self.context.slow_apply_log.clone();
+            self.driver.run_blocking(move || read(&log)).await?
+        };
         let (result, remaining) = outcome?;
         Ok(RangeRead { reply: result.into(), remaining })
     }
@@ -150,43 +142,36 @@ impl<'a> Reads<'a> {
         size: RangeSize,
         permit: impl Future<Output = Result<(), Error>>,
     ) -> Result<TxnReply, Error> {
-        let slow_apply_log = &self.context.slow_apply_log;
-        let begun = slow_apply_log.now();
-        let mut confirmed = begun;
-        if !state::is_serializable(request) {
-            self.driver.read_barrier().await?;
-            confirmed = slow_apply_log.now();
-        }
-        permit.await?;
-        let outcome = self.txn(request, size).await;
-        let ended = slow_apply_log.now();
-        if outcome.is_ok() {
-            let (took, confirmed) = (ended.saturating_sub(begun), confirmed.saturating_sub(begun));
-            self.driver.slow_request_log.read_done(RequestKind::ReadonlyTxn, took, confirmed);
-        }
-        // As in etcd, the duration of a transaction is counted from the confirmation of the leader.
-        let took = ended.saturating_sub(confirmed);
-        self.context.metrics.observe_request(RequestKind::ReadonlyTxn, outcome.is_ok(), took);
-        slow_apply_log.txn_read(took, request, outcome.as_ref());
+        let mut read = RunningRead::new(self.driver, self.context, ReadRequest::Txn(request));
+        let outcome = async {
+            read.confirm(state::is_serializable(request)).await?;
+            permit.await?;
+            self.txn(request, size).await
+        };
+        let outcome = outcome.await;
+        read.end(outcome.as_ref().map(ReadReply::Txn));
         outcome
     }
 
     /// Answers a read-only transaction from the current state.
     async fn txn(self, request: &TxnRequest, size: RangeSize) -> Result<TxnReply, Error> {
         let views = self.driver.views();
-        let outcome = if is_short(rows_of_txn(&views.reader, request), size) {
-            views.read_txn(request)
-        } else {
-            let (views, request) = (views.clone(), request.clone());
-            self.driver.run_blocking(move || views.read_txn(&request)).await?
-        };
-        let reply = outcome.map_err(|error| match error {
-            state::Error::Storage(error) => Error::from(error),
-            error => Error::Storage(error.to_string()),
-        })??;
-        KeyOpCounts::of_reads(request, &reply).count(&self.context.metrics);
-        Ok(reply)
+        if is_short(rows_of_txn(&views.reader, request), size) {
+            return read_and_count(&views, request, &self.context.metrics);
+        }
+        let (views, request) = (views.clone(), request.clone());
+        let metrics = Arc::clone(&self.context.metrics);
+        self.driver.run_blocking(move || read_and_count(&views, &request, &metrics)).await?
     }
+}
+
+fn read_and_count(views: &Views, txn: &TxnRequest, metrics: &Metrics) -> Result<TxnReply, Error> {
+    let reply = views.read_txn(txn).map_err(|error| match error {
+        state::Error::Storage(error) => Error::from(error),
+        error => Error::Storage(error.to_string()),
+    })??;
+    KeyOpCounts::of_reads(txn, &reply).count(metrics);
+    Ok(reply)
 }
 
 /// Returns whether a read of this many rows may run on the thread of its client.

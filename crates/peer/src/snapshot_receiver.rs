@@ -39,15 +39,18 @@ pub(crate) async fn handle_snapshot(
     let from = format!("{:x}", sender.unwrap_or_default());
     let labels = [from.as_str()];
     let timer = shared.metrics.snapshot_receive_time.with_label_values(&labels).start_timer();
+    // This future is dropped if the sender goes away.
+    let failures = &shared.metrics.snapshot_receive_failures;
+    let failure = scopeguard::guard((), |()| failures.with_label_values(&labels).inc());
     match receive_snapshot(shared, node, body, (sender, &from)).await {
         Ok(()) => {
+            scopeguard::ScopeGuard::into_inner(failure);
             timer.observe_duration();
             shared.metrics.snapshot_received.with_label_values(&labels).inc();
             new_response(StatusCode::NO_CONTENT, "", Bytes::new())
         }
         Err(response) => {
             timer.stop_and_discard();
-            shared.metrics.snapshot_receive_failures.with_label_values(&labels).inc();
             response
         }
     }

@@ -73,11 +73,14 @@ async fn send_and_log(
         "sending database snapshot"
     );
     let labels = [peer.id_text.as_str()];
-    shared.metrics.snapshots_sending.with_label_values(&labels).inc();
+    // The task is aborted if the member is removed.
+    let sending = shared.metrics.snapshots_sending.with_label_values(&labels);
+    sending.inc();
+    let sending = scopeguard::guard(sending, |gauge| gauge.dec());
     let timer = shared.metrics.snapshot_send_time.with_label_values(&labels).start_timer();
     let url = peer.url();
     let result = post_snapshot(shared, &url, message, db_snapshot).await;
-    shared.metrics.snapshots_sending.with_label_values(&labels).dec();
+    drop(sending);
     match result {
         Ok(()) => {
             timer.observe_duration();

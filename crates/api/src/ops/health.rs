@@ -69,6 +69,8 @@ pub(super) async fn health(
 ) -> Response<Bytes> {
     let serializable = parameters(request, "serializable").any(|value| value == "true");
     let excluded: Vec<_> = parameters(request, "exclude").collect();
+    // A prober that gives up has seen a failure, too.
+    let failure = scopeguard::guard((), |()| metrics.failures.inc());
     let reason = match alarm(node, &excluded) {
         Some(reason) => Some(reason),
         None if !serializable && !node.status().has_leader() => Some("RAFT NO LEADER".to_owned()),
@@ -80,11 +82,11 @@ pub(super) async fn health(
     };
     match reason {
         None => {
+            scopeguard::ScopeGuard::into_inner(failure);
             metrics.successes.inc();
             typed_response(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#)
         }
         Some(reason) => {
-            metrics.failures.inc();
             let body = format!("{}\n", serde_json::json!({ "health": "false", "reason": reason }));
             tracing::warn!(output = body.trim_end(), "status-code" = 503, "/health error");
             text_response(StatusCode::SERVICE_UNAVAILABLE, body)
@@ -218,13 +220,16 @@ impl Probe {
                 excluded.remove(at);
                 continue;
             }
+            // The check is counted as failed if the prober gives up.
+            let count = |is_ok| metrics.count(self.kind, check.name(), is_ok);
+            let mut is_ok = scopeguard::guard(false, count);
             // A stall fails the probe anyway, so it need not wait for a read.
             let outcome = tokio::select! {
                 biased;
                 outcome = check.run(node) => outcome,
                 () = node.status().disk_stall(), if checks_disk => Err(DISK_STALLED.into()),
             };
-            metrics.count(self.kind, check.name(), outcome.is_ok());
+            *is_ok = outcome.is_ok();
             failed |= outcome.is_err();
             // Writing to a String cannot fail.
             let _ = match outcome {

@@ -52,16 +52,22 @@ pub(super) async fn defragment(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let DefragmentRequest {} = decode(request)?;
+    // The work goes on if the client gives up. In a task of its own, its end is still reported.
+    let task = tokio::spawn(async move { defragment_and_log(&services).await });
+    task.await.unwrap_or(Err(node::Error::Stopped))?;
+    Ok(encode(&DefragmentResponse::default()))
+}
+
+async fn defragment_and_log(services: &Services) -> Result<(), node::Error> {
     tracing::info!("starting defragment");
-    let serving = health::begin_defragmentation(&services);
+    let serving = health::begin_defragmentation(services);
     let outcome = services.node.maintenance().defragment().await;
     drop(serving);
-    if let Err(failure) = &outcome {
-        tracing::warn!(error = failure.to_string(), "failed to defragment");
+    match &outcome {
+        Ok(()) => tracing::info!("finished defragment"),
+        Err(failure) => tracing::warn!(error = failure.to_string(), "failed to defragment"),
     }
-    outcome?;
-    tracing::info!("finished defragment");
-    Ok(encode(&DefragmentResponse::default()))
+    outcome
 }
 
 pub(super) async fn downgrade(

@@ -1,8 +1,12 @@
 //! Proposals and read barriers, and the limits of requests.
+//!
+//! A caller that gives up drops its future, so nothing after an `await` runs. Guards count those.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::etcdserverpb::InternalRaftRequest;
+use scopeguard::ScopeGuard;
 use state::Reply;
 use tokio::sync::oneshot;
 
@@ -18,6 +22,9 @@ const QUEUE_LIMIT: usize = 5000;
 /// Limit on queued reads; more are refused.
 const READ_LIMIT: usize = 100_000;
 
+/// The time after which a read barrier that ends without an answer counts as failed.
+const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
+
 impl Driver {
     /// Replicates a request and returns its result once it is applied. The header may name the
     /// user.
@@ -25,21 +32,42 @@ impl Driver {
         &self,
         request: InternalRaftRequest,
     ) -> Result<(Reply, i64), Error> {
-        let begun = self.context.now();
-        let kind = RequestKind::of(&request);
-        let outcome = self.propose_once(request).await;
-        // As in etcd, a request that was rejected when it was applied counts as a success.
-        let success = matches!(outcome, Ok(_) | Err(Error::Rejected(_)));
+        let (begun, kind) = (self.context.now(), RequestKind::of(&request));
+        let given_up = scopeguard::guard((), |()| self.record_failed(kind, begun, None));
+        let outcome = self.propose_once(request, begun).await;
+        ScopeGuard::into_inner(given_up);
+        let AppliedRequest { reply, revision, timings } =
+            outcome.inspect_err(|error| self.record_failed(kind, begun, Some(error)))?;
         let took = self.context.now().saturating_sub(begun);
-        self.context.metrics.observe_request(kind, success, took);
-        outcome.map(|AppliedRequest { reply, revision, timings }| {
-            self.slow_request_log.proposal_done(kind, begun, took, &timings);
-            (reply, revision)
-        })
+        self.context.metrics.observe_request(kind, true, took);
+        self.slow_request_log.proposal_done(kind, begun, took, &timings);
+        Ok((reply, revision))
     }
 
-    async fn propose_once(&self, request: InternalRaftRequest) -> Result<AppliedRequest, Error> {
-        let begun = self.context.now();
+    /// Counts and logs a proposal that has failed with an error, or whose caller has given up.
+    fn record_failed(&self, kind: RequestKind, begun: Duration, error: Option<&Error>) {
+        let context = &*self.context;
+        let took = context.now().saturating_sub(begun);
+        // As in etcd, a request that was rejected when it was applied counts as a success.
+        let was_applied = matches!(error, Some(Error::Rejected(_)));
+        context.metrics.observe_request(kind, was_applied, took);
+        let is_refused =
+            matches!(error, Some(Error::TooLarge | Error::TooManyRequests | Error::Stopped));
+        if !was_applied && !is_refused {
+            context.metrics.proposals_failed.inc();
+        }
+        let phase = match context.member_status.leaderless_since(begun) {
+            true => "waiting for a leader",
+            false => "waiting for the log of a quorum and for apply",
+        };
+        self.slow_request_log.proposal_failed(kind, (phase, took), error);
+    }
+
+    async fn propose_once(
+        &self,
+        request: InternalRaftRequest,
+        begun: Duration,
+    ) -> Result<AppliedRequest, Error> {
         let outcome = self.enqueue(request)?;
         let _pending = self.context.metrics.pending_proposal();
         let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
@@ -49,13 +77,10 @@ impl Driver {
         match answered.await {
             Ok(Ok(answered)) => answered,
             Ok(Err(_)) => Err(Error::Stopped),
-            Err(_) => {
-                self.context.metrics.proposals_failed.inc();
-                match self.context.member_status.leaderless_since(begun) {
-                    true => Err(Error::NeverProposed),
-                    false => Err(Error::Timeout),
-                }
+            Err(_) if self.context.member_status.leaderless_since(begun) => {
+                Err(Error::NeverProposed)
             }
+            Err(_) => Err(Error::Timeout),
         }
     }
 
@@ -96,18 +121,20 @@ impl Driver {
         if !self.queue.push_read(read, READ_LIMIT) {
             return Err(Error::TooManyRequests);
         }
+        // A caller that gives up at once says nothing about the cluster.
+        let unanswered = scopeguard::guard(context.now(), |begun| {
+            if context.now().saturating_sub(begun) >= SLOW_READ_INDEX {
+                context.metrics.slow_read_index.inc();
+                context.metrics.read_index_failed.inc();
+            }
+        });
         let confirmed = tokio::time::timeout(context.limits.request_timeout, async {
             self.step_after_ready_tasks().await;
             confirmed.await
         });
-        match confirmed.await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(Error::Stopped),
-            Err(_) => {
-                self.context.metrics.read_index_failed.inc();
-                Err(Error::Timeout)
-            }
-        }
+        let answer = confirmed.await.map_err(|_| Error::Timeout)?;
+        ScopeGuard::into_inner(unanswered);
+        answer.unwrap_or(Err(Error::Stopped))
     }
 
     /// Has the next step call a function with the raft loop, and returns its result.

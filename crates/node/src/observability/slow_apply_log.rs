@@ -20,8 +20,19 @@ pub(crate) struct SlowApplyLog {
     pub(crate) threshold: Duration,
 }
 
-const RANGE_PREFIX: &str = "read-only range ";
-const TXN_PREFIX: &str = "read-only txn ";
+/// A read that does not go through the log.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadRequest<'a> {
+    Range(&'a RangeRequest),
+    Txn(&'a TxnRequest),
+}
+
+/// The reply to a read, with the rows of a range that are sent later.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadReply<'a> {
+    Range(&'a RangeReply, Option<&'a RemainingRows>),
+    Txn(&'a TxnReply),
+}
 
 impl SlowApplyLog {
     pub(crate) fn now(&self) -> Duration {
@@ -58,56 +69,22 @@ impl SlowApplyLog {
         );
     }
 
-    /// Logs a slow range that did not go through the log.
-    pub(crate) fn range_read(
+    /// Logs a slow read. It has neither reply nor error if its caller has given up.
+    pub(crate) fn read_done(
         &self,
         took: Duration,
-        request: &RangeRequest,
-        outcome: Result<(&RangeReply, Option<&RemainingRows>), &crate::Error>,
+        request: ReadRequest<'_>,
+        outcome: Result<ReadReply<'_>, Option<&crate::Error>>,
     ) {
         if took <= self.threshold {
             return;
         }
-        let response = outcome.map_or(String::new(), |(reply, remaining)| {
-            let remaining = remaining.map_or((0, 0), |rows| (rows.count(), rows.bytes()));
-            let count = reply.kvs.len() + remaining.0;
-            let size = reply_size::range(reply) + remaining.1;
-            format!("range_response_count:{count} size:{size}")
-        });
-        self.warn(
-            took,
-            RANGE_PREFIX,
-            &request_text::range(request),
-            &response,
-            outcome.err().map(error_text),
-        );
-    }
-
-    /// Logs a slow read-only transaction that did not go through the log.
-    pub(crate) fn txn_read(
-        &self,
-        took: Duration,
-        request: &TxnRequest,
-        outcome: Result<&TxnReply, &crate::Error>,
-    ) {
-        if took <= self.threshold {
-            return;
-        }
-        let response = outcome.map_or(String::new(), |reply| {
-            let counts = reply.responses.iter().filter_map(|reply| match reply {
-                OpReply::Range(rows) => Some(format!("range_response_count:{}", rows.kvs.len())),
-                _ => None,
-            });
-            let counts: Vec<_> = counts.collect();
-            format!("responses:<{}> size:{}", counts.join(" "), reply_size::txn(reply))
-        });
-        self.warn(
-            took,
-            TXN_PREFIX,
-            &request_text::txn(request),
-            &response,
-            outcome.err().map(error_text),
-        );
+        let (prefix, request) = match request {
+            ReadRequest::Range(range) => ("read-only range ", request_text::range(range)),
+            ReadRequest::Txn(txn) => ("read-only txn ", request_text::txn(txn)),
+        };
+        let response = outcome.map(reply_text).unwrap_or_default();
+        self.warn(took, prefix, &request, &response, outcome.err().map(error_text));
     }
 
     fn warn(
@@ -133,6 +110,25 @@ impl SlowApplyLog {
     }
 }
 
+fn reply_text(reply: ReadReply<'_>) -> String {
+    match reply {
+        ReadReply::Range(reply, remaining) => {
+            let remaining = remaining.map_or((0, 0), |rows| (rows.count(), rows.bytes()));
+            let count = reply.kvs.len() + remaining.0;
+            let size = reply_size::range(reply) + remaining.1;
+            format!("range_response_count:{count} size:{size}")
+        }
+        ReadReply::Txn(reply) => {
+            let counts = reply.responses.iter().filter_map(|reply| match reply {
+                OpReply::Range(rows) => Some(format!("range_response_count:{}", rows.kvs.len())),
+                _ => None,
+            });
+            let counts: Vec<_> = counts.collect();
+            format!("responses:<{}> size:{}", counts.join(" "), reply_size::txn(reply))
+        }
+    }
+}
+
 /// Returns the text of a rejection, with the package prefix that it has in etcd.
 fn rejection_text(rejected: &Rejected) -> String {
     match rejected {
@@ -144,7 +140,9 @@ fn rejection_text(rejected: &Rejected) -> String {
     }
 }
 
-fn error_text(error: &crate::Error) -> String {
+/// Returns the text of an error. Without one, the caller has given up.
+pub(super) fn error_text(error: Option<&crate::Error>) -> String {
+    let Some(error) = error else { return "context canceled".to_owned() };
     match error {
         crate::Error::Rejected(rejected) => rejection_text(rejected),
         crate::Error::Compacted | crate::Error::FutureRevision => format!("mvcc: {error}"),

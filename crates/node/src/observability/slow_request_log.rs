@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::Error;
 use crate::observability::request_metrics::RequestKind;
+use crate::observability::slow_apply_log::error_text;
 
 /// Logs requests that take longer than a threshold. Nothing is logged until that is set.
 #[derive(Debug, Default)]
@@ -38,16 +40,30 @@ impl SlowRequestLog {
         timings: &RequestTimings,
     ) {
         if self.is_slow(took) {
-            warn(kind, took, &phases(started, took, timings));
+            warn(kind, took, &phases(started, took, timings), None);
+        }
+    }
+
+    /// Logs a slow request that has ended in a phase with an error, or was given up by its caller.
+    pub(crate) fn proposal_failed(&self, kind: RequestKind, phase: Phase, error: Option<&Error>) {
+        if self.is_slow(phase.1) {
+            warn(kind, phase.1, &[phase], Some(error_text(error)));
         }
     }
 
     /// Logs a slow read. `confirmed` is the time that the read index took, or zero for serializable
     /// reads.
-    pub(crate) fn read_done(&self, kind: RequestKind, took: Duration, confirmed: Duration) {
+    pub(crate) fn read_done(
+        &self,
+        kind: RequestKind,
+        took: Duration,
+        confirmed: Duration,
+        outcome: Result<(), Option<&Error>>,
+    ) {
         if self.is_slow(took) {
             let read = took.saturating_sub(confirmed);
-            warn(kind, took, &[("confirming the leader", confirmed), ("reading", read)]);
+            let phases = [("confirming the leader", confirmed), ("reading", read)];
+            warn(kind, took, &phases, outcome.err().map(error_text));
         }
     }
 }
@@ -68,7 +84,7 @@ fn phases(started: Duration, took: Duration, timings: &RequestTimings) -> [Phase
 }
 
 /// Logs all phases, and the longest one.
-fn warn(kind: RequestKind, took: Duration, phases: &[Phase]) {
+fn warn(kind: RequestKind, took: Duration, phases: &[Phase], error: Option<String>) {
     let longest = phases.iter().max_by_key(|(_, took)| *took).map_or("", |(what, _)| what);
     let all: Vec<_> = phases.iter().map(|(what, took)| format!("{what}: {took:?}")).collect();
     tracing::warn!(
@@ -76,6 +92,7 @@ fn warn(kind: RequestKind, took: Duration, phases: &[Phase]) {
         took = ?took,
         mostly = longest,
         "where-the-time-went" = all.join(", "),
+        error,
         "a request took long"
     );
 }

@@ -75,11 +75,11 @@ impl RaftLoop {
                 }
             }
             Err(failure) => {
-                self.context.metrics.proposals_failed.inc();
                 tracing::warn!(error = %failure, "raft proposal dropped");
-                if let Some(answer) = answer {
-                    // The caller may have gone away.
-                    let _ = answer.send(Err(proposal_error(&failure)));
+                match answer {
+                    // The caller counts the failure, also if it has gone away.
+                    Some(answer) => drop(answer.send(Err(proposal_error(&failure)))),
+                    None => self.context.metrics.proposals_failed.inc(),
                 }
             }
         }
@@ -172,7 +172,6 @@ impl RaftLoop {
         let term = self.parts.state.applied().term;
         let lost = self.pending_requests.extract_if(|_, pending| pending.term < term);
         for (_, pending) in lost {
-            self.context.metrics.proposals_failed.inc();
             let _ = pending.answer.send(Err(Error::LeaderLost));
         }
     }
