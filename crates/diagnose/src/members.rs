@@ -1,5 +1,6 @@
 //! Quorum, and problems of single members.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cli::GoDuration;
@@ -221,6 +222,12 @@ fn versions(cluster: &Cluster, findings: &mut Vec<Finding>) {
         let text =
             format!("the members have different versions: {}", list.collect::<Vec<_>>().join(", "));
         findings.push(Finding::warning(text, "install the same version on all members"));
+    }
+    let builds = cluster.answering().filter_map(|(state, _)| state.metrics.pintle_build());
+    let builds: BTreeSet<_> = builds.collect();
+    if builds.len() > 1 {
+        let text = format!("the members run {}", Vec::from_iter(builds).join(" and "));
+        findings.push(Finding::warning(text, "finish the upgrade: install one on all members"));
     }
     let downgrades = cluster.answering().filter_map(|(_, status)| status.downgrade_info.as_ref());
     if let Some(downgrade) = downgrades.into_iter().find(|downgrade| downgrade.enabled) {

@@ -70,6 +70,12 @@ impl Metrics {
         self.samples.iter().any(|sample| sample.name.starts_with("pintle_"))
     }
 
+    /// Returns the version and commit of a member of pintle, as in `pintle 0.1.0 (1a2b3c4d)`.
+    pub(crate) fn pintle_build(&self) -> Option<String> {
+        let label = |label| self.label("pintle_build_info", label);
+        Some(format!("pintle {} ({})", label("version")?, label("commit")?))
+    }
+
     /// Returns the time within which 99% of the operations in a histogram end: the upper limit of
     /// its bucket. `None` if there were too few.
     pub(crate) fn slowest_percent(&self, histogram: &str) -> Option<Duration> {

@@ -159,6 +159,7 @@ fn space(
 /// Returns the main facts about a member.
 fn summary(cluster: &Cluster, state: &EndpointState, status: &StatusResponse) -> Finding {
     let mut facts = vec![format!("version {}", status.version)];
+    facts.extend(state.metrics.pintle_build());
     if state.member_id == Some(status.leader) {
         facts.push("leader".to_owned());
     }

@@ -19,7 +19,7 @@
 //!
 //! Files in reading order: `tls_info`, `reloading`, `files`, `certificate_info`, `verifier`,
 //! `x509_v1`, `client_check`, `handshake_error`, `server`, `handshake_limit`, `client`,
-//! `self_signed`.
+//! `self_signed`, `validity`.
 
 mod certificate_info;
 mod client;
@@ -33,6 +33,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 mod tls_info;
+mod validity;
 mod verifier;
 mod x509_v1;
 
@@ -42,6 +43,7 @@ pub(crate) use handshake_error::with_tls_error_text;
 pub use self_signed::{SelfSignedCertificate, self_signed_certificate};
 pub use server::{AcceptedStream, Endpoint, Security, ServerTls};
 pub use tls_info::{TlsError, TlsInfo, unsupported_cipher_suites};
+pub use validity::{CertificateFiles, Validity};
 
 /// Returns the current time, which certificates are checked against.
 #[expect(clippy::disallowed_methods, reason = "dates are the machine's, as for rustls itself")]

@@ -82,7 +82,7 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     }
 }
 
-/// Logs the arguments, without secrets, and with replacement characters for invalid UTF-8.
+/// Logs the version, and the arguments without secrets. Invalid UTF-8 is replaced.
 #[track_caller]
 pub(crate) fn log_command_line(logger: &Logger, arguments: &[OsString]) {
     let is_backup_url = |flag: &str| flag.trim_start_matches('-') == "backup-url";
@@ -97,6 +97,8 @@ pub(crate) fn log_command_line(logger: &Logger, arguments: &[OsString]) {
         }
     });
     logger.info("Running: ").list("args", arguments).send();
+    let line = logger.info("this is pintle").text("pintle-version", version::PINTLE);
+    line.text("git-sha", version::GIT_SHA).send();
 }
 
 /// Adds the environment or the config file to the flags, and configures the log. Returns `None`

@@ -38,6 +38,7 @@ mod free_ports;
 mod healing;
 mod listeners;
 mod member;
+mod metrics;
 mod mlock;
 mod part_options;
 #[doc(hidden)]

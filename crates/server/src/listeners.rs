@@ -22,7 +22,7 @@ pub(crate) struct MemberListeners {
     pub(crate) urls: Listen,
     /// TLS settings of the peer listeners, also used to dial other members.
     pub(crate) peer_tls: TlsInfo,
-    client_tls: TlsInfo,
+    pub(crate) client_tls: TlsInfo,
 }
 
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use crate::healing::Healer;
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
-use crate::{Error, StopReason, audit_log, bootstrap, console_thread, span_exporter};
+use crate::{Error, StopReason, audit_log, bootstrap, console_thread, metrics, span_exporter};
 
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
@@ -134,6 +134,8 @@ fn run_parts(
     owner.phase.send_replace(Phase::Joining);
     log_listen_urls(config, logger, running.node().header().member_id);
     let services = Services::new(running.node().clone(), limits(config), access(config), auth);
+    let tls = [&listeners.client_tls, &listeners.peer_tls];
+    metrics::register(running.node().metrics_registry(), tls);
     running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 pub const ETCD: &str = "3.7.1";
 /// The version of pintle.
 pub const PINTLE: &str = env!("CARGO_PKG_VERSION");
-/// The commit of the build, if the build was given one.
+/// The commit of a release build (`build.rs`).
 pub const GIT_SHA: &str = match option_env!("PINTLE_GIT_SHA") {
     Some(sha) => sha,
     None => "Not provided",

@@ -111,7 +111,8 @@ fn certified_key(
     Ok(CertifiedKey::new(certs, key))
 }
 
-fn validity(cert: &CertificateDer<'static>) -> Option<(SystemTime, SystemTime)> {
+/// Returns the first and the last moment at which a certificate is valid.
+pub(super) fn validity(cert: &CertificateDer<'static>) -> Option<(SystemTime, SystemTime)> {
     let (_, cert) = X509Certificate::from_der(cert).ok()?;
     let time = |seconds: i64| {
         let seconds = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
