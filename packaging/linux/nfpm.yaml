@@ -16,12 +16,17 @@ contents:
     dst: /usr
     expand: true
   # RPM removes only directories that are part of the package.
-  - dst: /usr/share/doc/pintle
-    type: dir
-  - dst: /usr/share/pintle
-    type: dir
-  - dst: /usr/share/pintle/completions
-    type: dir
+  - { dst: /usr/share/doc/pintle, type: dir }
+  - { dst: /usr/share/doc/pintle/docs, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/start, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/install, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/operate, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/develop, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/develop/recipes, type: dir }
+  - { dst: /usr/share/doc/pintle/docs/reference, type: dir }
+  - { dst: /usr/share/pintle, type: dir }
+  - { dst: /usr/share/pintle/completions, type: dir }
+  - { dst: /usr/share/pintle/monitoring, type: dir }
   - src: setup.sh
     dst: /usr/share/pintle/setup
     file_info:

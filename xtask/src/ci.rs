@@ -25,6 +25,7 @@ const STEPS: &[(&str, Step)] = &[
     ("go", |ci| ci.lint("go")),
     ("javascript", |ci| ci.lint("javascript")),
     ("c", |ci| ci.lint("c")),
+    ("workflows", |ci| ci.tool("actionlint", "-no-color")),
     ("deny", |ci| ci.tool("cargo-deny", "check bans licenses sources")),
     ("advisories", |ci| ci.advisories()),
     ("clippy", |ci| ci.cargo("clippy --workspace --all-targets --locked -- -D warnings")),

@@ -1,14 +1,19 @@
-//! `cargo xtask dist`: builds what users install from the program.
+//! `cargo xtask dist`: builds the programs, and from them what users install.
 //!
 //! ```text
-//!   program: the program ---> tree: manual pages, licenses, ... ---> packages: .deb, .rpm, .tar.gz
-//!                         '-> image: container images
+//!   program: for each target ---> tree: manual pages, ... ---> packages: .deb, .rpm, .tar.gz
+//!                            '--> image: container images
+//!
+//!   components, system_files: what is in them ---> licenses, sbom
 //! ```
 
+mod components;
 mod image;
+mod licenses;
 mod packages;
 mod program;
 mod sbom;
+mod system_files;
 mod tree;
 
 use std::fs;
@@ -24,15 +29,15 @@ use crate::command::output_of;
 pub(crate) struct Options {
     /// The part to build, `packages` or `image`; `None` for everything.
     pub(crate) part: Option<String>,
-    /// An existing program to package.
-    pub(crate) program: Option<PathBuf>,
-    /// The target to build a program for, for example `aarch64-unknown-linux-gnu`.
-    pub(crate) target: Option<String>,
+    /// Existing programs to package.
+    pub(crate) programs: Vec<PathBuf>,
+    /// The targets to build programs for, for example `aarch64-unknown-linux-gnu`.
+    pub(crate) targets: Vec<String>,
     /// The directory for the results.
     pub(crate) output: Option<PathBuf>,
 }
 
-/// The program to distribute, and the files that are built from it.
+/// A program to distribute, and the files that are built from it.
 #[derive(Debug)]
 pub(crate) struct Release {
     /// The root directory of the workspace.
@@ -43,8 +48,20 @@ pub(crate) struct Release {
     pub(crate) version: String,
     /// The architecture of the program.
     pub(crate) architecture: Architecture,
+    /// Whether the program needs no shared libraries.
+    pub(crate) is_static: bool,
+    /// Whether zig has linked the program, which adds parts of its own.
+    pub(crate) is_linked_by_zig: bool,
     /// The directory for the results. It exists.
     pub(crate) output: PathBuf,
+}
+
+impl Release {
+    /// Returns the name of its tarball without the extension.
+    fn name(&self) -> String {
+        let suffix = if self.is_static { "-static" } else { "" };
+        format!("pintle-{}-linux-{}{suffix}", self.version, self.architecture.debian_name())
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,32 +96,44 @@ pub(crate) fn run(root: &Path, options: Options) -> anyhow::Result<()> {
         Some("image") => (false, true),
         Some(other) => bail!("cannot build {other:?}: expected `packages`, `image` or nothing"),
     };
-    let program = match (options.program, options.target) {
-        (Some(_), Some(_)) => {
-            bail!("--target is the target of a new build: remove it, or remove --program")
-        }
-        (Some(program), None) => program,
-        (None, target) => program::build(root, target.as_deref())?,
-    };
-    let program =
-        fs::canonicalize(&program).with_context(|| format!("reading {}", program.display()))?;
-    let architecture = program::architecture(&program)?;
     let output = options.output.unwrap_or_else(|| root.join("target/dist"));
     fs::create_dir_all(&output).with_context(|| format!("creating {}", output.display()))?;
-    let release = Release {
-        root: root.to_owned(),
-        program,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        architecture,
-        output: fs::canonicalize(output)?,
-    };
+    let output = fs::canonicalize(output)?;
+    let mut releases = Vec::<Release>::new();
+    for (program, is_linked_by_zig) in program::build_all(root, options.programs, options.targets)?
+    {
+        let read = || format!("reading {}", program.display());
+        let program = fs::canonicalize(&program).with_context(read)?;
+        let release = Release {
+            root: root.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            architecture: program::architecture(&program)?,
+            is_static: !image::is_dynamic(&fs::read(&program)?),
+            is_linked_by_zig,
+            program,
+            output: output.clone(),
+        };
+        if releases.iter().any(|other| other.name() == release.name()) {
+            bail!("two programs would become {}: leave one out", release.name());
+        }
+        releases.push(release);
+    }
     if with_packages {
-        packages::build(&release)?;
+        packages::build(&releases, &one_per_architecture(&releases, false))?;
     }
     if with_image {
-        image::build(&release)?;
+        image::build(&one_per_architecture(&releases, true))?;
     }
-    write_checksums(&release.output)
+    write_checksums(&output)
+}
+
+/// Returns a release for each architecture: if there are two, the one that is or is not static.
+fn one_per_architecture(releases: &[Release], is_static: bool) -> Vec<&Release> {
+    let best = |architecture| {
+        let candidates = releases.iter().filter(|it| it.architecture == architecture);
+        candidates.max_by_key(|it| it.is_static == is_static)
+    };
+    [Architecture::X86_64, Architecture::Arm64].into_iter().filter_map(best).collect()
 }
 
 /// Writes `SHA256SUMS` for all other files in the directory.

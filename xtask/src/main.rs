@@ -32,10 +32,10 @@ usage: cargo xtask <task>
                       or only check whether it is up to date
   kubernetes DIR...   write the table of the fields of Kubernetes objects from the Go modules
                       k8s.io/api and k8s.io/apimachinery
-  dist [packages|image] [--program FILE | --target TRIPLE] [--output DIR]
-                      build the program for this machine or for another target, and from it
-                      packages and container images, by default in target/dist; with --program,
-                      from an existing program
+  dist [packages|image] [--program FILE]... [--target TRIPLE]... [--output DIR]
+                      build the program for x86-64 and arm64, with glibc and static, and from it
+                      packages and container images, by default in target/dist; or only from
+                      existing programs and for some targets
 ";
 
 fn main() -> ExitCode {
@@ -71,8 +71,8 @@ fn run() -> anyhow::Result<()> {
                 prerequisites = Prerequisites::Required
             }
             Arg::Long("check") => check = true,
-            Arg::Long("program") if is("dist") => dist.program = Some(parser.value()?.into()),
-            Arg::Long("target") if is("dist") => dist.target = Some(parser.value()?.string()?),
+            Arg::Long("program") if is("dist") => dist.programs.push(parser.value()?.into()),
+            Arg::Long("target") if is("dist") => dist.targets.push(parser.value()?.string()?),
             Arg::Long("output") if is("dist") => dist.output = Some(parser.value()?.into()),
             Arg::Long("help") | Arg::Short('h') => {
                 eprint!("{USAGE}");

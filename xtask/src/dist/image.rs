@@ -20,9 +20,11 @@ use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 
 use self::archive::Image;
+pub(super) use self::elf::is_dynamic;
 use self::layer::Layer;
+use super::components::{self, Component};
 use super::program::architecture_of;
-use super::{Architecture, Release};
+use super::{Release, licenses, sbom, system_files, tree};
 
 /// The user of both images, as in Bitnami's. Its group is 0, which OpenShift gives to all users.
 const USER: u32 = 1001;
@@ -67,35 +69,79 @@ const BUSYBOX_COMMANDS: &str = "\
     tr true uname uniq uptime vi watch wc wget which whoami xargs yes";
 
 /// Writes `pintle-VERSION-image-ARCHITECTURE.tar` and `pintle-VERSION-image-shell-ARCHITECTURE.tar`
-/// to the output directory. The second one is left out if there is no BusyBox to put into it.
-pub(super) fn build(release: &Release) -> anyhow::Result<()> {
-    let (version, architecture) = (&release.version, release.architecture.debian_name());
-    let base = base_layer(release)?.pack()?;
-    let mut image = Image {
-        tag: version.clone(),
-        architecture,
-        settings: settings(
-            &["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"],
-            "/var/lib/etcd",
-            DATA_SEARCH,
-            json!({ "Cmd": ["/usr/local/bin/etcd"] }),
-            version,
-        ),
-        layers: vec![&base],
-    };
-    let output = &release.output;
-    image.write(&output.join(format!("pintle-{version}-image-{architecture}.tar")))?;
+/// with their SBOMs, and for several architectures both without `-ARCHITECTURE`. An image with a
+/// shell is left out if there is no BusyBox to put into it.
+pub(super) fn build(releases: &[&Release]) -> anyhow::Result<()> {
+    let (mut plain, mut with_shell) = (Vec::new(), Vec::new());
+    for release in releases {
+        let (version, architecture) = (&release.version, release.architecture.debian_name());
+        let mut components = components::of_program(release)?;
+        let base = base_layer(release, &mut components)?.pack()?;
+        let mut image = Image {
+            tag: version.clone(),
+            architecture,
+            settings: plain_settings(version),
+            layers: vec![base],
+        };
+        write(release, &image, &components, "image")?;
+        plain.push(image.clone());
 
-    let Some(busybox) = find_busybox(release.architecture)? else {
-        eprintln!(
-            "image with a shell: SKIPPED, there is no static BusyBox for {architecture}: install \
-             Debian's busybox-static, or name the program in the variable BUSYBOX"
-        );
-        return Ok(());
-    };
-    let shell = shell_layer(&release.root, busybox)?.pack()?;
-    image.tag = format!("{version}-shell");
-    image.settings = settings(
+        let Some(busybox) = find_busybox(release)? else {
+            eprintln!(
+                "image with a shell: SKIPPED, there is no static BusyBox for {architecture}: run \
+                 `.ci/install busybox-{architecture}`, or name the program in the variable BUSYBOX"
+            );
+            continue;
+        };
+        add_components(&mut components, &busybox)?;
+        image.layers.push(shell_layer(&release.root, read(&busybox)?, &components)?.pack()?);
+        (image.tag, image.settings) = (format!("{version}-shell"), shell_settings(version));
+        write(release, &image, &components, "image-shell")?;
+        with_shell.push(image);
+    }
+    for (images, kind) in [(plain, "image"), (with_shell, "image-shell")] {
+        if let ([_, _, ..], [Release { version, output, .. }, ..]) = (&images[..], releases) {
+            archive::write(&images, &output.join(format!("pintle-{version}-{kind}.tar")))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the image of one architecture, and its SBOM.
+fn write(
+    release: &Release,
+    image: &Image,
+    components: &[Component],
+    kind: &str,
+) -> anyhow::Result<()> {
+    let name = format!("pintle-{}-{kind}-{}", release.version, image.architecture);
+    let sbom = sbom::spdx(release, &name, components, tree::time(release)?)?;
+    fs::write(release.output.join(format!("{name}.spdx.json")), sbom)?;
+    archive::write(std::slice::from_ref(image), &release.output.join(format!("{name}.tar")))
+}
+
+/// Adds the packages that a file comes from, unless they are there.
+fn add_components(components: &mut Vec<Component>, file: &Path) -> anyhow::Result<()> {
+    for new in system_files::components_of(file)? {
+        if components.iter().all(|known| known.purl != new.purl) {
+            components.push(new);
+        }
+    }
+    Ok(())
+}
+
+fn plain_settings(version: &str) -> Value {
+    settings(
+        &["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"],
+        "/var/lib/etcd",
+        DATA_SEARCH,
+        json!({ "Cmd": ["/usr/local/bin/etcd"] }),
+        version,
+    )
+}
+
+fn shell_settings(version: &str) -> Value {
+    settings(
         &["/opt/bitnami/etcd/bin", "/usr/local/bin", "/usr/bin", "/bin"],
         "/opt/bitnami/etcd",
         BITNAMI_DATA_SEARCH,
@@ -104,9 +150,7 @@ pub(super) fn build(release: &Release) -> anyhow::Result<()> {
             "Cmd": ["/opt/bitnami/scripts/etcd/run.sh"],
         }),
         version,
-    );
-    image.layers.push(&shell);
-    image.write(&output.join(format!("pintle-{version}-image-shell-{architecture}.tar")))
+    )
 }
 
 /// Returns the settings of a container. `start` has its entry point and default command.
@@ -131,13 +175,15 @@ fn settings(
     start
 }
 
-/// Returns the program under etcd's names, its libraries, and the files that they read.
-fn base_layer(release: &Release) -> anyhow::Result<Layer> {
+/// Returns the program under etcd's names, its libraries, and the files that they read. Adds their
+/// packages to the components.
+fn base_layer(release: &Release, components: &mut Vec<Component>) -> anyhow::Result<Layer> {
     let program = read(&release.program)?;
     let mut layer = Layer::default();
-    if elf::is_dynamic(&program) {
+    if !release.is_static {
         for library in elf::libraries(&release.program)? {
             layer.file(&library, 0o755, read(Path::new(&library))?);
+            add_components(components, Path::new(&library))?;
         }
     }
     layer.file("usr/local/bin/etcd", 0o755, program);
@@ -148,6 +194,9 @@ fn base_layer(release: &Release) -> anyhow::Result<Layer> {
     let certificates = CA_CERTIFICATES.iter().map(Path::new).find(|path| path.exists());
     let certificates = certificates.context("no CA certificates: install ca-certificates")?;
     layer.file(CA_CERTIFICATES[0], 0o644, read(certificates)?);
+    // The file belongs to no package, since this program writes it.
+    add_components(components, Path::new("/usr/sbin/update-ca-certificates"))?;
+    layer.file(&format!("usr/{}", licenses::FILE), 0o644, licenses::text(components));
     layer.file("etc/passwd", 0o644, PASSWD);
     layer.file("etc/group", 0o644, GROUP);
     layer.file("etc/nsswitch.conf", 0o644, NSSWITCH);
@@ -159,8 +208,9 @@ fn base_layer(release: &Release) -> anyhow::Result<Layer> {
 }
 
 /// Returns a shell and the files that Bitnami's image has.
-fn shell_layer(root: &Path, busybox: Vec<u8>) -> anyhow::Result<Layer> {
+fn shell_layer(root: &Path, busybox: Vec<u8>, components: &[Component]) -> anyhow::Result<Layer> {
     let mut layer = Layer::default();
+    layer.file(&format!("usr/{}", licenses::FILE), 0o644, licenses::text(components));
     layer.file("bin/busybox", 0o755, busybox);
     for command in BUSYBOX_COMMANDS.split_whitespace() {
         layer.link(&format!("bin/{command}"), "busybox");
@@ -191,18 +241,24 @@ fn shell_layer(root: &Path, busybox: Vec<u8>) -> anyhow::Result<Layer> {
     Ok(layer)
 }
 
-/// Returns a static BusyBox for this architecture: the program that the variable `BUSYBOX` names,
-/// or the one that is installed, if it is suitable.
-fn find_busybox(architecture: Architecture) -> anyhow::Result<Option<Vec<u8>>> {
+/// Returns a static BusyBox for the architecture of a release: the program that the variable
+/// `BUSYBOX` names, that of `.ci/install`, or the one that is installed.
+fn find_busybox(release: &Release) -> anyhow::Result<Option<PathBuf>> {
+    let architecture = release.architecture;
     let named: Option<OsString> = std::env::var_os("BUSYBOX").filter(|path| !path.is_empty());
+    let unpacked =
+        release.root.join(format!("target/tools/busybox-{}", architecture.debian_name()));
     let candidates = match &named {
         Some(path) => vec![PathBuf::from(path)],
-        None => vec!["/bin/busybox".into(), "/usr/bin/busybox".into()],
+        None => [&unpacked, Path::new("/")]
+            .iter()
+            .flat_map(|root| [root.join("bin/busybox"), root.join("usr/bin/busybox")])
+            .collect(),
     };
     for path in candidates.iter().filter(|path| named.is_some() || path.exists()) {
         let program = read(path)?;
         if architecture_of(&program) == Some(architecture) && !elf::is_dynamic(&program) {
-            return Ok(Some(program));
+            return Ok(Some(path.clone()));
         }
     }
     if let Some(path) = named {

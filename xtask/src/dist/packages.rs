@@ -5,26 +5,32 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use super::{Release, program, sbom, tree};
+use super::{Release, components, program, sbom, tree};
 use crate::command::run_command;
 
-pub(super) fn build(release: &Release) -> anyhow::Result<()> {
-    let Release { version, output, .. } = release;
-    let name = format!("pintle-{version}-linux-{}", release.architecture.debian_name());
-    let time = tree::time(release)?;
-    let components = sbom::components(release)?;
-    fs::write(output.join(format!("{name}.spdx.json")), sbom::spdx(release, &components, time)?)?;
+/// Builds a tarball and an SBOM for each release, and packages for some.
+pub(super) fn build(releases: &[Release], packaged: &[&Release]) -> anyhow::Result<()> {
+    let native = releases.iter().find(|it| it.architecture.rust_name() == std::env::consts::ARCH);
+    for release in releases {
+        let (name, output, time) = (release.name(), &release.output, tree::time(release)?);
+        let components = components::of_program(release)?;
+        let sbom = sbom::spdx(release, &name, &components, time)?;
+        fs::write(output.join(format!("{name}.spdx.json")), sbom)?;
 
-    let directory = output.join(&name);
-    if directory.exists() {
+        let directory = output.join(&name);
+        if directory.exists() {
+            fs::remove_dir_all(&directory)?;
+        }
+        tree::write(release, &directory, &components)?;
+        tree::write_help(native.unwrap_or(release), &directory)?;
+        if packaged.iter().any(|other| other.name() == name) {
+            for format in ["deb", "rpm"] {
+                run_nfpm(release, &directory, format, time)?;
+            }
+        }
+        write_tarball(output, &name, time)?;
         fs::remove_dir_all(&directory)?;
     }
-    tree::write(release, &directory, &components)?;
-    for format in ["deb", "rpm"] {
-        run_nfpm(release, &directory, format, time)?;
-    }
-    write_tarball(output, &name, time)?;
-    fs::remove_dir_all(&directory)?;
     Ok(())
 }
 
@@ -41,7 +47,8 @@ fn run_nfpm(release: &Release, tree: &Path, format: &str, time: i64) -> anyhow::
     nfpm.env("PINTLE_ARCHITECTURE", release.architecture.debian_name());
     nfpm.env("PINTLE_VERSION", &release.version);
     // nfpm leaves out an empty dependency.
-    let (deb, rpm) = match program::glibc_version(&release.program)? {
+    let glibc = program::glibc_version(&release.program)?.filter(|_| !release.is_static);
+    let (deb, rpm) = match glibc {
         Some(minor) => {
             (format!("libc6 (>= 2.{minor})"), format!("libc.so.6(GLIBC_2.{minor})(64bit)"))
         }

@@ -1,32 +1,88 @@
-//! The program: builds it, and finds out its architecture.
+//! The programs: builds them, and finds out their architecture.
 
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
 use super::Architecture;
 use crate::command::{cargo, output_of};
 
-/// Builds the program for this machine, or for a target. Returns its path.
+/// The targets of a release.
 ///
-/// It is static only for targets with musl. A static program with glibc crashes when it looks up a
-/// name on a host with another version of glibc whose `/etc/nsswitch.conf` has `resolve` or
-/// `myhostname`, as Fedora and Ubuntu have.
-pub(super) fn build(root: &Path, target: Option<&str>) -> anyhow::Result<PathBuf> {
-    let mut cargo = cargo(root, "build --release --locked --package pintle");
-    if let Some(target) = target {
-        check_library(target)?;
-        cargo.args(["--target", target]);
-        if let Some((variable, linker)) = linker(target)? {
-            cargo.env(variable, linker);
+/// Only those with musl are static. A static program with glibc crashes when it looks up a name on a
+/// host with another version of glibc whose `/etc/nsswitch.conf` has `resolve` or `myhostname`, as
+/// Fedora and Ubuntu have.
+const TARGETS: [&str; 4] = [
+    "x86_64-unknown-linux-gnu",
+    "x86_64-unknown-linux-musl",
+    "aarch64-unknown-linux-gnu",
+    "aarch64-unknown-linux-musl",
+];
+/// The oldest version of glibc that Rust supports, which RHEL 7 has.
+const GLIBC: &str = "2.17";
+/// The Python environment with zig and `cargo-zigbuild`, from `.ci/install zig`.
+const ZIG_ENVIRONMENT: &str = "target/tools/zig";
+
+/// Returns the given programs, and new ones for the targets; without either, for all targets. Each
+/// comes with whether zig has linked it.
+pub(super) fn build_all(
+    root: &Path,
+    programs: Vec<PathBuf>,
+    mut targets: Vec<String>,
+) -> anyhow::Result<Vec<(PathBuf, bool)>> {
+    let has_zig = root.join(ZIG_ENVIRONMENT).exists();
+    if programs.is_empty() && targets.is_empty() {
+        if !has_zig {
+            eprintln!("other machines than this one: SKIPPED, run `.ci/install zig` for them");
+            let mut build = cargo(root, "build --release --locked --package pintle");
+            return Ok(vec![(program_of(&mut build)?, false)]);
+        }
+        targets = TARGETS.map(str::to_owned).into();
+    }
+    ensure!(has_zig || targets.is_empty(), "--target needs zig: run `.ci/install zig`");
+    // All targets are checked before the first long build.
+    let builds = targets.iter().map(|target| build_with_zig(root, target));
+    let builds = builds.collect::<anyhow::Result<Vec<_>>>()?;
+    let built = builds.into_iter().map(|mut build| Ok((program_of(&mut build)?, true)));
+    programs.into_iter().map(|program| Ok((program, false))).chain(built).collect()
+}
+
+/// Returns the command that builds for a target.
+fn build_with_zig(root: &Path, target: &str) -> anyhow::Result<Command> {
+    ensure!(TARGETS.contains(&target), "unknown target {target}: use {}", TARGETS.join(", "));
+    let tools = root.join(ZIG_ENVIRONMENT).join("bin");
+    let mut build = Command::new(tools.join("cargo-zigbuild"));
+    build.current_dir(root).env("CARGO_ZIGBUILD_PYTHON_PATH", tools.join("python"));
+    build.args(["zigbuild", "--release", "--locked", "--package=pintle", "--target"]);
+    let is_static = target.ends_with("musl");
+    build.arg(if is_static { target.to_owned() } else { format!("{target}.{GLIBC}") });
+    if !rustc_path(&["target-libdir", "--target", target])?.exists() {
+        ensure!(
+            rustc_path(&["sysroot"])?.join("lib/rustlib/src").exists(),
+            "Rust's library for {target} is missing: run `rustup target add {target}`, or \
+             `rustup component add rust-src` to have it built"
+        );
+        build.env("RUSTC_BOOTSTRAP", "1").arg("-Zbuild-std=std,panic_abort");
+        if is_static {
+            // The start files of musl are a part of the missing library. zig has its own.
+            let variable = target.to_uppercase().replace('-', "_");
+            build.env(format!("CARGO_TARGET_{variable}_RUSTFLAGS"), "-Clink-self-contained=no");
         }
     }
-    // Settings of cargo can change the directory of the program, so cargo must say where it is.
-    let messages = output_of(cargo.arg("--message-format=json-render-diagnostics"))?;
+    Ok(build)
+}
+
+fn rustc_path(arguments: &[&str]) -> anyhow::Result<PathBuf> {
+    Ok(output_of(Command::new("rustc").arg("--print").args(arguments))?.trim().into())
+}
+
+/// Runs a build. Settings of cargo can change the place of the program, so cargo must name it.
+fn program_of(build: &mut Command) -> anyhow::Result<PathBuf> {
+    let messages = output_of(build.arg("--message-format=json-render-diagnostics"))?;
     let program = messages.lines().rev().find_map(|line| {
         let message: Value = serde_json::from_str(line).ok()?;
         message["executable"].as_str().map(PathBuf::from)
@@ -34,38 +90,11 @@ pub(super) fn build(root: &Path, target: Option<&str>) -> anyhow::Result<PathBuf
     program.context("cargo has built no program")
 }
 
-/// Checks that Rust's library for a target is installed.
-fn check_library(target: &str) -> anyhow::Result<()> {
-    let library =
-        output_of(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))
-            .with_context(|| format!("the compiler does not know the target {target}"))?;
-    if !Path::new(library.trim()).exists() {
-        bail!("Rust's library for {target} is missing: run `rustup target add {target}`");
-    }
-    Ok(())
-}
-
-/// Returns the linker for another architecture, with the variable that tells it to cargo. Returns
-/// `None` if the default one is right or the user has set another one.
-fn linker(target: &str) -> anyhow::Result<Option<(String, String)>> {
-    let (architecture, system) = target.split_once('-').context("a target has several parts")?;
-    let variable =
-        format!("CARGO_TARGET_{}_LINKER", target.to_uppercase().replace(['-', '.'], "_"));
-    if architecture == std::env::consts::ARCH || std::env::var_os(&variable).is_some() {
-        return Ok(None);
-    }
-    let library = if system.ends_with("musl") { "musl" } else { "gnu" };
-    let linker = format!("{architecture}-linux-{library}-gcc");
-    let mut probe = Command::new(&linker);
-    probe.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    if !probe.status().is_ok_and(|status| status.success()) {
-        bail!(
-            "there is no C compiler for {target}: install {linker} (in Debian, \
-             {linker} is in the package gcc-{}-linux-gnu), or set {variable}",
-            architecture.replace('_', "-")
-        );
-    }
-    Ok(Some((variable, linker)))
+/// Returns the directory of zig, with the sources of the libraries that it links.
+pub(super) fn zig_directory(root: &Path) -> anyhow::Result<PathBuf> {
+    let mut python = Command::new(root.join(ZIG_ENVIRONMENT).join("bin/python"));
+    let script = "import ziglang; print(ziglang.__path__[0])";
+    Ok(output_of(python.args(["-c", script]))?.trim().into())
 }
 
 /// Reads the architecture from the header of an ELF file.

@@ -3,12 +3,12 @@
 //! ```text
 //!   bin/pintle
 //!   lib/systemd/system/pintle.service
-//!   share/doc/pintle/          license, licenses of dependencies, guides, sample config file
+//!   share/doc/pintle/          license, licenses of dependencies, manual, sample config file
 //!   share/man/man1/            pages of the server, of etcdctl and of etcdutl
 //!   share/pintle/completions/  of etcdctl and etcdutl
+//!   share/pintle/monitoring/   rules for Prometheus, dashboard for Grafana
 //! ```
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -17,19 +17,19 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, bail};
 
-use super::Release;
-use super::sbom::Component;
+use super::components::Component;
+use super::{Release, licenses};
 use crate::command::{cargo, run_command};
 
 /// Files to copy, with their places.
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 3] = [
     ("packaging/linux/pintle.service", "lib/systemd/system/pintle.service"),
-    ("LICENSE", "share/doc/pintle/LICENSE"),
-    ("crates/console/web/vendor/LICENSES.txt", "share/doc/pintle/console-licenses.txt"),
-    ("docs/install.md", "share/doc/pintle/install.md"),
-    ("docs/takeover.md", "share/doc/pintle/takeover.md"),
-    ("docs/pintle.conf.yml", "share/doc/pintle/pintle.conf.yml"),
+    ("packaging/helm/pintle/files/alerts.yaml", "share/pintle/monitoring/alerts.yaml"),
+    ("packaging/helm/pintle/files/dashboard.json", "share/pintle/monitoring/dashboard.json"),
 ];
+/// Files and directories for `share/doc/pintle`. They keep their paths, so that links work.
+const DOCUMENTS: [&str; 6] =
+    ["LICENSE", "README.md", "CHANGELOG.md", "COMPAT.md", "SECURITY.md", "docs"];
 
 /// The other programs in pintle: the subcommand, the name and a description.
 const TOOLS: [(&str, &str, &str); 2] = [
@@ -46,7 +46,7 @@ pub(super) fn time(release: &Release) -> anyhow::Result<i64> {
     Ok(i64::try_from(modified.duration_since(UNIX_EPOCH)?.as_secs())?)
 }
 
-/// Writes all files to a new directory.
+/// Writes the files to a new directory, except those of [`write_help`].
 pub(super) fn write(
     release: &Release,
     directory: &Path,
@@ -56,9 +56,17 @@ pub(super) fn write(
         copy(&release.root.join(from), &directory.join(to), 0o644)?;
     }
     copy(&release.program, &directory.join("bin/pintle"), 0o755)?;
-    let licenses = directory.join("share/doc/pintle/third-party-licenses.txt");
-    fs::write(licenses, third_party_licenses(components)?)?;
+    let documents = directory.join("share/doc/pintle");
+    for name in DOCUMENTS {
+        copy(&release.root.join(name), &documents.join(name), 0o644)?;
+    }
+    let sample = release.root.join("docs/reference/pintle.conf.yml");
+    copy(&sample, &documents.join("pintle.conf.yml"), 0o644)?;
+    Ok(fs::write(directory.join(licenses::FILE), licenses::text(components))?)
+}
 
+/// Writes the manual pages and completion scripts that the program of a release prints.
+pub(super) fn write_help(release: &Release, directory: &Path) -> anyhow::Result<()> {
     let completions = directory.join("share/pintle/completions");
     fs::create_dir_all(&completions)?;
     let manual = directory.join("share/man/man1");
@@ -86,7 +94,14 @@ pub(super) fn write(
     run_command(Command::new("gzip").current_dir(manual).args(["-9", "--no-name"]).args(pages))
 }
 
+/// Copies a file, or all files below a directory.
 fn copy(from: &Path, to: &Path, mode: u32) -> anyhow::Result<()> {
+    if from.is_dir() {
+        return fs::read_dir(from)?.try_for_each(|entry| {
+            let entry = entry?;
+            copy(&entry.path(), &to.join(entry.file_name()), mode)
+        });
+    }
     let parent = to.parent().context("the path is that of a file")?;
     fs::create_dir_all(parent)?;
     fs::copy(from, to).with_context(|| format!("copying {}", from.display()))?;
@@ -144,42 +159,10 @@ fn manual_page(
         page.push_str(".fi\n");
     }
     page.push_str(
-        ".SH FILES\n/usr/share/doc/pintle/install.md\n\
+        ".SH FILES\n/usr/share/doc/pintle/docs/README.md\n\
          .SH SEE ALSO\n.BR pintle (1),\n.BR pintle\\-ctl (1),\n.BR pintle\\-utl (1)\n",
     );
     page
-}
-
-/// Returns the license files of all dependencies, as their licenses demand. Equal ones are there
-/// once.
-fn third_party_licenses(components: &[Component]) -> anyhow::Result<String> {
-    let mut texts = Vec::<(String, Vec<String>)>::new();
-    for component in components.iter().filter(|component| component.checksum.is_some()) {
-        let entries = fs::read_dir(&component.directory)?;
-        let names: BTreeSet<_> =
-            entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<Result<_, _>>()?;
-        for name in names {
-            let upper = name.to_string_lossy().to_uppercase();
-            let path = component.directory.join(&name);
-            let is_license =
-                ["LICENSE", "LICENCE", "COPYING", "NOTICE"].iter().any(|it| upper.starts_with(it));
-            if !is_license || !path.is_file() {
-                continue;
-            }
-            let text = String::from_utf8_lossy(&fs::read(path)?).trim().to_owned();
-            let user = format!("{} {}", component.name, component.version);
-            match texts.iter_mut().find(|(other, _)| *other == text) {
-                Some((_, users)) if users.contains(&user) => {}
-                Some((_, users)) => users.push(user),
-                None => texts.push((text, vec![user])),
-            }
-        }
-    }
-    let sections = texts.iter().map(|(text, users)| {
-        let line = "=".repeat(80);
-        format!("{line}\n{}\n{line}\n\n{text}\n\n", users.join(", "))
-    });
-    Ok(sections.collect())
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use tar::Header;
 
 use super::layer::{Blob, PackedLayer};
 
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
@@ -17,19 +18,65 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 const CREATED: &str = "1970-01-01T00:00:00Z";
 
 /// An image of pintle.
-#[derive(Debug)]
-pub(super) struct Image<'a> {
+#[derive(Debug, Clone)]
+pub(super) struct Image {
     pub(super) tag: String,
     /// In Go's notation, for example `amd64`.
-    pub(super) architecture: &'a str,
+    pub(super) architecture: &'static str,
     /// The user, command and other settings of containers.
     pub(super) settings: Value,
-    pub(super) layers: Vec<&'a PackedLayer>,
+    pub(super) layers: Vec<PackedLayer>,
 }
 
-impl Image<'_> {
-    /// Writes the image as an OCI layout with `manifest.json`, which older versions of Docker need.
-    pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {
+/// Writes an OCI layout with one image, or with the same one for several architectures. A single
+/// one also gets `manifest.json`, which older versions of Docker need.
+pub(super) fn write(images: &[Image], path: &Path) -> anyhow::Result<()> {
+    let tag = &images.first().context("an archive has an image")?.tag;
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut manifests = Vec::new();
+    for image in images {
+        let (config, manifest) = image.config_and_manifest()?;
+        let layers = image.layers.iter().map(|layer| &layer.blob);
+        for blob in [&config, &manifest].into_iter().chain(layers.clone()) {
+            append(&mut archive, &blob_path(blob), &blob.content)?;
+        }
+        if images.len() == 1 {
+            let docker = json!([{
+                "Config": blob_path(&config),
+                "RepoTags": [format!("pintle:{tag}")],
+                "Layers": layers.map(blob_path).collect::<Vec<_>>(),
+            }]);
+            append(&mut archive, "manifest.json", &serde_json::to_vec(&docker)?)?;
+        }
+        let mut entry = descriptor(MANIFEST, &manifest);
+        entry["platform"] = json!({ "architecture": image.architecture, "os": "linux" });
+        manifests.push(entry);
+    }
+    let mut tagged = match &manifests[..] {
+        [only] => only.clone(),
+        all => {
+            let index = Blob::new(index(all)?);
+            append(&mut archive, &blob_path(&index), &index.content)?;
+            descriptor(INDEX, &index)
+        }
+    };
+    tagged["annotations"] = json!({
+        "io.containerd.image.name": format!("docker.io/library/pintle:{tag}"),
+        "org.opencontainers.image.ref.name": tag,
+    });
+    append(&mut archive, "index.json", &index(&[tagged])?)?;
+    let layout = json!({ "imageLayoutVersion": "1.0.0" });
+    append(&mut archive, "oci-layout", &serde_json::to_vec(&layout)?)?;
+
+    // The name appears when the file is complete.
+    let partial = path.with_extension(format!("{}.part", std::process::id()));
+    fs::write(&partial, archive.into_inner()?)
+        .and_then(|()| fs::rename(&partial, path))
+        .with_context(|| format!("write {}", path.display()))
+}
+
+impl Image {
+    fn config_and_manifest(&self) -> anyhow::Result<(Blob, Blob)> {
         let diff_ids: Vec<&str> = self.layers.iter().map(|it| it.diff_id.as_str()).collect();
         let step = json!({ "created": CREATED, "created_by": "cargo xtask dist" });
         let config = Blob::new(serde_json::to_vec(&json!({
@@ -47,41 +94,12 @@ impl Image<'_> {
             "config": descriptor(CONFIG, &config),
             "layers": layers.iter().map(|it| descriptor(LAYER, it)).collect::<Vec<_>>(),
         }))?);
-
-        let mut archive = tar::Builder::new(Vec::new());
-        for blob in [&config, &manifest].into_iter().chain(layers.iter().copied()) {
-            append(&mut archive, &blob_path(blob), &blob.content)?;
-        }
-        let layout = json!({ "imageLayoutVersion": "1.0.0" });
-        append(&mut archive, "oci-layout", &serde_json::to_vec(&layout)?)?;
-        append(&mut archive, "index.json", &serde_json::to_vec(&self.index(&manifest))?)?;
-        let docker = json!([{
-            "Config": blob_path(&config),
-            "RepoTags": [format!("pintle:{}", self.tag)],
-            "Layers": layers.iter().map(|it| blob_path(it)).collect::<Vec<_>>(),
-        }]);
-        append(&mut archive, "manifest.json", &serde_json::to_vec(&docker)?)?;
-
-        // The name appears when the file is complete.
-        let partial = path.with_extension(format!("{}.part", std::process::id()));
-        fs::write(&partial, archive.into_inner()?)
-            .and_then(|()| fs::rename(&partial, path))
-            .with_context(|| format!("write {}", path.display()))
+        Ok((config, manifest))
     }
+}
 
-    fn index(&self, manifest: &Blob) -> Value {
-        let mut entry = descriptor(MANIFEST, manifest);
-        entry["platform"] = json!({ "architecture": self.architecture, "os": "linux" });
-        entry["annotations"] = json!({
-            "io.containerd.image.name": format!("docker.io/library/pintle:{}", self.tag),
-            "org.opencontainers.image.ref.name": self.tag,
-        });
-        json!({
-            "schemaVersion": 2,
-            "mediaType": "application/vnd.oci.image.index.v1+json",
-            "manifests": [entry],
-        })
-    }
+fn index(manifests: &[Value]) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": manifests }))
 }
 
 /// Returns a reference to a blob.

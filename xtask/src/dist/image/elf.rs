@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 
 /// Returns whether a 64-bit little-endian ELF file needs shared libraries.
-pub(super) fn is_dynamic(file: &[u8]) -> bool {
+pub(in crate::dist) fn is_dynamic(file: &[u8]) -> bool {
     const PT_INTERP: u32 = 3;
     let u16_at = |at: usize| Some(u16::from_le_bytes(file.get(at..at + 2)?.try_into().ok()?));
     let u32_at = |at: usize| Some(u32::from_le_bytes(file.get(at..at + 4)?.try_into().ok()?));

@@ -30,7 +30,7 @@ enum Content {
 }
 
 /// A compressed layer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct PackedLayer {
     pub(super) blob: Blob,
     /// The digest of the archive before compression, by which container engines name the layer.
@@ -38,7 +38,7 @@ pub(super) struct PackedLayer {
 }
 
 /// A part of an image that other parts refer to by its digest.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Blob {
     pub(super) content: Vec<u8>,
     /// For example `sha256:2c26b4...`.
