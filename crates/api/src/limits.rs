@@ -17,7 +17,7 @@ pub struct Limits {
     pub warning_unary_duration: Duration,
     /// `--metrics=extensive`: whether there are histograms of call durations.
     pub extensive_metrics: bool,
-    /// `--experimental-go-metrics`: whether `/metrics` has substitutes for those of Go's runtime.
+    /// `--go-metrics`: whether `/metrics` has substitutes for those of Go's runtime.
     pub go_metrics: bool,
     /// `--enable-pprof`.
     pub pprof: bool,

@@ -605,15 +605,15 @@ fn checks(settings: &Settings) -> PeriodicChecks {
 }
 
 fn audit_log(settings: &Settings) -> Result<Option<AuditLogConfig>, String> {
-    let path = settings.path("experimental-audit-log");
+    let path = settings.path("audit-log");
     if path.is_empty() {
         return Ok(None);
     }
     Ok(Some(AuditLogConfig {
         path: path.into(),
-        methods: settings.list("experimental-audit-log-methods"),
-        prefixes: settings.list("experimental-audit-log-prefixes"),
-        rotation: parse_rotation(&settings.text("experimental-audit-log-rotation-json"))?,
+        methods: settings.list("audit-log-methods"),
+        prefixes: settings.list("audit-log-prefixes"),
+        rotation: parse_rotation(&settings.text("audit-log-rotation-json"))?,
     }))
 }
 
@@ -630,15 +630,13 @@ fn tracing(settings: &Settings) -> Option<TracingConfig> {
 fn extensions(settings: &Settings) -> Result<Extensions, String> {
     Ok(Extensions {
         audit_log: audit_log(settings)?,
-        alarm_auto_disarm: settings.flag("experimental-alarm-auto-disarm"),
-        go_metrics: settings.flag("experimental-go-metrics"),
-        slow_request_log_duration: settings
-            .duration("experimental-slow-request-log-duration")
-            .to_std(),
+        alarm_auto_disarm: settings.flag("alarm-auto-disarm"),
+        go_metrics: settings.flag("go-metrics"),
+        slow_request_log_duration: settings.duration("slow-request-log-duration").to_std(),
         value_memory_bytes: value_memory_bytes(settings, env::memory_limit()),
-        page_cache_bytes: settings.uint("experimental-page-cache-bytes"),
-        recent_events_bytes: settings.uint("experimental-recent-events-bytes"),
-        v2_history: settings.uint("experimental-v2-history"),
+        page_cache_bytes: settings.uint("page-cache-bytes"),
+        recent_events_bytes: settings.uint("recent-events-bytes"),
+        v2_history: settings.uint("v2-history"),
         hold_cpu: settings.flag("hold-cpu"),
     })
 }
@@ -646,7 +644,7 @@ fn extensions(settings: &Settings) -> Result<Extensions, String> {
 /// Returns the limit of the newest values in memory. By default that is at most a quarter of the
 /// memory that this process may use.
 fn value_memory_bytes(settings: &Settings, memory_limit: Option<u64>) -> u64 {
-    const NAME: &str = "experimental-value-memory-bytes";
+    const NAME: &str = "value-memory-bytes";
     let bytes = settings.uint(NAME);
     match settings.source(NAME) {
         Source::Default => bytes.min(memory_limit.map_or(u64::MAX, |limit| limit / 4)),

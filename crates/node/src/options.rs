@@ -81,7 +81,7 @@ pub struct Options {
     pub recent_events_bytes: usize,
     /// `--enable-v2`: whether clients are served with the v2 API.
     pub enable_v2: bool,
-    /// `--experimental-v2-history`: the number of events of the v2 API that are kept for watchers.
+    /// `--v2-history`: the number of events of the v2 API that are kept for watchers.
     pub v2_history_len: usize,
     /// Whether the member disarms its NOSPACE alarm once there is space again.
     pub disarm_when_space: bool,

@@ -42,7 +42,7 @@ impl Drop for AuditLogWriter {
     }
 }
 
-/// Opens the audit log if `--experimental-audit-log` is set. Fails if the file cannot be written.
+/// Opens the audit log if `--audit-log` is set. Fails if the file cannot be written.
 pub(crate) fn start(
     config: &MemberConfig,
     services: &Services,

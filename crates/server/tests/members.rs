@@ -257,7 +257,7 @@ fn a_hundred_starts_and_stops_leave_nothing_behind() {
         match round % 10 {
             0 => drop(Member::start(config).unwrap()),
             // This fails after the files are opened.
-            1 => drop(failure(config.option("experimental-audit-log", "/dev/null/log"))),
+            1 => drop(failure(config.option("audit-log", "/dev/null/log"))),
             _ => {
                 let member = start(config);
                 let request = r#"{"create_request":{"key":"aw=="}}"#;

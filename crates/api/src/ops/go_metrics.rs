@@ -1,4 +1,4 @@
-//! Substitutes for the metrics of Go's runtime, with `--experimental-go-metrics`. Dashboards and
+//! Substitutes for the metrics of Go's runtime, with `--go-metrics`. Dashboards and
 //! tests that query these names find them, with real values where they exist and 0 elsewhere.
 
 use std::fmt::Write as _;

@@ -101,7 +101,7 @@ const CHECKS: &[Check] = &[
     Check::Warning(default_name),
     Check::Problem(&["tls-min-version", "tls-max-version", "cipher-suites"], tls_versions),
     Check::Problem(&["max-learners"], max_learners),
-    Check::Problem(&["experimental-v2-history"], v2_history),
+    Check::Problem(&["v2-history"], v2_history),
     Check::Problem(&["disk-stall-timeout"], |settings| negative(settings, "disk-stall-timeout")),
     Check::Problem(&["backup-url"], |settings| backups::urls(settings).err()),
     Check::Problem(&backups::RANGED_OPTIONS, backups::out_of_range),
@@ -364,11 +364,10 @@ fn negative(settings: &Settings, name: &str) -> Option<String> {
 }
 
 fn v2_history(settings: &Settings) -> Option<String> {
-    let events = settings.uint("experimental-v2-history");
+    let events = settings.uint("v2-history");
     let (least, most) = (V2_HISTORY.start(), V2_HISTORY.end());
-    (!V2_HISTORY.contains(&events)).then(|| {
-        format!("--experimental-v2-history must be from {least} to {most} (set to {events})")
-    })
+    (!V2_HISTORY.contains(&events))
+        .then(|| format!("--v2-history must be from {least} to {most} (set to {events})"))
 }
 
 fn progress_interval(settings: &Settings) -> Option<Warning> {

@@ -34,7 +34,7 @@ fn by_default_values_use_at_most_a_quarter_of_the_memory() {
     assert_eq!(bytes(&[], Some(400 << 20)), 100 << 20);
     assert_eq!(bytes(&[], Some(64 << 30)), 512 << 20);
     assert_eq!(bytes(&[], None), 512 << 20);
-    let given = ["--experimental-value-memory-bytes=300000000"];
+    let given = ["--value-memory-bytes=300000000"];
     assert_eq!(bytes(&given, Some(400 << 20)), 300_000_000);
 }
 
@@ -129,10 +129,7 @@ fn every_problem_has_etcds_text() {
             "cipher suites cannot be configured when only TLS1.3 is enabled",
         ),
         (&["--max-learners=-1"], "--max-learners must be >=0 (set to -1)"),
-        (
-            &["--experimental-v2-history=999"],
-            "--experimental-v2-history must be from 1000 to 1000000 (set to 999)",
-        ),
+        (&["--v2-history=999"], "--v2-history must be from 1000 to 1000000 (set to 999)"),
     ];
     for (line, text) in cases {
         assert_eq!(problems(line).first().map(String::as_str), Some(*text), "{line:?}");
@@ -222,7 +219,7 @@ fn options_of_the_v2_api_are_read() {
     assert_eq!(none.extensions.v2_history, 1000);
     let line = [
         "--enable-v2",
-        "--experimental-v2-history=5000",
+        "--v2-history=5000",
         "--discovery=http://d:1/v2/keys/t",
         "--discovery-proxy=p:2",
     ];

@@ -138,6 +138,7 @@ fn old_setting(document: &YamlDocument, key: &str) -> Option<OldSetting> {
 /// Returns the keys that have a value but no option, sorted by line.
 fn ignored_keys(document: &YamlDocument, old: &[OldSetting]) -> Vec<Finding> {
     let mut known: Vec<String> = OPTIONS.iter().filter_map(OptionRow::key).collect();
+    known.extend(OPTIONS.iter().filter_map(OptionRow::former_name));
     known.extend(CLIENT_CERT_KEYS.map(|key| format!("{CLIENT_TLS}.{key}")));
     known.extend(old.iter().map(|old| old.name.clone()));
     let mut findings = Vec::new();
@@ -250,7 +251,11 @@ fn find_value<'a>(document: &'a Map<String, Json>, row: &OptionRow) -> Option<(S
     for object in objects {
         location = get_ignoring_case(location, object)?.as_object()?;
     }
-    Some((path.join("."), get_ignoring_case(location, last)?))
+    let found = get_ignoring_case(location, last).map(|value| (path.join("."), value));
+    found.or_else(|| {
+        let key = row.former_name()?;
+        get_ignoring_case(document, &key).map(|value| (key, value))
+    })
 }
 
 /// Returns the value of a key in any letter case, as Go's decoder does.

@@ -40,13 +40,16 @@ pub fn apply(
     }
     let mut used = BTreeSet::new();
     for row in options_by_name() {
-        let key = row.variable();
-        let variable = variables.iter().find(|(name, value)| *name == *key && !value.is_empty());
-        let Some((_, value)) = variable.filter(|_| settings.source(row.name) != Source::Flag)
+        let variable = row.variables().find_map(|key| {
+            let is_set =
+                |(name, value): &&&(OsString, OsString)| *name == *key && !value.is_empty();
+            variables.iter().find(is_set).map(|(_, value)| (key.clone(), value))
+        });
+        let Some((key, value)) = variable.filter(|_| settings.source(row.name) != Source::Flag)
         else {
             continue;
         };
-        set_from_variable(settings, row, value, &mut notices);
+        set_from_variable(settings, row, (key.clone(), value), &mut notices);
         used.insert(key);
     }
     let mut conflicts = Vec::new();
@@ -56,7 +59,7 @@ pub fn apply(
         if used.contains(&key) {
             continue;
         }
-        let row = OPTIONS.iter().find(|row| row.variable() == key);
+        let row = OPTIONS.iter().find(|row| row.variables().any(|name| name == key));
         if row.is_some_and(|row| settings.source(row.name) == Source::Flag) {
             conflicts.push(key);
         } else if let Some(old) = old_setting(&key, value) {
@@ -81,10 +84,9 @@ fn old_setting(key: &str, value: &OsStr) -> Option<OldSetting> {
 fn set_from_variable(
     settings: &mut Settings,
     row: &'static OptionRow,
-    value: &OsStr,
+    (name, value): (String, &OsStr),
     notices: &mut Vec<Notice>,
 ) {
-    let name = row.variable();
     if let Err(reason) = settings.set(row, value, Source::Environment) {
         let text = format!("invalid value {} for {name}: {reason}", quoted(value));
         let advice = value.to_str().and_then(|it| advice::for_value(row, it, Source::Environment));

@@ -5,8 +5,8 @@ mod rows;
 
 use super::{OptionRow, ValueKind};
 use rows::{
-    auth, clustering, extension, features, hidden, logging, member, monitoring, removed, security,
-    tracing, unsafe_feature,
+    auth, clustering, extension, features, hidden, logging, member, monitoring, once_experimental,
+    removed, security, tracing, unsafe_feature,
 };
 
 const TEXT: ValueKind = ValueKind::Text;
@@ -637,69 +637,69 @@ pub const OPTIONS: &[OptionRow] = &[
         "true",
         "Keep the CPU between requests on a busy machine, which lowers latency.",
     ),
-    extension(
-        "experimental-alarm-auto-disarm",
+    once_experimental(
+        "alarm-auto-disarm",
         BOOL,
         "false",
         "Disarm this member's NOSPACE alarm when a tenth of its quota is free again.",
     ),
-    extension(
-        "experimental-audit-log",
+    once_experimental(
+        "audit-log",
         PATH,
         "",
         "Audit log file with a line for each request; empty disables it.",
     ),
-    extension(
-        "experimental-audit-log-methods",
+    once_experimental(
+        "audit-log-methods",
         NAMES,
         "",
         "Methods in the audit log, as Put, etcdserverpb.KV or etcdserverpb.KV/Put;",
     )
     .second_line("empty logs all."),
-    extension(
-        "experimental-audit-log-prefixes",
+    once_experimental(
+        "audit-log-prefixes",
         NAMES,
         "",
         "Key prefixes of the requests in the audit log; empty logs all.",
     ),
-    extension(
-        "experimental-audit-log-rotation-json",
+    once_experimental(
+        "audit-log-rotation-json",
         TEXT,
         ROTATION,
         "Rotation of the audit log, as in log-rotation-config-json.",
     ),
-    extension(
-        "experimental-go-metrics",
+    once_experimental(
+        "go-metrics",
         BOOL,
         "false",
         "Serve substitutes for the metrics of the Go runtime.",
     ),
-    extension(
-        "experimental-slow-request-log-duration",
+    once_experimental(
+        "slow-request-log-duration",
         DURATION,
         "0s",
         "Log the timings of requests that take longer; 0 disables it.",
     ),
-    extension(
-        "experimental-value-memory-bytes",
+    once_experimental(
+        "value-memory-bytes",
         UINT,
         "536870912",
         "Bytes of memory for the newest values. The default is less if memory is limited.",
     ),
-    extension(
-        "experimental-page-cache-bytes",
+    once_experimental(
+        "page-cache-bytes",
         UINT,
         "4194304",
         "Bytes of memory for pages of the db file.",
     ),
-    extension(
-        "experimental-recent-events-bytes",
+    once_experimental(
+        "recent-events-bytes",
         UINT,
         "2097152",
         "Bytes of memory for recent events; slower watchers read the db file.",
     ),
-    extension(
-        "experimental-v2-history",
+    once_experimental(
+        "v2-history",
         UINT,
         "1000",
         "Number of events of the v2 API that are kept for watchers, at least 1000.",

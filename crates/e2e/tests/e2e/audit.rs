@@ -20,9 +20,9 @@ fn calls_are_logged_with_their_keys_and_outcome() {
     let path = temp_dir.path().join("audit.log");
     let flags = [
         "--unsafe-no-fsync",
-        &format!("--experimental-audit-log={}", path.display()),
-        "--experimental-audit-log-methods=Put,etcdserverpb.Lease",
-        "--experimental-audit-log-prefixes=m/,n/",
+        &format!("--audit-log={}", path.display()),
+        "--audit-log-methods=Put,etcdserverpb.Lease",
+        "--audit-log-prefixes=m/,n/",
     ];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let client = Client::connect(&member).unwrap();
@@ -63,8 +63,8 @@ fn requests_of_the_v2_api_are_logged() {
     let flags = [
         "--unsafe-no-fsync",
         "--enable-v2",
-        &format!("--experimental-audit-log={}", path.display()),
-        "--experimental-audit-log-methods=v2.keys,v2.users/PUT",
+        &format!("--audit-log={}", path.display()),
+        "--audit-log-methods=v2.keys,v2.users/PUT",
     ];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let mut connection = Connection::new(member.address());
@@ -101,7 +101,7 @@ fn a_member_does_not_start_without_a_writable_audit_log() {
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("audit");
     // A directory cannot be opened as a log file.
-    let flags = [format!("--experimental-audit-log={}", temp_dir.path().display())];
+    let flags = [format!("--audit-log={}", temp_dir.path().display())];
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let error = Member::start(&pintle, temp_dir.path(), &flags).unwrap_err();
     assert!(format!("{error:#}").contains("audit log"), "{error:#}");

@@ -113,7 +113,7 @@ fn it_is_off_by_default_and_then_read_only() {
 #[test]
 fn other_sites_are_refused_and_changes_are_audited() {
     let dir = TempDir::new("console");
-    let audit = format!("--experimental-audit-log={}", dir.join("audit.log").display());
+    let audit = format!("--audit-log={}", dir.join("audit.log").display());
     let flags = [&WRITABLE[..], &[&audit]].concat();
     let mut member = Member::start(&Server::pintle(), &dir.join("member"), &flags).unwrap();
     let url = format!("http://{}/console/", member.endpoint());

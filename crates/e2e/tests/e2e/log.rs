@@ -226,7 +226,7 @@ const EQUAL_FIELDS: &[&str] = &[
 fn the_slow_request_log_shows_the_time_of_each_step() {
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("log");
-    let flags = ["--unsafe-no-fsync", "--experimental-slow-request-log-duration=1us"];
+    let flags = ["--unsafe-no-fsync", "--slow-request-log-duration=1us"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let client = Client::connect(&member).unwrap();
     client.call(&PutRequest { key: "a".into(), ..PutRequest::default() }).unwrap();

@@ -352,7 +352,7 @@ fn go_metrics_are_available_with_their_flag() {
     let [ours, theirs] = [&pintle, &etcd].map(|server| {
         let temp_dir = TempDir::new("metrics");
         let flags: &[&str] = match server.name {
-            "pintle" => &["--experimental-go-metrics", "--enable-pprof"],
+            "pintle" => &["--go-metrics", "--enable-pprof"],
             _ => &["--enable-pprof"],
         };
         let member = Member::start(server, temp_dir.path(), flags).unwrap();

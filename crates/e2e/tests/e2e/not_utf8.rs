@@ -52,7 +52,7 @@ fn paths_in_variables_and_flags_keep_their_bytes() {
     command.env("ETCD_DATA_DIR", bytes(LATIN_1)).env("ETCD_NAME", "n1");
     command.env("ETCD_WAL_DIR", bytes(b"journal-d'\xe9critures"));
     command.args([OsString::from("--log-outputs"), bytes(b"stderr,\xe9tat.log").into()]);
-    command.arg(flag("--experimental-audit-log=", b"v\xe9rification.log"));
+    command.arg(flag("--audit-log=", b"v\xe9rification.log"));
     command.args(["--listen-client-urls", urls[0], "--advertise-client-urls", urls[1]]);
     command.args(["--listen-peer-urls", urls[0]]);
     let running = RunningCommand::start(&mut command, "", temp_dir.path()).unwrap();

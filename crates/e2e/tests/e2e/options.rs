@@ -99,7 +99,7 @@ fn periodic_corruption_checks_raise_no_alarm_on_a_healthy_member() {
 #[test]
 fn the_v2_history_has_the_given_length() {
     let pintle = Server::pintle();
-    let flags = ["--unsafe-no-fsync", "--enable-v2", "--experimental-v2-history=1100"];
+    let flags = ["--unsafe-no-fsync", "--enable-v2", "--v2-history=1100"];
     let mut cluster = Cluster::start("options", &[&pintle], &flags).unwrap();
     let mut connection = Connection::new(cluster.member(0).address());
     let put = HttpRequest::new("/v2/keys/k", "").method("PUT");
@@ -119,7 +119,7 @@ fn the_v2_history_has_the_given_length() {
     assert_eq!(event_at(&cluster, oldest), Ok(oldest));
     assert_eq!(event_at(&cluster, oldest - 1), Err(Some(401)));
     cluster.stop(0).unwrap();
-    cluster.add_flag(0, "--experimental-v2-history=1000");
+    cluster.add_flag(0, "--v2-history=1000");
     cluster.restart(0).unwrap();
     assert_eq!(event_at(&cluster, oldest), Err(Some(401)));
     assert_eq!(event_at(&cluster, last), Ok(last));

@@ -69,7 +69,7 @@ fn a_nearly_full_quota_is_logged_and_the_alarm_stays_until_disarmed() {
 fn the_alarm_is_disarmed_automatically_with_its_flag() {
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("quota");
-    let flags = [QUOTA, "--unsafe-no-fsync", "--experimental-alarm-auto-disarm"];
+    let flags = [QUOTA, "--unsafe-no-fsync", "--alarm-auto-disarm"];
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let client = Client::connect(&member).unwrap();
     fill(&client);

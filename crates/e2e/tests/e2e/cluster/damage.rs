@@ -72,7 +72,7 @@ fn the_scrub_stops_a_damaged_leader_and_the_others_go_on() {
 
 #[test]
 fn a_damaged_value_is_neither_read_nor_saved_and_a_sole_member_is_salvaged() {
-    let mut cluster = start("salvage", 1, &["--experimental-page-cache-bytes=1"]);
+    let mut cluster = start("salvage", 1, &["--page-cache-bytes=1"]);
     cluster.flip_bit(0, Files::Db, VALUE).unwrap();
     // Only the newest value of a key is in memory.
     put(&cluster, 0, "key", VALUE);
@@ -99,7 +99,7 @@ fn a_damaged_value_is_neither_read_nor_saved_and_a_sole_member_is_salvaged() {
 
 #[test]
 fn a_watcher_gets_no_damaged_previous_value() {
-    let flags = ["--experimental-page-cache-bytes=1", "--experimental-recent-events-bytes=1"];
+    let flags = ["--page-cache-bytes=1", "--recent-events-bytes=1"];
     let mut cluster = start("prev-kv", 1, &flags);
     cluster.flip_bit(0, Files::Db, VALUE).unwrap();
     put(&cluster, 0, "key", "new");

@@ -17,7 +17,7 @@ auth:
 usePasswordFiles: false
 configuration: |
   log-outputs: [stderr]
-  experimental-alarm-auto-disarm: true
+  alarm-auto-disarm: true
 hostAliases: [{ ip: 127.0.0.1, hostnames: [example.com] }]
 lifecycleHooks: { preStop: { exec: { command: ["true"] } } }
 customLivenessProbe: { tcpSocket: { port: client } }
