@@ -228,7 +228,7 @@ pub enum Fatal {
         "the cluster has another history: {0}. Were other members wiped or rolled back? This \
          member keeps its data, which may be the only copy of acknowledged writes. Copy its data \
          directory, then either replace the member, or stop the others and start it with \
-         --force-new-cluster: see docs/another-history.md"
+         --force-new-cluster: see docs/operate/another-history.md"
     )]
     AnotherHistory(String),
     /// The options do not fit the data directory or the cluster.

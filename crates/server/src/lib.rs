@@ -16,7 +16,7 @@
 //! thread, socket or file lock behind. The crate installs no signal handler, logger, panic hook or
 //! allocator, and never exits the process. It logs with `tracing`.
 //!
-//! This is the only crate of pintle with a stable API. `docs/embedding.md` is its manual.
+//! This is the only crate of pintle with a stable API. `docs/develop/embedding.md` is its manual.
 
 // Files in reading order: `config`, `member`, `error`, `start`, `data_dir`, `listeners`,
 // `certificates`, `free_ports`, `bootstrap`, `healing`, `run`, `part_options`, `audit_log`,

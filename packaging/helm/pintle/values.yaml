@@ -1,5 +1,5 @@
 # Names and defaults are those of Bitnami's chart for etcd, except where a comment says "own value".
-# docs/helm.md is the manual.
+# docs/install/helm.md is the manual.
 
 global:
   imageRegistry: ""

@@ -573,7 +573,7 @@ fn the_sample_file_is_valid_and_has_all_keys() {
 
 #[test]
 fn the_shipped_sample_keeps_the_data_directory_and_the_defaults_of_the_service() {
-    let text = include_str!("../../../../docs/pintle.conf.yml");
+    let text = include_str!("../../../../docs/reference/pintle.conf.yml");
     let service = include_str!("../../../../packaging/linux/pintle.service");
     let sample = from_file(text);
     assert_eq!(sample.changed().map(|row| row.name).collect::<Vec<_>>(), ["data-dir"]);

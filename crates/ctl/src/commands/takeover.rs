@@ -90,7 +90,7 @@ fn parse_version(text: &str) -> Option<Version> {
     Some((parts.next()??, parts.next()??, parts.next().flatten().unwrap_or(0)))
 }
 
-/// Finds limits of old versions. `docs/takeover.md` explains them.
+/// Finds limits of old versions. `docs/start/takeover.md` explains them.
 fn version_findings(cluster: &Cluster) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |from, end, new: fn(String, String) -> Finding, text: &str, remedy: &str| {

@@ -1,4 +1,4 @@
-//! Runs the commands of the guides in `docs/guides` as they are written there, on simulated hosts.
+//! Runs the commands of the guides in `docs/install` as they are written there, on simulated hosts.
 //!
 //! A block of commands has a name after its language, such as `sh certificates`. The programs in
 //! `guides/bin` stand in for those of a real host.
@@ -23,7 +23,7 @@ pub(crate) struct Guide {
 
 impl Guide {
     fn read(page: &str) -> Self {
-        Self::read_page(&format!("guides/{page}"))
+        Self::read_page(&format!("install/{page}"))
     }
 
     /// Reads any page in `docs`.

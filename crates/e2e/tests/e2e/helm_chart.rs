@@ -89,7 +89,7 @@ fn values_for_bitnamis_chart_are_accepted() {
         "service.ports.peer",
     ];
     assert_eq!(unused, expected);
-    let manual = std::fs::read_to_string(e2e::workspace_root().join("docs/helm.md")).unwrap();
+    let manual = std::fs::read_to_string(e2e::workspace_root().join("docs/install/helm.md")).unwrap();
     for name in &expected[3..] {
         assert!(*name == "replicas" || manual.contains(&format!("`{name}`")), "{name}");
     }

@@ -1,4 +1,4 @@
-//! Runs the commands and programs in `docs/recipes/`, and compares their output with the pages.
+//! Runs the commands and programs in `docs/develop/recipes/`, and compares their output with the pages.
 //!
 //! | block | content |
 //! |---|---|
@@ -50,7 +50,7 @@ fn the_recipes_print_what_their_pages_show() {
 
 /// Returns the names of the pages with their blocks.
 fn pages() -> Vec<(String, Blocks)> {
-    let dir = e2e::workspace_root().join("docs/recipes");
+    let dir = e2e::workspace_root().join("docs/develop/recipes");
     let names = std::fs::read_dir(dir).expect("the directory exists").map(|entry| {
         entry.expect("the directory is readable").file_name().to_string_lossy().into_owned()
     });

@@ -80,7 +80,7 @@ impl RaftLoop {
                 "local-member-id" = %MemberId(self.context.member_id),
                 reason = found.to_string(),
                 "ignoring a leader with another history; were members wiped or rolled back? Keep \
-                 the data directories of all members, and see docs/another-history.md"
+                 the data directories of all members, and see docs/operate/another-history.md"
             );
         }
         if self.now >= self.history.next_question {
@@ -103,7 +103,7 @@ impl RaftLoop {
                 term = response.term.0,
                 "a member has committed an entry that this leader does not have; were members \
                  wiped or rolled back? Stop that member and copy its data directory before a \
-                 snapshot overwrites it, and see docs/another-history.md"
+                 snapshot overwrites it, and see docs/operate/another-history.md"
             );
         }
     }

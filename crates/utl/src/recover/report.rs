@@ -84,7 +84,7 @@ impl Survey {
                  {consequence}"
             ),
         };
-        let remedy = "compare them with `etcdutl dump-logs`, and see docs/another-history.md";
+        let remedy = "compare them with `etcdutl dump-logs`, and see docs/operate/another-history.md";
         Finding::warning(text, remedy)
     }
 

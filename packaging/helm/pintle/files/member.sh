@@ -133,7 +133,7 @@ was_removed() {
   their_id=$(ctl "$others" member list -w fields --hex | sed -n 's/^"ClusterID" : 0*//p')
   [ "${own_id:-$their_id}" = "$their_id" ] || fail "$ETCD_DATA_DIR has data of the cluster \
 $own_id, but the others run ${their_id:-another one}. It may be the only right copy: see \
-docs/recover.md, or empty the directory to join them"
+docs/operate/recover.md, or empty the directory to join them"
 }
 
 # Moves the data to this directory, so that the member joins anew.

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/backup.md` as they are written there.
+//! Runs the commands of `docs/operate/backup.md` as they are written there.
 
 use std::process::Command;
 
@@ -33,7 +33,7 @@ fn without_revisions(keys: &[KeyValue]) -> Vec<(&[u8], &[u8], i64)> {
 
 #[test]
 fn the_commands_of_the_page_work() {
-    let (guide, backup) = (Guide::read_page("backup.md"), Backup::in_directory());
+    let (guide, backup) = (Guide::read_page("operate/backup.md"), Backup::in_directory());
     run(&backup, ("", 0), guide.block("key"));
     assert_eq!(guide.block("start"), "pintle --backup-url \"$URL\" --backup-key-file backup.key\n");
     let key_file = format!("--backup-key-file={}", backup.dir.join("backup.key").display());

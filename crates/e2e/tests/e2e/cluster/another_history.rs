@@ -1,5 +1,5 @@
 //! Member 0 returns to a cluster whose other members have lost a write that it has. The tests run
-//! the commands of `docs/another-history.md`.
+//! the commands of `docs/operate/another-history.md`.
 
 use std::process::Command;
 
@@ -77,7 +77,7 @@ fn assert_stops(cluster: &mut Cluster) -> String {
 
 /// Runs a block of the page on the host of a member. Returns its output.
 fn run(cluster: &Cluster, block: &str, on: usize, endpoint_of: usize) -> String {
-    let blocks = code_blocks("another-history.md");
+    let blocks = code_blocks("operate/another-history.md");
     let (_, commands) = blocks.iter().find(|(info, _)| *info == format!("sh {block}")).unwrap();
     let pintle = Server::pintle().path;
     let mut shell = Command::new("bash");

@@ -1,4 +1,4 @@
-//! `pintle utl recover` with the files of real members, and the commands in `docs/recover.md`.
+//! `pintle utl recover` with the files of real members, and the commands in `docs/operate/recover.md`.
 
 use std::path::Path;
 use std::process::Command;
@@ -57,7 +57,7 @@ fn the_documented_commands_bring_all_keys_back() {
     lose_quorum(&mut cluster);
     let dir = cluster.temp_dir().path();
     let (client, peer) = (cluster.member(1).address(), cluster.member(1).peer_address());
-    let blocks = code_blocks("recover.md");
+    let blocks = code_blocks("operate/recover.md");
     let block = |name: &str| {
         let (_, text) = blocks.iter().find(|(info, _)| info == name).expect(name);
         let text = text.replace("10.0.0.2:2379", &client.to_string());

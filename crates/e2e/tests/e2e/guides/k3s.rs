@@ -1,4 +1,4 @@
-//! `docs/guides/k3s.md`
+//! `docs/install/k3s.md`
 
 use e2e::Server;
 

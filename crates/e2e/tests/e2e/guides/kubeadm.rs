@@ -1,4 +1,4 @@
-//! `docs/guides/kubeadm.md`
+//! `docs/install/kubeadm.md`
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! `docs/guides/patroni.md`, with two PostgreSQL servers.
+//! `docs/install/patroni.md`, with two PostgreSQL servers.
 
 use e2e::Server;
 use serde_json::Value;

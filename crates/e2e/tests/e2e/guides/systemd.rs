@@ -1,4 +1,4 @@
-//! `docs/guides/systemd.md`
+//! `docs/install/systemd.md`
 
 use super::Guide;
 use super::host::{Host, Network};

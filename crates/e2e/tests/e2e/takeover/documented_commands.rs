@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/takeover.md` as they are written there.
+//! Runs the commands in `docs/start/takeover.md` as they are written there.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -92,7 +92,7 @@ pub(crate) fn code_blocks(page: &str) -> Vec<(String, String)> {
 /// Returns the command blocks of the document by name.
 fn command_blocks() -> HashMap<String, String> {
     let named = |(info, text): (String, _)| Some((info.strip_prefix("sh ")?.to_owned(), text));
-    code_blocks("takeover.md").into_iter().filter_map(named).collect()
+    code_blocks("start/takeover.md").into_iter().filter_map(named).collect()
 }
 
 /// Returns three hosts with stopped members of a new cluster, which have these options, too.

@@ -482,7 +482,7 @@ fn the_documented_commands_migrate_all_keys() {
         migration.set("/a/b", "1");
         let dir = migration.temp_dir.path();
         std::os::unix::fs::symlink(&migration.pintle.path, dir.join("pintle")).unwrap();
-        let blocks = code_blocks("v2-migration.md");
+        let blocks = code_blocks("operate/v2-migration.md");
         let start = |name: &str| {
             let text = |name: &str| {
                 let info = format!("sh {name}");

@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/v2.md`, and compares their output with the page.
+//! Runs the commands in `docs/develop/v2.md`, and compares their output with the page.
 
 use std::path::Path;
 use std::process::Command;
@@ -86,7 +86,7 @@ fn the_documented_v2_commands_print_what_the_page_shows() {
     in_path("jq");
     let temp_dir = TempDir::new("v2-tour");
     let dir = temp_dir.path();
-    let blocks = code_blocks("v2.md");
+    let blocks = code_blocks("develop/v2.md");
     let start = block(&blocks, "sh start").replace("demo.etcd", &format!("{}/demo", dir.display()));
     let flags: Vec<_> = start.split_whitespace().skip(1).collect();
     let member = Member::start(&pintle, dir, &flags).unwrap();
