@@ -82,7 +82,6 @@ impl ProcessMetrics {
 
 /// Linux counts CPU time in hundredths of a second for user space, whatever the kernel's tick.
 const TICKS_PER_SECOND: f64 = 100.0;
-const PAGE_BYTES: f64 = 4096.0;
 
 /// Updates all values. A value that cannot be read stays as it was.
 pub(super) fn refresh(process: &ProcessMetrics) {
@@ -151,7 +150,8 @@ fn read_stat(process: &ProcessMetrics, stat: &str) {
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0.0);
     process.cpu_seconds.set((field(14) + field(15)) / TICKS_PER_SECOND);
     process.virtual_bytes.set(field(23));
-    process.resident_bytes.set(field(24) * PAGE_BYTES);
+    // The field for this counts pages, which have 16 or 64 KiB on some machines.
+    process.resident_bytes.set(memory().resident_bytes as f64);
     let booted = std::fs::read_to_string("/proc/stat").ok().and_then(|stat| {
         stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse::<f64>().ok()
     });
