@@ -27,7 +27,8 @@ usage: cargo xtask <task>
   ci [--require-all] [STEP...]
                       run all tests and lints, or only these steps; with --require-all, fail
                       instead of skipping if a program or privilege is missing
-  tidy                check the layers of crates, the length of functions and files, and line widths
+  tidy                check the layers of crates, the length of functions and files, line widths,
+                      and links to documents
   codegen [--check]   generate crates/proto/src/generated from crates/proto/proto,
                       or only check whether it is up to date
   kubernetes DIR...   write the table of the fields of Kubernetes objects from the Go modules

@@ -7,6 +7,7 @@ mod cycles;
 mod exceptions;
 mod files;
 mod layers;
+mod links;
 mod mask;
 mod source;
 
@@ -41,6 +42,7 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     }
     layers::check(&files, &mut findings);
     cycles::check(&files, &mut findings);
+    links::check(root, &files, &mut findings);
     exceptions.report_unneeded(&mut findings);
     findings.sort();
     for finding in &findings {
