@@ -284,8 +284,16 @@ metrics:
     enabled: false
     namespace: ""
     additionalLabels: {}
-    # Default: no leader, many leader changes, quota nearly used up, a member without its log.
+    # Default: those of files/alerts.yaml.
     rules: []
+    # Own value: the address of the directory docs, for the links from alerts to their remedies.
+    manualUrl: file:///usr/share/doc/pintle/docs
+  # Own value: a ConfigMap with the dashboard, for the sidecar of Grafana's chart.
+  dashboard:
+    enabled: false
+    namespace: ""
+    labels:
+      grafana_dashboard: "1"
 
 # Form the new cluster from a snapshot.
 startFromSnapshot:

@@ -89,10 +89,34 @@ fn values_for_bitnamis_chart_are_accepted() {
         "service.ports.peer",
     ];
     assert_eq!(unused, expected);
-    let manual = std::fs::read_to_string(e2e::workspace_root().join("docs/install/helm.md")).unwrap();
+    let manual =
+        std::fs::read_to_string(e2e::workspace_root().join("docs/install/helm.md")).unwrap();
     for name in &expected[3..] {
         assert!(*name == "replicas" || manual.contains(&format!("`{name}`")), "{name}");
     }
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn alerts_select_the_pods_of_the_release_and_link_to_the_manual() {
+    let objects = Chart::find("helm-monitoring").render(&[
+        "--set=metrics.enabled=true,metrics.prometheusRule.enabled=true",
+        "--set=metrics.dashboard.enabled=true",
+        "--set=metrics.prometheusRule.manualUrl=https://example.com/docs/",
+    ]);
+    let rules = &find(&objects, "PrometheusRule", "etcd")["spec"]["groups"][0]["rules"];
+    assert!(rules.as_array().unwrap().len() > 20);
+    for rule in rules.as_array().unwrap() {
+        let query = rule["expr"].as_str().unwrap();
+        assert_eq!(query.matches("pod=~\"etcd-[0-9]+\"").count(), query.matches('{').count());
+        let link = rule["annotations"]["runbook_url"].as_str().unwrap();
+        assert!(link.starts_with("https://example.com/docs/operate/"), "{link}");
+    }
+    let map = find(&objects, "ConfigMap", "etcd-dashboard");
+    assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");
+    let dashboard: Value =
+        serde_json::from_str(map["data"]["pintle.json"].as_str().unwrap()).unwrap();
+    assert_eq!(dashboard["title"], "pintle");
 }
 
 #[test]

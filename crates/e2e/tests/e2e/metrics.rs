@@ -29,6 +29,7 @@ const ADDED_FAMILIES: &[&str] = &[
     "pintle_budget_in_flight_bytes",
     "pintle_budget_waiting_bytes",
     "pintle_budget_waiting_calls",
+    "pintle_build_info",
     "pintle_disk_available_bytes",
     "pintle_disk_pending_sync_milliseconds",
     "pintle_disk_space_low",
@@ -183,7 +184,7 @@ fn metrics_of_the_v2_api_match_etcd_3_4() {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
     let (ours, our_growth) = metrics_after_v2_requests(&pintle);
     let (theirs, their_growth) = metrics_after_v2_requests(&etcd);
-    assert!(theirs.len() >= 5, "{theirs:?}");
+    assert!(theirs.len() >= 8, "{theirs:?}");
     for (name, expected) in &theirs {
         assert_eq!(ours.get(name), Some(expected), "{name}");
     }
@@ -210,7 +211,9 @@ fn metrics_after_v2_requests(server: &Server) -> (BTreeMap<String, Family>, BTre
     member.wait_for_cluster_version(version).unwrap();
     let metrics = || {
         let (_, metrics) = member.get("/metrics").unwrap();
-        let lines = metrics.lines().filter(|line| line.contains("etcd_debugging_store_"));
+        let is_v2 =
+            |line: &&str| line.contains("etcd_debugging_store_") || line.contains("etcd_http");
+        let lines = metrics.lines().filter(is_v2);
         lines.fold(String::new(), |lines, line| lines + line + "\n")
     };
     let before = samples(&metrics());
@@ -225,6 +228,7 @@ fn metrics_after_v2_requests(server: &Server) -> (BTreeMap<String, Family>, BTre
         ("DELETE", "a?prevValue=3"),
         ("DELETE", "b"),
         ("GET", "c"),
+        ("GET", "c?quorum=true"),
         ("GET", "none"),
         ("PUT", "d?value=1"),
         ("GET", "d?wait=true&waitIndex=4"),
@@ -239,10 +243,11 @@ fn metrics_after_v2_requests(server: &Server) -> (BTreeMap<String, Family>, BTre
     (families(&metrics), growth)
 }
 
-/// Returns the values by name and labels.
+/// Returns the values by name and labels, without those that depend on durations.
 fn samples(metrics: &str) -> BTreeMap<String, i64> {
     let lines = metrics.lines().filter(|line| !line.starts_with('#'));
-    let samples = lines.filter_map(|line| line.rsplit_once(' '));
+    let counts = lines.filter(|line| !line.contains("_bucket") && !line.contains("_sum"));
+    let samples = counts.filter_map(|line| line.rsplit_once(' '));
     samples.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
 }
 

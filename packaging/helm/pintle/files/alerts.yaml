@@ -1,35 +1,190 @@
-# Default rules for Prometheus. NAME and NAMESPACE are replaced.
-- alert: EtcdNoLeader
-  expr: etcd_server_has_leader{namespace="NAMESPACE",pod=~"NAME-[0-9]+"} == 0
-  for: 1m
-  labels: { severity: critical }
-  annotations:
-    summary: "{{ $labels.pod }} has no leader"
-- alert: EtcdManyLeaderChanges
-  expr: >-
-    increase(etcd_server_leader_changes_seen_total{namespace="NAMESPACE",pod=~"NAME-[0-9]+"}[15m])
-    > 4
-  labels: { severity: warning }
-  annotations:
-    summary: "{{ $labels.pod }} has seen more than four leader changes in 15 minutes"
-- alert: EtcdQuotaNearlyUsedUp
-  expr: >-
-    etcd_mvcc_db_total_size_in_use_in_bytes{namespace="NAMESPACE",pod=~"NAME-[0-9]+"}
-    > 0.85 * etcd_server_quota_backend_bytes{namespace="NAMESPACE",pod=~"NAME-[0-9]+"}
-  for: 5m
-  labels: { severity: warning }
-  annotations:
-    summary: "{{ $labels.pod }} uses more than 85% of its quota; at 100%, writes fail"
-- alert: EtcdRaftLogLost
-  expr: pintle_server_raft_log_lost{namespace="NAMESPACE",pod=~"NAME-[0-9]+"} == 1
-  labels: { severity: critical }
-  annotations:
-    summary: "{{ $labels.pod }} has lost a part of its raft log and does not vote"
-- alert: EtcdBackupOld
-  expr: >-
-    time() - max by (target)
-    (pintle_backup_last_timestamp_seconds{namespace="NAMESPACE",pod=~"NAME-[0-9]+"}) > 180
-  for: 5m
-  labels: { severity: warning }
-  annotations:
-    summary: "no member uploads to {{ $labels.target }}"
+# Alerts for Prometheus. docs/operate/monitoring.md explains them.
+# Each cluster is one job, with `etcd` or `pintle` in its name.
+groups:
+  - name: pintle
+    rules:
+      # The second part finds a member that Prometheus no longer knows, such as a deleted pod.
+      - alert: EtcdMemberDown
+        expr: |-
+          up{job=~".*(etcd|pintle).*"} == 0
+          or (
+            max by (job, Remote) (etcd_network_known_peers{job=~".*(etcd|pintle).*"})
+            unless on (job, Remote) (etcd_network_active_peers{job=~".*(etcd|pintle).*"} == 1)
+            unless on (job, Remote) label_replace(
+              etcd_server_id{job=~".*(etcd|pintle).*"}, "Remote", "$1", "server_id", "(.*)")
+            unless on (job) (up{job=~".*(etcd|pintle).*"} == 0)
+          )
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'the member {{ or $labels.instance $labels.Remote }} of {{ $labels.job }} is down'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-is-down
+      - alert: EtcdAllMembersDown
+        expr: |-
+          max by (job) (up{job=~".*(etcd|pintle).*"}) == 0
+          or absent(up{job=~".*(etcd|pintle).*"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'no member of {{ or $labels.job "the cluster" }} answers'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#all-members-are-down
+      - alert: EtcdMemberRestarts
+        expr: changes(process_start_time_seconds{job=~".*(etcd|pintle).*"}[30m]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has restarted more than three times in 30 minutes'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-is-down
+      - alert: EtcdNoLeader
+        expr: etcd_server_has_leader{job=~".*(etcd|pintle).*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has no leader'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#no-leader
+      - alert: EtcdManyLeaderChanges
+        expr: increase(etcd_server_leader_changes_seen_total{job=~".*(etcd|pintle).*"}[15m]) > 4
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has seen more than four leader changes in 15 minutes'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
+      - alert: EtcdWritesFail
+        expr: rate(etcd_server_proposals_failed_total{job=~".*(etcd|pintle).*"}[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'writes at {{ $labels.instance }} fail, or their clients give up'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
+      - alert: EtcdSlowNetwork
+        expr: |-
+          histogram_quantile(0.5, rate(
+            etcd_network_peer_round_trip_time_seconds_bucket{job=~".*(etcd|pintle).*"}[5m])) > 0.15
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'round trips from {{ $labels.instance }} to {{ $labels.To }} take over 150 ms'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
+      - alert: EtcdFewFileDescriptors
+        expr: |-
+          process_open_fds{job=~".*(etcd|pintle).*"}
+          > 0.8 * process_max_fds{job=~".*(etcd|pintle).*"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} uses more than 80% of its file descriptors'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#too-many-connections
+      - alert: EtcdSlowDisk
+        expr: |-
+          histogram_quantile(0.99, rate(
+            etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*(etcd|pintle).*"}[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '1% of the syncs of {{ $labels.instance }} take over 250 ms'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-slow-or-stalled-disk
+      - alert: EtcdDiskStalled
+        expr: |-
+          pintle_disk_stalled{job=~".*(etcd|pintle).*"} == 1
+          or increase(pintle_disk_stalls_total{job=~".*(etcd|pintle).*"}[15m]) > 2
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: 'the disk of {{ $labels.instance }} hangs, or keeps doing so'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-slow-or-stalled-disk
+      - alert: EtcdDiskNearlyFull
+        expr: pintle_disk_space_low{job=~".*(etcd|pintle).*"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'a disk of {{ $labels.instance }} is nearly full; at 100%, the member stops'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-full-disk
+      - alert: EtcdQuotaNearlyUsedUp
+        expr: |-
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*(etcd|pintle).*"}
+          > 0.85 * (etcd_server_quota_backend_bytes{job=~".*(etcd|pintle).*"} > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} uses more than 85% of its quota; at 100%, writes fail'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/quota.md#free-space
+      - alert: EtcdAlarmNoSpace
+        expr: |-
+          max by (job) (
+            etcd_debugging_server_alarms{job=~".*(etcd|pintle).*", alarm_type="NOSPACE"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.job }} has used up its quota, and refuses writes'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/quota.md#free-space
+      - alert: EtcdAlarmCorrupt
+        expr: |-
+          max by (job, server_id) (
+            etcd_debugging_server_alarms{job=~".*(etcd|pintle).*", alarm_type="CORRUPT"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'members of {{ $labels.job }} have different data'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#different-or-damaged-data
+      - alert: EtcdRaftLogLost
+        expr: pintle_server_raft_log_lost{job=~".*(etcd|pintle).*"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has lost a part of its raft log and does not vote'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#different-or-damaged-data
+      # A process that starts on an empty disk has 1 at its first scrape, which is no increase.
+      - alert: EtcdMemberReplaced
+        expr: |-
+          pintle_member_rejoins_total{job=~".*(etcd|pintle).*"} > 0
+          and (
+            time() - process_start_time_seconds{job=~".*(etcd|pintle).*"} < 1800
+            or increase(pintle_member_rejoins_total{job=~".*(etcd|pintle).*"}[30m]) > 0
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has replaced itself: its data was lost or damaged'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-has-replaced-itself
+      - alert: EtcdMemberWaiting
+        expr: pintle_member_waiting{job=~".*(etcd|pintle).*"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has no data, and cannot join its cluster'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-waits
+      - alert: EtcdCannotRejoin
+        expr: pintle_member_rejoin_ready{job=~".*(etcd|pintle).*"} == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} could not replace itself after a loss of its data'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-waits
+      - alert: EtcdBackupOld
+        expr: |-
+          time() - max by (job, target) (
+            pintle_backup_last_timestamp_seconds{job=~".*(etcd|pintle).*"}) > 180
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'no member uploads to {{ $labels.target }}'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      - alert: EtcdBackupGap
+        expr: increase(pintle_backup_gaps_total{job=~".*(etcd|pintle).*"}[30m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has missed writes for {{ $labels.target }}'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      - alert: EtcdBackupRehearsalFailed
+        expr: increase(pintle_backup_verify_failures_total{job=~".*(etcd|pintle).*"}[1d]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'a restore from {{ $labels.target }} has failed'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      # 30 days before, or a fifth of the lifetime: short ones are renewed at a third.
+      - alert: EtcdCertificateExpires
+        expr: |-
+          pintle_tls_certificate_not_after_seconds{job=~".*(etcd|pintle).*"} - time()
+          < clamp_max((
+            pintle_tls_certificate_not_after_seconds{job=~".*(etcd|pintle).*"}
+            - pintle_tls_certificate_not_before_seconds{job=~".*(etcd|pintle).*"}
+          ) / 5, 30 * 86400)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.file }} of {{ $labels.instance }} expires soon, or has expired'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/security.md#renew-certificates

@@ -47,8 +47,8 @@
 {{- $errors = append $errors "startFromSnapshot.enabled requires startFromSnapshot.existingClaim or disasterRecovery.enabled" -}}
 {{- end -}}
 {{- end -}}
-{{- range $name := list "podMonitor" "serviceMonitor" "prometheusRule" -}}
-{{- if and (index $.Values.metrics $name).enabled (not $.Values.metrics.enabled) -}}
+{{- range $name := list "podMonitor" "serviceMonitor" "prometheusRule" "dashboard" -}}
+{{- if and (index $.Values.metrics $name | default dict).enabled (not $.Values.metrics.enabled) -}}
 {{- $errors = append $errors (printf "metrics.%s.enabled requires metrics.enabled" $name) -}}
 {{- end -}}
 {{- end -}}

@@ -46,10 +46,23 @@ spec:
       {{- if .rules }}
       rules: {{- include "pintle.alertRules" (list $ .rules) | nindent 8 }}
       {{- else }}
-      rules: {{- $.Files.Get "files/alerts.yaml" | replace "NAMESPACE"
-        (include "pintle.namespace" $) | replace "NAME" (include "pintle.fullname" $)
-        | fromYamlArray | toYaml | nindent 8 }}
+      {{- $pods := printf `namespace="%s",pod=~"%s-[0-9]+"`
+        (include "pintle.namespace" $) (include "pintle.fullname" $) }}
+      {{- $file := $.Files.Get "files/alerts.yaml" | replace `job=~".*(etcd|pintle).*"` $pods
+        | replace "file:///usr/share/doc/pintle/docs" (trimSuffix "/" (.manualUrl | default "docs")) | fromYaml }}
+      rules: {{- (first $file.groups).rules | toYaml | nindent 8 }}
       {{- end }}
+{{- end }}
+{{- end }}
+{{- with .Values.metrics.dashboard }}
+{{- if .enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "pintle.metadata"
+  (dict "context" $ "suffix" "-dashboard" "namespace" .namespace "labels" .labels) | nindent 2 }}
+data:
+  pintle.json: {{ $.Files.Get "files/dashboard.json" | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
