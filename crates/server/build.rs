@@ -1,8 +1,6 @@
 //! Gives a release build the commit of its checkout, unless `PINTLE_GIT_SHA` is set. Other builds
 //! get none, since each commit would make them link again.
 
-#![expect(clippy::print_stdout, reason = "cargo reads the standard output")]
-
 use std::path::Path;
 use std::process::Command;
 

@@ -1,8 +1,8 @@
 //! The byte budget of requests and replies in flight, and the turns that clients take.
 //!
 //! Guarantee: however many large calls a client makes, and whether or not it reads the replies,
-//! their memory is bounded, and the calls of other clients go first. `docs/operate/overload.md` has the
-//! bounds and the exceptions.
+//! their memory is bounded, and the calls of other clients go first. `docs/operate/overload.md` has
+//! the bounds and the exceptions.
 //!
 //! ```text
 //!   Requests ----> ShortReplies or LongReplies ----> Writes

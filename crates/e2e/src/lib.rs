@@ -39,7 +39,8 @@
 //! | `PINTLE_ROUND_SEED` | repeats the one round that printed this seed | |
 //! | `PINTLE_ROUNDS` | number of rounds of the randomized tests | depends on the test |
 //!
-//! `docs/develop/testing.md` has the long runs, and the faults that a test can ask of a [`Cluster`].
+//! `docs/develop/testing.md` has the long runs, and the faults that a test can ask of a
+//! [`Cluster`].
 //!
 //! Files in reading order: `server`, `member`, `command`, `grpc`, `rpc`, `requests`,
 //! `certificates`, `cluster`, `slots`, `links`, `hosts`, `data_files`, `sync_faults`,

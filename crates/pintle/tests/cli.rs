@@ -98,7 +98,7 @@ fn invalid_options_exit_with_1_and_are_all_reported() {
 fn refuses_an_argument_that_is_no_flag() {
     let output = run(&["--name=a", "serve"], &[]);
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(logged(&output, "msg"), ["Running: ", "failed to verify flags"]);
+    assert_eq!(logged(&output, "msg"), ["Running: ", "this is pintle", "failed to verify flags"]);
     assert_eq!(logged(&output, "error"), ["\"serve\" is not a valid flag"]);
 }
 
@@ -123,6 +123,7 @@ fn logs_variables_in_etcds_order() {
             "recognized and used environment variable",
             "unrecognized environment variable",
             "Running: ",
+            "this is pintle",
             "failed to verify flags",
         ]
     );

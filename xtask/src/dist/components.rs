@@ -1,4 +1,5 @@
-//! The parts of the program: crates, the libraries of the console, and those of compiler and linker.
+//! The parts of the program: crates, the libraries of the console, and those of compiler and
+//! linker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -84,8 +85,8 @@ fn crates(release: &Release) -> anyhow::Result<Vec<Component>> {
     Ok(components)
 }
 
-/// Returns the libraries that `bundle.js` has bundled. Each license follows a line with the name and
-/// version of its library.
+/// Returns the libraries that `bundle.js` has bundled. Each license follows a line with the name
+/// and version of its library.
 fn console_libraries(root: &Path) -> anyhow::Result<Vec<Component>> {
     let console = root.join("crates/console");
     let lock: Value = serde_json::from_slice(&fs::read(console.join("package-lock.json"))?)?;

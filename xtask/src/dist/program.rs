@@ -13,9 +13,9 @@ use crate::command::{cargo, output_of};
 
 /// The targets of a release.
 ///
-/// Only those with musl are static. A static program with glibc crashes when it looks up a name on a
-/// host with another version of glibc whose `/etc/nsswitch.conf` has `resolve` or `myhostname`, as
-/// Fedora and Ubuntu have.
+/// Only those with musl are static. A static program with glibc crashes when it looks up a name on
+/// a host with another version of glibc whose `/etc/nsswitch.conf` has `resolve` or `myhostname`,
+/// as Fedora and Ubuntu have.
 const TARGETS: [&str; 4] = [
     "x86_64-unknown-linux-gnu",
     "x86_64-unknown-linux-musl",

@@ -96,3 +96,49 @@ fn push_feature_gates(text: &mut String) {
 fn push_line(text: &mut String, text_of_line: std::fmt::Arguments<'_>) {
     writeln!(text, "{text_of_line}").expect("writing to a String cannot fail");
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
+    /// The line of the page after which it is generated.
+    const MARK: &str = "<!-- Generated: PINTLE_UPDATE=1 cargo test -p config reference -->\n";
+
+    fn tables() -> String {
+        let mut text = String::new();
+        for (group, heading) in HEADINGS {
+            let head = "| option | default | meaning |\n|---|---|---|";
+            push_line(&mut text, format_args!("\n## {heading}\n\n{head}"));
+            for row in OPTIONS.iter().filter(|row| row.group == *group) {
+                let mut help = Vec::from_iter(row.help()).join(" ");
+                if row.kind == ValueKind::Gates {
+                    let gates =
+                        FEATURE_GATES.iter().map(|it| format!("`{}={}`", it.name, it.default));
+                    help = format!("{help} {}.", Vec::from_iter(gates).join(", "));
+                }
+                match row.key() {
+                    Some(key) if key == row.name => {}
+                    Some(key) => help = format!("{help} Key: `{key}`."),
+                    None => help += " Not in the config file.",
+                }
+                let default = Some(row.default).filter(|it| !it.is_empty());
+                let default = default.map(|it| format!("`{it}`")).unwrap_or_default();
+                let (name, help) = (row.name, help.replace('|', "\\|"));
+                push_line(&mut text, format_args!("| `--{name}` | {default} | {help} |"));
+            }
+        }
+        text
+    }
+
+    #[test]
+    fn the_reference_in_the_manual_is_generated_from_the_table() {
+        let page = std::fs::read_to_string(REFERENCE).expect("the page is readable");
+        let (introduction, found) = page.split_once(MARK).expect("the page has the mark");
+        if std::env::var_os("PINTLE_UPDATE").is_some() {
+            let page = [introduction, MARK, &tables()].concat();
+            return std::fs::write(REFERENCE, page).expect("the page is writable");
+        }
+        assert!(found == tables(), "{REFERENCE} is outdated. {MARK}");
+    }
+}

@@ -7,6 +7,7 @@ mod host;
 mod k3s;
 mod kubeadm;
 mod members;
+mod operator;
 mod patroni;
 mod systemd;
 

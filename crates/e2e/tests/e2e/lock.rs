@@ -189,13 +189,14 @@ fn a_lock_without_a_lease_gets_one_of_a_minute() {
     });
 }
 
-/// The transaction in `docs/develop/locks.md` refuses writes of clients that have lost the lock without
-/// noticing. It needs only the reply to `Lock`.
+/// The transaction in `docs/develop/locks.md` refuses writes of clients that have lost the lock
+/// without noticing. It needs only the reply to `Lock`.
 #[test]
 #[ignore = "needs etcd"]
 fn the_revision_of_a_lock_fences_off_earlier_holders() {
     compare_servers(&[], async |session| {
-        let text = std::fs::read_to_string(e2e::workspace_root().join("docs/develop/locks.md")).unwrap();
+        let text =
+            std::fs::read_to_string(e2e::workspace_root().join("docs/develop/locks.md")).unwrap();
         let template = text.split("```txn\n").nth(1).and_then(|rest| rest.split("```").next());
         let template = template.expect("the document shows the transaction");
         let write_if_locked = |session: &Session, lock: &LockResponse, value: &str| {

@@ -1,4 +1,5 @@
-//! Runs the commands and programs in `docs/develop/recipes/`, and compares their output with the pages.
+//! Runs the commands and programs in `docs/develop/recipes/`, and compares their output with the
+//! pages.
 //!
 //! | block | content |
 //! |---|---|

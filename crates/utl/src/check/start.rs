@@ -110,7 +110,8 @@ fn explain(dirs: &MemberDirs, fatal: &Fatal) -> Finding {
         ),
         Fatal::AnotherHistory(reason) => (
             format!("the member has stopped because its cluster has another history: {reason}"),
-            "copy this directory, and choose a history as in docs/operate/another-history.md".to_owned(),
+            "copy this directory, and choose a history as in docs/operate/another-history.md"
+                .to_owned(),
         ),
         Fatal::Io { .. } => (format!("cannot {fatal}"), "check this path and its disk".to_owned()),
         _ => (fatal.to_string(), dirs.restore_db()),

@@ -84,7 +84,8 @@ impl Survey {
                  {consequence}"
             ),
         };
-        let remedy = "compare them with `etcdutl dump-logs`, and see docs/operate/another-history.md";
+        let remedy =
+            "compare them with `etcdutl dump-logs`, and see docs/operate/another-history.md";
         Finding::warning(text, remedy)
     }
 

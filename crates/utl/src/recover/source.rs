@@ -300,7 +300,10 @@ impl Source {
         }
         if self.has_another_history {
             let text = "is from a member that has stopped because the others had another history";
-            self.warn(text, "it may have the only copy of writes: see docs/operate/another-history.md");
+            self.warn(
+                text,
+                "it may have the only copy of writes: see docs/operate/another-history.md",
+            );
             candidate.is_log_intact = false;
         }
         let Some(content) = &self.content else { return };

@@ -1,4 +1,5 @@
-//! `pintle utl recover` with the files of real members, and the commands in `docs/operate/recover.md`.
+//! `pintle utl recover` with the files of real members, and the commands in
+//! `docs/operate/recover.md`.
 
 use std::path::Path;
 use std::process::Command;

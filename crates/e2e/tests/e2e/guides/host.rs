@@ -17,7 +17,7 @@ ExecStart=/usr/bin/pintle
 const PROGRAMS: &str = "crates/e2e/tests/e2e/guides/bin";
 
 /// Directories of the guides that are in the directory of the host.
-const DIRECTORIES: [&str; 3] = ["/etc/", "/var/lib/", "/run/"];
+const DIRECTORIES: [&str; 4] = ["/etc/", "/var/lib/", "/run/", "/mnt/"];
 
 /// Hosts that reach each other. The guides call them 10.0.0.1 and so on.
 pub(super) struct Network {

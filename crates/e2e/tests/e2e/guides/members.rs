@@ -20,7 +20,8 @@ fn a_cluster_is_formed_grown_shrunk_healed_and_recovered() {
     for name in ["pintle", "etcdctl"] {
         std::os::unix::fs::symlink(Server::pintle().path, dir.join(name)).unwrap();
     }
-    let script: String = code_blocks("operate/members.md").into_iter().map(|(_, text)| text).collect();
+    let script: String =
+        code_blocks("operate/members.md").into_iter().map(|(_, text)| text).collect();
     let [client, peer] = [(); 2].map(|()| format!(":{}", e2e::free_port()));
     let script = SETTINGS.to_owned() + &script.replace(":2379", &client).replace(":2380", &peer);
     let mut bash = Command::new("timeout");

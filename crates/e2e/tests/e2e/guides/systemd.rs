@@ -55,7 +55,10 @@ fn three_members_start_with_systemd_and_tls() {
         assert_eq!(settings, "# settings of the package\n");
         assert!(host.file("/var/lib/etcd/cluster/member").exists());
     }
-    for tested in ["settings", "configure", "check-settings", "start", "environment"] {
+    // `operator.rs` runs the last two.
+    for tested in
+        ["settings", "configure", "check-settings", "start", "environment", "backup-key", "backups"]
+    {
         guide.block(tested);
     }
     guide.assert_complete();
