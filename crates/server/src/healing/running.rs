@@ -93,7 +93,13 @@ impl Healer {
     }
 
     async fn ask_for_promotion(&mut self, node: &Node) -> Result<(), String> {
-        self.connect_to_others(node).await?;
+        let list = self.connect_to_others(node).await?;
+        let Err(reason) = self.admin.promote(node.member_id()).await else { return Ok(()) };
+        // A follower cannot forward the request of a user that has a certificate and no token.
+        self.admin.disconnect();
+        let leader_id = node.status().response().leader;
+        let leader = list.members.iter().filter(|member| member.id.0 == leader_id);
+        self.admin.confirm_members(list.cluster_id, leader, &[]).await.map_err(|_| reason)?;
         self.admin.promote(node.member_id()).await
     }
 

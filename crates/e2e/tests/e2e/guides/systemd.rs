@@ -55,10 +55,17 @@ fn three_members_start_with_systemd_and_tls() {
         assert_eq!(settings, "# settings of the package\n");
         assert!(host.file("/var/lib/etcd/cluster/member").exists());
     }
-    // `operator.rs` runs the last two.
-    for tested in
-        ["settings", "configure", "check-settings", "start", "environment", "backup-key", "backups"]
-    {
+    // `operator.rs` runs the last three.
+    for tested in [
+        "settings",
+        "configure",
+        "check-settings",
+        "start",
+        "environment",
+        "join",
+        "backup-key",
+        "backups",
+    ] {
         guide.block(tested);
     }
     guide.assert_complete();
