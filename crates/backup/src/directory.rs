@@ -42,7 +42,9 @@ impl Directory {
         let file = self.disk.open(path, Access::Create)?;
         file.set_len(0)?;
         file.write_all_at(bytes, 0)?;
-        file.sync_data()
+        file.sync_data()?;
+        file.drop_from_cache();
+        Ok(())
     }
 
     fn add_files(&self, name: String, depth: usize, all: &mut Vec<ListedObject>) -> io::Result<()> {
@@ -79,6 +81,8 @@ impl Target for Directory {
         let file = self.disk.open(&self.path.join(name), Access::Read)?;
         let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, 0)?;
+        // An object is read once. In the cache, it would push out the db file.
+        file.drop_from_cache();
         Ok(bytes.into())
     }
 

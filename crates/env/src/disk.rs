@@ -102,6 +102,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
     fn is_open_elsewhere(&self) -> bool {
         false
     }
+    /// Tells the system that the synced content need not stay in its cache.
+    fn drop_from_cache(&self) {}
     /// Truncates the file or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Truncates the file in steps. Linux frees the space of a large file in one go, and with the

@@ -175,6 +175,11 @@ impl File for RealFile {
         self.open_watch.get_or_init(start).as_ref().is_some_and(OpenWatch::is_open)
     }
 
+    fn drop_from_cache(&self) {
+        // It is only advice.
+        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }
