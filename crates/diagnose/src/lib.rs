@@ -75,6 +75,8 @@ pub struct Cluster {
     client_certificate: Option<CertificateInfo>,
     /// The time here, in seconds since 1970.
     now: i64,
+    /// Whether the user has set `ETCDCTL_ENDPOINTS`, beside which the flag is an error.
+    pub has_endpoints_variable: bool,
 }
 
 impl Cluster {
@@ -133,13 +135,16 @@ impl Cluster {
     fn command(&self, command: &str) -> String {
         let best = self.answering().min_by_key(|(_, status)| status.is_learner);
         let any = best.map(|(state, _)| state.endpoint.as_str());
-        command_at(self.working_endpoint().or(any).unwrap_or("ENDPOINT"), command)
+        self.command_at(self.working_endpoint().or(any).unwrap_or("ENDPOINT"), command)
     }
-}
 
-/// Returns a command line for an endpoint.
-fn command_at(endpoint: &str, command: &str) -> String {
-    format!("etcdctl --endpoints={endpoint} {command}")
+    /// Returns a command line for an endpoint.
+    fn command_at(&self, endpoint: &str, command: &str) -> String {
+        match self.has_endpoints_variable {
+            true => format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl {command}"),
+            false => format!("etcdctl --endpoints={endpoint} {command}"),
+        }
+    }
 }
 
 fn newest_members(endpoints: &[EndpointState]) -> &[Member] {

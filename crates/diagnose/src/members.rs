@@ -7,7 +7,7 @@ use cli::GoDuration;
 use print::finding::Finding;
 use proto::etcdserverpb::Member;
 
-use crate::{Cluster, EndpointState, command_at, remedies};
+use crate::{Cluster, EndpointState, remedies};
 
 /// A member that is more entries behind has trouble.
 const MAX_LAG: u64 = 5000;
@@ -184,7 +184,7 @@ fn different_lists(cluster: &Cluster, findings: &mut Vec<Finding>) {
     for state in cluster.endpoints.iter().filter(|state| has_other_list(cluster, state)) {
         let title = cluster.title(state);
         let text = format!("{title} has another member list than the other members");
-        let list = command_at(&state.endpoint, "member list --consistency=s");
+        let list = cluster.command_at(&state.endpoint, "member list --consistency=s");
         let remedy = format!("see `{list}`. If it stays different, {}", remedies::RECONCILE);
         findings.push(Finding::error(text, remedy));
     }

@@ -21,9 +21,8 @@ pub(crate) const START: &str = "start it, or check its client URL and its disk. 
 /// The remedy for a cluster without a quorum.
 pub(crate) const REGAIN_QUORUM: &str = "start the missing members, which may have the only copies \
     of the latest writes. Copy their data directories first if another member was restored, rolled \
-    back or wiped meanwhile. Only if their data is lost for good: stop the others, copy their \
-    data directories, start the one whose log has the highest term and then the highest entry \
-    (`etcdutl check`) with --force-new-cluster, and add new members";
+    back or wiped meanwhile. Only if their data is lost for good: stop the others, make a new \
+    cluster from their data directories with `pintle utl recover`, and add new members";
 
 /// Returns the command that removes a member, if the others have shown that they have all writes:
 /// they are a working majority without it, none has lost its log, and a comparison has found equal
@@ -38,5 +37,5 @@ pub(crate) fn remove_command(cluster: &Cluster, id: u64) -> Option<String> {
         && matches!(cluster.comparison, Some(Comparison::Equal { .. }))
         && !disagree;
     let endpoint = &others().find(|state| state.works())?.endpoint;
-    is_safe.then(|| crate::command_at(endpoint, &format!("member remove {id:x}")))
+    is_safe.then(|| cluster.command_at(endpoint, &format!("member remove {id:x}")))
 }

@@ -7,7 +7,7 @@ use print::finding::Finding;
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use crate::members::rounded;
-use crate::{Cluster, EndpointState, command_at, remedies};
+use crate::{Cluster, EndpointState, remedies};
 
 /// Disks on which more than 1% of the operations take longer are slow. These are buckets of the
 /// histograms; etcd recommends 10 ms for the log and 25 ms for the db file.
@@ -116,7 +116,11 @@ impl Space {
             0 => state.metrics.value("etcd_server_quota_backend_bytes").unwrap_or(0.0) as u64,
             quota => quota.unsigned_abs(),
         };
-        let counted = if state.metrics.is_pintle() { in_use } else { size };
+        let counted = match state.metrics.value("pintle_quota_used_bytes") {
+            Some(bytes) => bytes as u64,
+            None if state.metrics.is_pintle() => in_use,
+            None => size,
+        };
         Space { size, in_use, quota, counted }
     }
 
@@ -136,7 +140,7 @@ fn space(
     let (title, share) = (cluster.title(state), space.share());
     let is_fragmented = space.counted == space.size
         && space.size.saturating_sub(space.in_use) > (space.size / 2).max(MIN_FREE_BYTES);
-    let defragment = command_at(&state.endpoint, "defrag");
+    let defragment = cluster.command_at(&state.endpoint, "defrag");
     if share >= NEARLY_FULL {
         let text = format!(
             "{title} uses {:.0}% of its quota of {}. Writes fail when it is full",

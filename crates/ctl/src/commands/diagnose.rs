@@ -59,12 +59,15 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 pub(super) async fn examine(context: &mut Context, checks: Checks) -> Result<Cluster, Error> {
     let connector = context.connector().await?;
     let timeout = context.flags().duration("command-timeout").to_std();
-    diagnose::examine(&connector, timeout, checks).await.map_err(|error| match error {
-        diagnose::Error::Login(text) => {
-            Error::bad_connection(format!("{text}; check --user and --password"))
-        }
-        diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
-    })
+    let mut cluster =
+        diagnose::examine(&connector, timeout, checks).await.map_err(|error| match error {
+            diagnose::Error::Login(text) => {
+                Error::bad_connection(format!("{text}; check --user and --password"))
+            }
+            diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
+        })?;
+    cluster.has_endpoints_variable = context.variable("ETCDCTL_ENDPOINTS").is_some();
+    Ok(cluster)
 }
 
 /// Returns the directories of the flags.

@@ -73,6 +73,7 @@ metrics! {
     proposals_pending: IntGauge = IntGauge::new("etcd_server_proposals_pending", "The current number of pending proposals to commit.");
     snapshot_applying: IntGauge = IntGauge::new("etcd_server_snapshot_apply_in_progress_total", "1 if the server is applying the incoming snapshot. 0 if none.");
     quota_bytes: IntGauge = IntGauge::new("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.");
+    quota_used_bytes: IntGauge = IntGauge::new("pintle_quota_used_bytes", "The bytes that count towards the quota.");
     db_size: IntGauge = IntGauge::new("etcd_mvcc_db_total_size_in_bytes", "Total size of the underlying database physically allocated in bytes.");
     db_size_in_use: IntGauge = IntGauge::new("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.");
     defrag_inflight: IntGauge = IntGauge::new("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.");

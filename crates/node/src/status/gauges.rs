@@ -25,6 +25,7 @@ impl Status<'_> {
         metrics.proposals_committed.set(signed(member_status.committed.read()));
         metrics.proposals_applied.set(signed(member_status.applied.read()));
         metrics.quota_bytes.set(quota_bytes(&views));
+        metrics.quota_used_bytes.set(signed(views.used_bytes()));
         metrics.db_size.set(signed(views.backend.db().size()));
         metrics.db_size_in_use.set(signed(views.backend.db().size_in_use()));
         metrics.open_reads.set(signed(views.backend.db().open_read_transactions() as u64));
