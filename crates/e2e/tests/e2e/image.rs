@@ -37,7 +37,7 @@ fn the_parts_of_an_image_belong_together_and_a_second_build_gives_the_same() {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(&first).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
-        if !name.contains("-image-") {
+        if !name.contains("-image-") || !name.ends_with(".tar") {
             continue;
         }
         let same = shell("cmp \"$1\" \"$2\"", &[&first.join(&name), &second.join(&name)]);
@@ -49,6 +49,47 @@ fn the_parts_of_an_image_belong_together_and_a_second_build_gives_the_same() {
         names.push(name);
     }
     assert_eq!(names.len(), 2, "{names:?}");
+}
+
+#[test]
+#[ignore = "needs BusyBox"]
+fn an_image_has_both_architectures_and_the_licenses_of_its_contents() {
+    let dir = TempDir::new("image-index");
+    // The header of a static program stands in for the one of the other architecture.
+    let machine = if cfg!(target_arch = "x86_64") { 183 } else { 62 };
+    let header = [&b"\x7fELF"[..], &[0; 14], &[machine], &[0; 45]].concat();
+    std::fs::write(dir.join("other"), header).unwrap();
+    build_with(&Server::pintle(), &["--program=other"], dir.path());
+
+    shell("mkdir \"$1/all\" && tar -xf \"$1\"/pintle-*-image.tar -C \"$1/all\"", &[dir.path()]);
+    let all = dir.join("all");
+    let index = json(&check_blob(&all, &json(&all.join("index.json"))["manifests"][0]));
+    let architectures = index["manifests"].as_array().unwrap().iter().map(|entry| {
+        let manifest = json(&check_blob(&all, entry));
+        check_blob(&all, &manifest["layers"][0]);
+        let config = json(&check_blob(&all, &manifest["config"]));
+        assert_eq!(entry["platform"]["architecture"], config["architecture"]);
+        config["architecture"].clone()
+    });
+    assert_eq!(Vec::from_iter(architectures), ["amd64", "arm64"]);
+
+    let own = if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" };
+    let name = format!("pintle-{}-image-shell-{own}", env!("CARGO_PKG_VERSION"));
+    let script = "layer=$(tar -xOf \"$1\" manifest.json | jq -r '.[0].Layers[-1]')
+        tar -xOf \"$1\" \"$layer\" | tar -xzO usr/share/doc/pintle/third-party-licenses.txt";
+    let licenses = shell(script, &[&dir.join(&format!("{name}.tar"))]);
+    let sbom = json(&dir.join(&format!("{name}.spdx.json")));
+    let packages = sbom["packages"].as_array().unwrap();
+    for name in ["aws-lc-sys", "preact", "rust-std", "libc6", "ca-certificates", "busybox-static"] {
+        let package = packages.iter().find(|it| it["name"] == name).expect(name);
+        assert_ne!(package["licenseDeclared"], "NOASSERTION", "{name}");
+        let version = package["versionInfo"].as_str().unwrap();
+        assert!(licenses.contains(&format!("{name} {version}")), "{name}");
+    }
+    // Those of BusyBox, of the certificates, and of the C code of zstd.
+    for text in ["GNU GENERAL PUBLIC LICENSE", "Mozilla Public License", "For Zstandard software"] {
+        assert!(licenses.contains(text), "{text}");
+    }
 }
 
 /// Checks the digests and sizes in the files of an image, and that Docker's manifest names the same
@@ -273,11 +314,16 @@ fn prepare(test: &str) -> Option<(TempDir, Images)> {
 
 /// Builds the images of this program.
 fn build(pintle: &Server, output: &Path) {
+    build_with(pintle, &[], output);
+}
+
+fn build_with(pintle: &Server, arguments: &[&str], output: &Path) {
     e2e::in_path("busybox");
     std::fs::create_dir_all(output).unwrap();
     let program = crate::packages::stripped(pintle, output);
     let mut command = Command::new(e2e::xtask());
     command.args(["dist", "image", "--program"]).arg(program).arg("--output").arg(output);
+    command.args(arguments).current_dir(output);
     let result = e2e::run(&mut command, "", output).unwrap();
     assert_eq!(result.code, 0, "{}", result.stderr);
 }
