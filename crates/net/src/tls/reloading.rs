@@ -51,7 +51,7 @@ impl<T> Reloading<T> {
 
     /// Returns the last valid value, after reloading changed files.
     pub(super) fn current(&self) -> Arc<T> {
-        Arc::clone(&self.reload("what they said before holds").value)
+        Arc::clone(&self.reload("their previous content stays in use").value)
     }
 
     /// Returns the value that the files have now. Fails while they are unreadable or invalid.

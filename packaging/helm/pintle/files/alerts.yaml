@@ -99,7 +99,7 @@ groups:
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-full-disk
       - alert: EtcdQuotaNearlyUsedUp
         expr: |-
-          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*(etcd|pintle).*"}
+          pintle_quota_used_bytes{job=~".*(etcd|pintle).*"}
           > 0.85 * (etcd_server_quota_backend_bytes{job=~".*(etcd|pintle).*"} > 0)
         for: 5m
         labels: { severity: warning }
@@ -122,6 +122,16 @@ groups:
         annotations:
           summary: 'members of {{ $labels.job }} have different data'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#different-or-damaged-data
+      - alert: EtcdClusterCameBackEmpty
+        expr: |-
+          max by (job) (etcd_debugging_mvcc_current_revision{job=~".*(etcd|pintle).*"})
+          < 0.5 * max by (job) (
+            max_over_time(etcd_debugging_mvcc_current_revision{job=~".*(etcd|pintle).*"}[6h]))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'the revision of {{ $labels.job }} has gone back: its data is lost'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#all-members-are-down
       - alert: EtcdRaftLogLost
         expr: pintle_server_raft_log_lost{job=~".*(etcd|pintle).*"} == 1
         labels: { severity: critical }
@@ -152,7 +162,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} could not replace itself after a loss of its data'
+          summary: '{{ $labels.instance }} is not promoted, or could not replace itself'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-waits
       - alert: EtcdBackupOld
         expr: |-

@@ -129,7 +129,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
-      - { series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="m1"}', values: '99x60' }
+      - { series: 'pintle_quota_used_bytes{job="etcd",instance="m1"}', values: '99x60' }
       - { series: 'etcd_server_quota_backend_bytes{job="etcd",instance="m1"}', values: '100x60' }
       - { series: 'etcd_debugging_server_alarms{job="etcd",instance="m1",server_id="a",alarm_type="NOSPACE"}', values: '1x60' }
     promql_expr_test:
@@ -238,7 +238,7 @@ tests:
       - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
       - { series: 'etcd_network_known_peers{job="etcd",instance="m1",Remote="a"}', values: '1x60' }
       - { series: 'etcd_server_id{job="etcd",instance="m1",server_id="a"}', values: '1x60' }
-      - { series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd",instance="m1"}', values: '99x60' }
+      - { series: 'pintle_quota_used_bytes{job="etcd",instance="m1"}', values: '99x60' }
       - { series: 'etcd_server_quota_backend_bytes{job="etcd",instance="m1"}', values: '-1x60' }
       - { series: 'pintle_member_rejoins_total{job="etcd",instance="m1"}', values: '1x60' }
       - { series: 'process_start_time_seconds{job="etcd",instance="m1"}', values: '-9000x60' }
@@ -265,3 +265,12 @@ tests:
     promql_expr_test:
       - <<: *firing
         exp_samples: []
+  - name: all members were wiped, and have formed a new cluster
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'etcd_debugging_mvcc_current_revision{job="etcd",instance="m1"}', values: '900x9 1+1x50' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdClusterCameBackEmpty"}', value: 1 }

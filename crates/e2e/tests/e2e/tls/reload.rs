@@ -60,5 +60,5 @@ fn certificates_are_reloaded_without_refused_connections() {
     fs::write(authority.file("crl.der"), b"half").unwrap();
     // An invalid revocation list lets nobody in.
     assert_refused(&authority, "crl.der");
-    assert!(member.log().contains("cannot be used; what they said before holds"));
+    assert!(member.log().contains("cannot be used; their previous content stays in use"));
 }
