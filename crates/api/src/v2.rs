@@ -91,7 +91,7 @@ pub(crate) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBo
     let audit = audit::begin(api, &mut request);
     let load = load::begin(api, &request.parts);
     let response = respond(api, request).await;
-    load::end(api, load, &response);
+    load::end(load, &response);
     audit::end(audit, &response);
     response
 }

@@ -38,21 +38,19 @@ pub(crate) async fn handle_snapshot(
     let sender = headers::get_id(&parts.headers, &headers::SERVER_FROM);
     let from = format!("{:x}", sender.unwrap_or_default());
     let labels = [from.as_str()];
-    let timer = shared.metrics.snapshot_receive_time.with_label_values(&labels).start_timer();
+    let begun = Instant::now();
     // This future is dropped if the sender goes away.
     let failures = &shared.metrics.snapshot_receive_failures;
     let failure = scopeguard::guard((), |()| failures.with_label_values(&labels).inc());
     match receive_snapshot(shared, node, body, (sender, &from)).await {
         Ok(()) => {
             scopeguard::ScopeGuard::into_inner(failure);
-            timer.observe_duration();
+            let took = begun.elapsed().as_secs_f64();
+            shared.metrics.snapshot_receive_time.with_label_values(&labels).observe(took);
             shared.metrics.snapshot_received.with_label_values(&labels).inc();
             new_response(StatusCode::NO_CONTENT, "", Bytes::new())
         }
-        Err(response) => {
-            timer.stop_and_discard();
-            response
-        }
+        Err(response) => response,
     }
 }
 

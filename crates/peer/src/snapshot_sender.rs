@@ -13,6 +13,7 @@ use hyper::body::Frame;
 use node::{DbSnapshot, SnapshotMessage};
 use proto::Message as _;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::http_client::{self, RequestError};
 use crate::remote_peer::RemotePeer;
@@ -77,13 +78,14 @@ async fn send_and_log(
     let sending = shared.metrics.snapshots_sending.with_label_values(&labels);
     sending.inc();
     let sending = scopeguard::guard(sending, |gauge| gauge.dec());
-    let timer = shared.metrics.snapshot_send_time.with_label_values(&labels).start_timer();
+    let begun = Instant::now();
     let url = peer.url();
     let result = post_snapshot(shared, &url, message, db_snapshot).await;
     drop(sending);
     match result {
         Ok(()) => {
-            timer.observe_duration();
+            let took = begun.elapsed().as_secs_f64();
+            shared.metrics.snapshot_send_time.with_label_values(&labels).observe(took);
             shared.metrics.snapshot_sent.with_label_values(&labels).inc();
             shared.metrics.sent_bytes.with_label_values(&labels).inc_by(size);
             tracing::info!(
@@ -96,7 +98,6 @@ async fn send_and_log(
             true
         }
         Err(error) => {
-            timer.stop_and_discard();
             peer.url_failed(&url);
             shared.metrics.snapshot_send_failures.with_label_values(&labels).inc();
             shared.metrics.sent_failures.with_label_values(&labels).inc();

@@ -8,6 +8,7 @@ use http::{Response, StatusCode, request};
 use node::Node;
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
 use proto::etcdserverpb::AlarmType;
+use scopeguard::ScopeGuard;
 
 use crate::http_response::{TEXT, text_response, typed_response};
 use crate::metrics::{register_counter, register_counters, register_metric};
@@ -70,7 +71,10 @@ pub(super) async fn health(
     let serializable = parameters(request, "serializable").any(|value| value == "true");
     let excluded: Vec<_> = parameters(request, "exclude").collect();
     // A prober that gives up has seen a failure, too.
-    let failure = scopeguard::guard((), |()| metrics.failures.inc());
+    let given_up = scopeguard::guard((), |()| {
+        metrics.failures.inc();
+        log_given_up(request, "read");
+    });
     let reason = match alarm(node, &excluded) {
         Some(reason) => Some(reason),
         None if !serializable && !node.status().has_leader() => Some("RAFT NO LEADER".to_owned()),
@@ -80,13 +84,14 @@ pub(super) async fn health(
             read = read(node, serializable) => read.err().map(|text| format!("RANGE ERROR:{text}")),
         },
     };
+    ScopeGuard::into_inner(given_up);
     match reason {
         None => {
-            scopeguard::ScopeGuard::into_inner(failure);
             metrics.successes.inc();
             typed_response(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#)
         }
         Some(reason) => {
+            metrics.failures.inc();
             let body = format!("{}\n", serde_json::json!({ "health": "false", "reason": reason }));
             tracing::warn!(output = body.trim_end(), "status-code" = 503, "/health error");
             text_response(StatusCode::SERVICE_UNAVAILABLE, body)
@@ -99,6 +104,10 @@ fn alarm(node: &Node, excluded: &[&str]) -> Option<String> {
         let name = AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |kind| kind.as_str_name());
         (!excluded.contains(&name)).then(|| format!("ALARM {name}"))
     })
+}
+
+fn log_given_up(request: &request::Parts, check: &str) {
+    tracing::warn!(path = request.uri.path(), check, "the client gave up on a health check");
 }
 
 async fn read(node: &Node, serializable: bool) -> Result<(), Cow<'static, str>> {
@@ -220,16 +229,18 @@ impl Probe {
                 excluded.remove(at);
                 continue;
             }
-            // The check is counted as failed if the prober gives up.
-            let count = |is_ok| metrics.count(self.kind, check.name(), is_ok);
-            let mut is_ok = scopeguard::guard(false, count);
+            let given_up = scopeguard::guard((), |()| {
+                metrics.count(self.kind, check.name(), false);
+                log_given_up(request, check.name());
+            });
             // A stall fails the probe anyway, so it need not wait for a read.
             let outcome = tokio::select! {
                 biased;
                 outcome = check.run(node) => outcome,
                 () = node.status().disk_stall(), if checks_disk => Err(DISK_STALLED.into()),
             };
-            *is_ok = outcome.is_ok();
+            ScopeGuard::into_inner(given_up);
+            metrics.count(self.kind, check.name(), outcome.is_ok());
             failed |= outcome.is_err();
             // Writing to a String cannot fail.
             let _ = match outcome {

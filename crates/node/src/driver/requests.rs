@@ -23,7 +23,7 @@ const QUEUE_LIMIT: usize = 5000;
 const READ_LIMIT: usize = 100_000;
 
 /// The time after which a read barrier that ends without an answer counts as failed.
-const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
+const FAILED_READ_TIME: Duration = Duration::from_millis(500);
 
 impl Driver {
     /// Replicates a request and returns its result once it is applied. The header may name the
@@ -33,8 +33,11 @@ impl Driver {
         request: InternalRaftRequest,
     ) -> Result<(Reply, i64), Error> {
         let (begun, kind) = (self.context.now(), RequestKind::of(&request));
+        let count_refused =
+            |_: &Error| self.context.metrics.observe_request(kind, false, Duration::ZERO);
+        let answer = self.enqueue(request).inspect_err(count_refused)?;
         let given_up = scopeguard::guard((), |()| self.record_failed(kind, begun, None));
-        let outcome = self.propose_once(request, begun).await;
+        let outcome = self.wait_until_applied(answer, begun).await;
         ScopeGuard::into_inner(given_up);
         let AppliedRequest { reply, revision, timings } =
             outcome.inspect_err(|error| self.record_failed(kind, begun, Some(error)))?;
@@ -44,16 +47,15 @@ impl Driver {
         Ok((reply, revision))
     }
 
-    /// Counts and logs a proposal that has failed with an error, or whose caller has given up.
+    /// Counts and logs a queued proposal that has failed with an error, or whose caller has given
+    /// up.
     fn record_failed(&self, kind: RequestKind, begun: Duration, error: Option<&Error>) {
         let context = &*self.context;
         let took = context.now().saturating_sub(begun);
         // As in etcd, a request that was rejected when it was applied counts as a success.
         let was_applied = matches!(error, Some(Error::Rejected(_)));
         context.metrics.observe_request(kind, was_applied, took);
-        let is_refused =
-            matches!(error, Some(Error::TooLarge | Error::TooManyRequests | Error::Stopped));
-        if !was_applied && !is_refused {
+        if !was_applied && error != Some(&Error::Stopped) {
             context.metrics.proposals_failed.inc();
         }
         let phase = match context.member_status.leaderless_since(begun) {
@@ -63,12 +65,11 @@ impl Driver {
         self.slow_request_log.proposal_failed(kind, (phase, took), error);
     }
 
-    async fn propose_once(
+    async fn wait_until_applied(
         &self,
-        request: InternalRaftRequest,
+        outcome: oneshot::Receiver<Result<AppliedRequest, Error>>,
         begun: Duration,
     ) -> Result<AppliedRequest, Error> {
-        let outcome = self.enqueue(request)?;
         let _pending = self.context.metrics.pending_proposal();
         let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
             self.step_after_ready_tasks().await;
@@ -123,8 +124,7 @@ impl Driver {
         }
         // A caller that gives up at once says nothing about the cluster.
         let unanswered = scopeguard::guard(context.now(), |begun| {
-            if context.now().saturating_sub(begun) >= SLOW_READ_INDEX {
-                context.metrics.slow_read_index.inc();
+            if context.now().saturating_sub(begun) >= FAILED_READ_TIME {
                 context.metrics.read_index_failed.inc();
             }
         });
