@@ -223,7 +223,8 @@ fn versions(cluster: &Cluster, findings: &mut Vec<Finding>) {
             format!("the members have different versions: {}", list.collect::<Vec<_>>().join(", "));
         findings.push(Finding::warning(text, "install the same version on all members"));
     }
-    let builds = cluster.answering().filter_map(|(state, _)| state.metrics.pintle_build());
+    let builds = cluster.answering().map(|(state, _)| &state.metrics).filter(|it| it.is_pintle());
+    let builds = builds.map(|it| it.pintle_build().unwrap_or_else(|| "an older pintle".to_owned()));
     let builds: BTreeSet<_> = builds.collect();
     if builds.len() > 1 {
         let text = format!("the members run {}", Vec::from_iter(builds).join(" and "));
