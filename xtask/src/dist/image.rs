@@ -12,7 +12,6 @@ mod archive;
 mod elf;
 mod layer;
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -245,25 +244,22 @@ fn shell_layer(root: &Path, busybox: Vec<u8>, components: &[Component]) -> anyho
 /// `BUSYBOX` names, that of `.ci/install`, or the one that is installed.
 fn find_busybox(release: &Release) -> anyhow::Result<Option<PathBuf>> {
     let architecture = release.architecture;
-    let named: Option<OsString> = std::env::var_os("BUSYBOX").filter(|path| !path.is_empty());
-    let unpacked =
-        release.root.join(format!("target/tools/busybox-{}", architecture.debian_name()));
-    let candidates = match &named {
-        Some(path) => vec![PathBuf::from(path)],
-        None => [&unpacked, Path::new("/")]
-            .iter()
-            .flat_map(|root| [root.join("bin/busybox"), root.join("usr/bin/busybox")])
-            .collect(),
-    };
-    for path in candidates.iter().filter(|path| named.is_some() || path.exists()) {
+    let named = std::env::var_os("BUSYBOX").filter(|path| !path.is_empty()).map(PathBuf::from);
+    if let Some(path) = &named {
         let program = read(path)?;
-        if architecture_of(&program) == Some(architecture) && !elf::is_dynamic(&program) {
-            return Ok(Some(path.clone()));
+        if architecture_of(&program).is_none() || elf::is_dynamic(&program) {
+            bail!("BUSYBOX={} is not a static program for x86-64 or arm64", path.display());
         }
     }
-    if let Some(path) = named {
-        let architecture = architecture.debian_name();
-        bail!("BUSYBOX={} is not a static program for {architecture}", path.display());
+    let unpacked =
+        release.root.join(format!("target/tools/busybox-{}", architecture.debian_name()));
+    let installed = [&unpacked, Path::new("/")]
+        .map(|root| [root.join("bin/busybox"), root.join("usr/bin/busybox")]);
+    for path in named.into_iter().chain(installed.concat()).filter(|path| path.exists()) {
+        let program = read(&path)?;
+        if architecture_of(&program) == Some(architecture) && !elf::is_dynamic(&program) {
+            return Ok(Some(path));
+        }
     }
     Ok(None)
 }

@@ -35,19 +35,23 @@ pub(super) fn build_all(
     mut targets: Vec<String>,
 ) -> anyhow::Result<Vec<(PathBuf, bool)>> {
     let has_zig = root.join(ZIG_ENVIRONMENT).exists();
+    let plain = || cargo(root, "build --release --locked --package pintle");
     if programs.is_empty() && targets.is_empty() {
         if !has_zig {
             eprintln!("other machines than this one: SKIPPED, run `.ci/install zig` for them");
-            let mut build = cargo(root, "build --release --locked --package pintle");
-            return Ok(vec![(program_of(&mut build)?, false)]);
+            return Ok(vec![(program_of(&mut plain())?, false)]);
         }
         targets = TARGETS.map(str::to_owned).into();
     }
-    ensure!(has_zig || targets.is_empty(), "--target needs zig: run `.ci/install zig`");
     // All targets are checked before the first long build.
-    let builds = targets.iter().map(|target| build_with_zig(root, target));
-    let builds = builds.collect::<anyhow::Result<Vec<_>>>()?;
-    let built = builds.into_iter().map(|mut build| Ok((program_of(&mut build)?, true)));
+    let mut builds = Vec::new();
+    for target in &targets {
+        let mut build = plain();
+        build.args(["--target", target]);
+        builds.push(if has_zig { build_with_zig(root, target)? } else { build });
+    }
+    let hint = if has_zig { "building" } else { "building without zig (`.ci/install zig`)" };
+    let built = builds.iter_mut().map(|build| Ok((program_of(build).context(hint)?, has_zig)));
     programs.into_iter().map(|program| Ok((program, false))).chain(built).collect()
 }
 

@@ -28,8 +28,16 @@ const FILES: [(&str, &str); 3] = [
     ("packaging/helm/pintle/files/dashboard.json", "share/pintle/monitoring/dashboard.json"),
 ];
 /// Files and directories for `share/doc/pintle`. They keep their paths, so that links work.
-const DOCUMENTS: [&str; 6] =
-    ["LICENSE", "README.md", "CHANGELOG.md", "COMPAT.md", "SECURITY.md", "docs"];
+const DOCUMENTS: [&str; 8] = [
+    "LICENSE",
+    "ARCHITECTURE.md",
+    "CONTRIBUTING.md",
+    "README.md",
+    "CHANGELOG.md",
+    "COMPAT.md",
+    "SECURITY.md",
+    "docs",
+];
 
 /// The other programs in pintle: the subcommand, the name and a description.
 const TOOLS: [(&str, &str, &str); 2] = [
