@@ -292,8 +292,8 @@ metrics:
   dashboard:
     enabled: false
     namespace: ""
-    labels:
-      grafana_dashboard: "1"
+    # Default: grafana_dashboard: "1"
+    labels: {}
 
 # Form the new cluster from a snapshot.
 startFromSnapshot:

@@ -99,7 +99,8 @@ fn values_for_bitnamis_chart_are_accepted() {
 #[test]
 #[ignore = "needs Helm"]
 fn alerts_select_the_pods_of_the_release_and_link_to_the_manual() {
-    let objects = Chart::find("helm-monitoring").render(&[
+    let chart = Chart::find("helm-monitoring");
+    let objects = chart.render(&[
         "--set=metrics.enabled=true,metrics.prometheusRule.enabled=true",
         "--set=metrics.dashboard.enabled=true",
         "--set=metrics.prometheusRule.manualUrl=https://example.com/docs/",
@@ -117,6 +118,15 @@ fn alerts_select_the_pods_of_the_release_and_link_to_the_manual() {
     let dashboard: Value =
         serde_json::from_str(map["data"]["pintle.json"].as_str().unwrap()).unwrap();
     assert_eq!(dashboard["title"], "pintle");
+
+    // These alerts could not be avoided: two members cannot rejoin, and port 9090 is closed.
+    let objects = chart.render(&[
+        "--set=metrics.enabled=true,metrics.prometheusRule.enabled=true,replicaCount=2",
+        "--set=metrics.podMonitor.scheme=https,auth.client.secureTransport=true",
+    ]);
+    let rules = find(&objects, "PrometheusRule", "etcd").to_string();
+    assert!(rules.contains("EtcdAllMembersDown") && !rules.contains("EtcdCannotRejoin"));
+    assert!(!find(&objects, "StatefulSet", "etcd").to_string().contains("prometheus.io/scrape"));
 }
 
 #[test]

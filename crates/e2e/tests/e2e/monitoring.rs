@@ -66,7 +66,7 @@ pub(crate) fn check_queries(prometheus: &Prometheus, absent: &[&str]) {
     for panel in dashboard["panels"].as_array().unwrap() {
         for target in panel["targets"].as_array().unwrap() {
             let query = target["expr"].as_str().unwrap().replace("$job", "pintle");
-            let query = query.replace("$__rate_interval", "1m");
+            let query = query.replace("$namespace", ".*").replace("$__rate_interval", "1m");
             prometheus.wait_for_samples(&format!("last_over_time(({query})[10m:1s])"));
             queries.push(query);
         }
@@ -112,8 +112,11 @@ fn calls_whose_clients_give_up_are_counted_and_logged() {
     let member = cluster.member(0);
     let is_counted = |name: &str, action: &dyn Fn()| {
         let before = sample(member, name);
-        action();
-        let counted = e2e::wait_until(TIMEOUT, || (sample(member, name) > before).then_some(()));
+        // A stall of the machine can use up the deadline before the call begins to wait.
+        let counted = e2e::wait_until(TIMEOUT, || {
+            action();
+            (sample(member, name) > before).then_some(())
+        });
         assert!(counted.is_some(), "{name}");
     };
     let failed = |kind| {
@@ -131,9 +134,10 @@ fn calls_whose_clients_give_up_are_counted_and_logged() {
     is_counted(&failed("ReadonlyTxn"), &|| give_up(&cluster, &txn));
     is_counted("etcd_http_failed_total{code=\"500\",method=\"PUT\"}", &|| {
         let received = "etcd_http_received_total{method=\"PUT\"}";
+        let before = sample(member, received);
         let mut stream = std::net::TcpStream::connect(member.address()).unwrap();
         write!(stream, "PUT /v2/keys/a?value=1 HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        e2e::wait_until(TIMEOUT, || (sample(member, received) > 0.0).then_some(())).unwrap();
+        e2e::wait_until(TIMEOUT, || (sample(member, received) > before).then_some(())).unwrap();
     });
     let log = member.log();
     for words in [

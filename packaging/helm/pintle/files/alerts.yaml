@@ -1,5 +1,6 @@
 # Alerts for Prometheus. docs/operate/monitoring.md explains them.
-# Each cluster is one job, with `etcd` or `pintle` in its name.
+# Each cluster is one job, with `etcd` or `pintle` in its name. Outside of Kubernetes, the
+# labels `namespace` and `pod` may be missing.
 groups:
   - name: pintle
     rules:
@@ -8,20 +9,20 @@ groups:
         expr: |-
           up{job=~".*(etcd|pintle).*"} == 0
           or (
-            max by (job, Remote) (etcd_network_known_peers{job=~".*(etcd|pintle).*"})
-            unless on (job, Remote) (etcd_network_active_peers{job=~".*(etcd|pintle).*"} == 1)
-            unless on (job, Remote) label_replace(
+            max by (namespace, job, Remote) (etcd_network_known_peers{job=~".*(etcd|pintle).*"})
+            unless on (namespace, job, Remote) (etcd_network_active_peers{job=~".*(etcd|pintle).*"} == 1)
+            unless on (namespace, job, Remote) label_replace(
               etcd_server_id{job=~".*(etcd|pintle).*"}, "Remote", "$1", "server_id", "(.*)")
-            unless on (job) (up{job=~".*(etcd|pintle).*"} == 0)
+            unless on (namespace, job) (up{job=~".*(etcd|pintle).*"} == 0)
           )
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: 'the member {{ or $labels.instance $labels.Remote }} of {{ $labels.job }} is down'
+          summary: 'the member {{ or $labels.pod $labels.instance $labels.Remote }} of {{ $labels.job }} is down'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-is-down
       - alert: EtcdAllMembersDown
         expr: |-
-          max by (job) (up{job=~".*(etcd|pintle).*"}) == 0
+          max by (namespace, job) (up{job=~".*(etcd|pintle).*"}) == 0
           or absent(up{job=~".*(etcd|pintle).*"})
         for: 1m
         labels: { severity: critical }
@@ -32,27 +33,27 @@ groups:
         expr: changes(process_start_time_seconds{job=~".*(etcd|pintle).*"}[30m]) > 3
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has restarted more than three times in 30 minutes'
+          summary: '{{ or $labels.pod $labels.instance }} has restarted more than three times in 30 minutes'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-is-down
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job=~".*(etcd|pintle).*"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} has no leader'
+          summary: '{{ or $labels.pod $labels.instance }} has no leader'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#no-leader
       - alert: EtcdManyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*(etcd|pintle).*"}[15m]) > 4
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has seen more than four leader changes in 15 minutes'
+          summary: '{{ or $labels.pod $labels.instance }} has seen more than four leader changes in 15 minutes'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
       - alert: EtcdWritesFail
         expr: rate(etcd_server_proposals_failed_total{job=~".*(etcd|pintle).*"}[5m]) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'writes at {{ $labels.instance }} fail, or their clients give up'
+          summary: 'writes at {{ or $labels.pod $labels.instance }} fail, or their clients give up'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
       - alert: EtcdSlowNetwork
         expr: |-
@@ -61,7 +62,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'round trips from {{ $labels.instance }} to {{ $labels.To }} take over 150 ms'
+          summary: 'round trips from {{ or $labels.pod $labels.instance }} to {{ $labels.To }} take over 150 ms'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#slow-or-failing-requests
       - alert: EtcdFewFileDescriptors
         expr: |-
@@ -70,7 +71,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} uses more than 80% of its file descriptors'
+          summary: '{{ or $labels.pod $labels.instance }} uses more than 80% of its file descriptors'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#too-many-connections
       - alert: EtcdSlowDisk
         expr: |-
@@ -79,7 +80,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '1% of the syncs of {{ $labels.instance }} take over 250 ms'
+          summary: '1% of the syncs of {{ or $labels.pod $labels.instance }} take over 250 ms'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-slow-or-stalled-disk
       - alert: EtcdDiskStalled
         expr: |-
@@ -88,14 +89,14 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: 'the disk of {{ $labels.instance }} hangs, or keeps doing so'
+          summary: 'the disk of {{ or $labels.pod $labels.instance }} hangs, or keeps doing so'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-slow-or-stalled-disk
       - alert: EtcdDiskNearlyFull
         expr: pintle_disk_space_low{job=~".*(etcd|pintle).*"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'a disk of {{ $labels.instance }} is nearly full; at 100%, the member stops'
+          summary: 'a disk of {{ or $labels.pod $labels.instance }} is nearly full; at 100%, the member stops'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-full-disk
       - alert: EtcdQuotaNearlyUsedUp
         expr: |-
@@ -104,11 +105,11 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} uses more than 85% of its quota; at 100%, writes fail'
+          summary: '{{ or $labels.pod $labels.instance }} uses more than 85% of its quota; at 100%, writes fail'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/quota.md#free-space
       - alert: EtcdAlarmNoSpace
         expr: |-
-          max by (job) (
+          max by (namespace, job) (
             etcd_debugging_server_alarms{job=~".*(etcd|pintle).*", alarm_type="NOSPACE"}) == 1
         labels: { severity: critical }
         annotations:
@@ -116,7 +117,7 @@ groups:
           runbook_url: file:///usr/share/doc/pintle/docs/operate/quota.md#free-space
       - alert: EtcdAlarmCorrupt
         expr: |-
-          max by (job, server_id) (
+          max by (namespace, job, server_id) (
             etcd_debugging_server_alarms{job=~".*(etcd|pintle).*", alarm_type="CORRUPT"}) == 1
         labels: { severity: critical }
         annotations:
@@ -124,8 +125,8 @@ groups:
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#different-or-damaged-data
       - alert: EtcdClusterCameBackEmpty
         expr: |-
-          max by (job) (etcd_debugging_mvcc_current_revision{job=~".*(etcd|pintle).*"})
-          < 0.5 * max by (job) (
+          max by (namespace, job) (etcd_debugging_mvcc_current_revision{job=~".*(etcd|pintle).*"})
+          < 0.5 * max by (namespace, job) (
             max_over_time(etcd_debugging_mvcc_current_revision{job=~".*(etcd|pintle).*"}[6h]))
         for: 1m
         labels: { severity: critical }
@@ -136,7 +137,7 @@ groups:
         expr: pintle_server_raft_log_lost{job=~".*(etcd|pintle).*"} == 1
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} has lost a part of its raft log and does not vote'
+          summary: '{{ or $labels.pod $labels.instance }} has lost a part of its raft log and does not vote'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#different-or-damaged-data
       # A process that starts on an empty disk has 1 at its first scrape, which is no increase.
       - alert: EtcdMemberReplaced
@@ -148,25 +149,25 @@ groups:
           )
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has replaced itself: its data was lost or damaged'
+          summary: '{{ or $labels.pod $labels.instance }} has replaced itself: its data was lost or damaged'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-has-replaced-itself
       - alert: EtcdMemberWaiting
         expr: pintle_member_waiting{job=~".*(etcd|pintle).*"} == 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} has no data, and cannot join its cluster'
+          summary: '{{ or $labels.pod $labels.instance }} has no data, and cannot join its cluster'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-waits
       - alert: EtcdCannotRejoin
         expr: pintle_member_rejoin_ready{job=~".*(etcd|pintle).*"} == 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} is not promoted, or could not replace itself'
+          summary: '{{ or $labels.pod $labels.instance }} is not promoted, or could not replace itself'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#a-member-waits
       - alert: EtcdBackupOld
         expr: |-
-          time() - max by (job, target) (
+          time() - max by (namespace, job, target) (
             pintle_backup_last_timestamp_seconds{job=~".*(etcd|pintle).*"}) > 180
         for: 5m
         labels: { severity: warning }
@@ -177,7 +178,7 @@ groups:
         expr: increase(pintle_backup_gaps_total{job=~".*(etcd|pintle).*"}[30m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has missed writes for {{ $labels.target }}'
+          summary: '{{ or $labels.pod $labels.instance }} has missed writes for {{ $labels.target }}'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
       - alert: EtcdBackupRehearsalFailed
         expr: increase(pintle_backup_verify_failures_total{job=~".*(etcd|pintle).*"}[1d]) > 0
@@ -196,5 +197,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.file }} of {{ $labels.instance }} expires soon, or has expired'
+          summary: '{{ $labels.file }} of {{ or $labels.pod $labels.instance }} expires soon, or has expired'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/security.md#renew-certificates

@@ -48,9 +48,18 @@ spec:
       {{- else }}
       {{- $pods := printf `namespace="%s",pod=~"%s-[0-9]+"`
         (include "pintle.namespace" $) (include "pintle.fullname" $) }}
+      {{- $manual := "file:///usr/share/doc/pintle/docs" }}
       {{- $file := $.Files.Get "files/alerts.yaml" | replace `job=~".*(etcd|pintle).*"` $pods
-        | replace "file:///usr/share/doc/pintle/docs" (trimSuffix "/" (.manualUrl | default "docs")) | fromYaml }}
-      rules: {{- (first $file.groups).rules | toYaml | nindent 8 }}
+        | replace $manual (.manualUrl | default $manual | trimSuffix "/") | fromYaml }}
+      {{- /* With fewer members than these, the alerts would always fire. */}}
+      {{- $minimums := dict "EtcdAllMembersDown" 1 "EtcdCannotRejoin" 3 }}
+      {{- $rules := list }}
+      {{- range (first $file.groups).rules }}
+      {{- if ge (int $.Values.replicaCount) (get $minimums .alert | default 0) }}
+      {{- $rules = append $rules . }}
+      {{- end }}
+      {{- end }}
+      rules: {{- toYaml $rules | nindent 8 }}
       {{- end }}
 {{- end }}
 {{- end }}
@@ -60,7 +69,8 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "pintle.metadata"
-  (dict "context" $ "suffix" "-dashboard" "namespace" .namespace "labels" .labels) | nindent 2 }}
+  (dict "context" $ "suffix" "-dashboard" "namespace" .namespace
+  "labels" (.labels | default (dict "grafana_dashboard" "1"))) | nindent 2 }}
 data:
   pintle.json: {{ $.Files.Get "files/dashboard.json" | quote }}
 {{- end }}

@@ -21,9 +21,13 @@ spec:
       labels: {{- include "pintle.merge"
         (list . (include "pintle.labels" . | fromYaml) .Values.podLabels .Values.commonLabels)
         | nindent 8 }}
-      {{- with include "pintle.merge"
-        (list . .Values.podAnnotations
-        (.Values.metrics.enabled | ternary .Values.metrics.podAnnotations dict)) }}
+      {{- $scrape := .Values.metrics.enabled | ternary .Values.metrics.podAnnotations dict }}
+      {{- /* The default ones would lead to a closed port, and raise alerts. */}}
+      {{- if and (eq (include "pintle.metricsPort" .) "client") (kindIs "map" $scrape)
+        (not (hasKey $scrape "prometheus.io/scheme")) }}
+      {{- $scrape = omit $scrape "prometheus.io/scrape" "prometheus.io/port" }}
+      {{- end }}
+      {{- with include "pintle.merge" (list . .Values.podAnnotations $scrape) }}
       annotations: {{- . | nindent 8 }}
       {{- end }}
     spec:

@@ -67,7 +67,9 @@ impl<'a> Operator<'a> {
         let script = "export ETCDCTL_CERT=pki/app.crt ETCDCTL_KEY=pki/app.key
             etcdctl put app/a 0
             if etcdctl put other 0; then exit 1; fi
-            ! curl --cacert pki/ca.crt --cert pki/app.crt --key pki/app.key https://10.0.0.2:2380/members";
+            as() { curl -f --cacert pki/ca.crt --cert pki/$1.crt --key pki/$1.key $2; }
+            as m1 https://10.0.0.2:2380/members
+            ! as app https://10.0.0.2:2380/members";
         operator.run(0, script);
         operator
     }
@@ -133,8 +135,8 @@ impl<'a> Operator<'a> {
         self.prometheus.wait_for_alert("EtcdMemberDown", false);
     }
 
-    /// The member that has added the learner then usually is a follower, which refuses a promotion by
-    /// a certificate. A learner is promoted after three seconds, so a slow test may miss it.
+    /// The member that has added the learner then usually is a follower, which refuses a promotion
+    /// by a certificate. A learner is promoted after three seconds, so a slow test may miss it.
     fn change_the_leader_beside_a_learner(&self) {
         let script = "systemctl stop pintle && rm -r /var/lib/etcd/cluster
             export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379,https://10.0.0.2:2379
@@ -142,7 +144,7 @@ impl<'a> Operator<'a> {
             systemctl start pintle
             until now=$(etcdctl member list | grep 10.0.0.3:2380) && [ \"$now\" != \"$before\" ]
             do sleep 0.2; done
-            follower=$(etcdctl endpoint status | awk -F', ' '$9 == \"false\" { id = $2 } END { print id }')
+            follower=$(etcdctl endpoint status | awk -F', ' '$9 == \"false\" { print $2 }')
             etcdctl move-leader \"$follower\" || true";
         self.run(2, script);
         self.check_whole();
@@ -158,8 +160,11 @@ impl<'a> Operator<'a> {
             self.run(0, step);
             self.check_whole();
         }
-        let old = "export ETCDCTL_CERT=pki.old/client.crt ETCDCTL_KEY=pki.old/client.key";
-        self.run(0, &format!("{old} ETCDCTL_COMMAND_TIMEOUT=1s\n! etcdctl get other"));
+        let script =
+            "with() { curl -f --cacert pki/ca.crt --cert $1/client.crt --key $1/client.key $2; }
+            with pki https://10.0.0.2:2379/version
+            ! with pki.old https://10.0.0.2:2379/version";
+        self.run(0, script);
     }
 
     /// Wipes these hosts, and makes a new cluster on the first one with a block of the manual.
