@@ -420,6 +420,40 @@ fn snapshots_are_saved_deleted_and_restored() {
 
 #[test]
 #[ignore = "needs Helm"]
+fn a_pod_uploads_encrypted_backups_and_a_new_one_starts_from_them() {
+    const VALUES: &str = "--set=replicaCount=1,auth.rbac.create=false";
+    let mut pods = Pods::install("helm-backups", &[VALUES]);
+    let (key, target) = ("0123456789abcdef".repeat(4), pods.volume("backups"));
+    let url = format!("file://{}", target.display());
+    pods.add_secret("backup-key", "backup.key", &key);
+    pods.upgrade(&[VALUES, &format!("--set=backup.urls={{{url}}},backup.keySecret=backup-key")]);
+    pods.start(0);
+    pods.wait_for_members(1);
+    assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);
+
+    let snapshots = pods.volume("etcd-snapshotter");
+    std::fs::write(snapshots.join("key"), key).unwrap();
+    let restore = |flags: &[&str]| {
+        let mut command = std::process::Command::new(e2e::Server::pintle().path);
+        command.args(["utl", "backup", "restore", &url, "--to-revision=2", "--output-snapshot=db"]);
+        e2e::run(command.args(flags).current_dir(&snapshots), "", &snapshots).unwrap()
+    };
+    let is_restored = || (restore(&["--backup-key-file=key"]).code == 0).then_some(());
+    assert!(e2e::wait_until(crate::timing::TIMEOUT, is_restored).is_some(), "{}", pods.log(0));
+    let without_key = restore(&[]).stderr;
+    assert!(without_key.contains("encrypted"), "{without_key}");
+
+    pods.delete_pod(0);
+    pods.delete_volume(0);
+    let start = "--set=startFromSnapshot.enabled=true,startFromSnapshot.snapshotFilename=db";
+    pods.upgrade(&[VALUES, start, "--set=disasterRecovery.enabled=true"]);
+    pods.start(0);
+    pods.wait_for_members(1);
+    assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn the_password_of_root_is_taken_whole_or_refused() {
     let mut pods = Pods::install("helm-password", &["--set=replicaCount=1", QUICK]);
     pods.set_password_file("\r\n");

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use e2e::{CommandOutput, RunningCommand, Server};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::chart::Chart;
 use super::find;
@@ -93,6 +93,11 @@ impl Pods {
         let mut secret = find(&objects, "Secret", "etcd-client-tls").clone();
         secret["metadata"]["name"] = name.into();
         self.objects.push(secret);
+    }
+
+    pub(super) fn add_secret(&mut self, name: &str, file: &str, text: &str) {
+        let (metadata, data) = (json!({ "name": name }), json!({ file: text }));
+        self.objects.push(json!({ "kind": "Secret", "metadata": metadata, "data": data }));
     }
 
     pub(super) fn delete_volume(&self, ordinal: usize) {
