@@ -55,7 +55,7 @@ fn pages() -> Vec<(String, Blocks)> {
     let names = std::fs::read_dir(dir).expect("the directory exists").map(|entry| {
         entry.expect("the directory is readable").file_name().to_string_lossy().into_owned()
     });
-    names.map(|name| (name.clone(), code_blocks(&format!("recipes/{name}")))).collect()
+    names.map(|name| (name.clone(), code_blocks(&format!("develop/recipes/{name}")))).collect()
 }
 
 /// Returns the language and the name of a file.
