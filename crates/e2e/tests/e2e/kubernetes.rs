@@ -54,6 +54,7 @@ fn kube_apiserver_continues_on_a_restored_backup() {
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&Server::pintle()], &flags).unwrap();
     let apiserver = Programs::find().start_apiserver(&cluster, &authority);
+    apiserver.wait_until_ready();
     apiserver.create_config_map("before");
     let revision = cluster.revision(0).unwrap();
     apiserver.create_config_map("after");
@@ -197,14 +198,24 @@ impl Programs {
 }
 
 impl KubeApiserver {
-    /// Sends a request for the config maps of the default namespace.
-    fn call(&self, query: &str, arguments: &[&str]) -> Option<Value> {
+    fn request(&self, path: &str, arguments: &[&str]) -> Vec<u8> {
         let [ca, certificate, key] = &self.certificates;
         let mut curl = Command::new("curl");
         curl.args(["-s", "--noproxy", "*", "--cacert", ca, "--cert", certificate, "--key", key]);
-        curl.args(arguments)
-            .arg(format!("{}/api/v1/namespaces/default/configmaps{query}", self.url));
-        serde_json::from_slice(&curl.output().unwrap().stdout).ok()
+        curl.args(arguments).arg(format!("{}{path}", self.url)).output().unwrap().stdout
+    }
+
+    /// Sends a request for the config maps of the default namespace.
+    fn call(&self, query: &str, arguments: &[&str]) -> Option<Value> {
+        let path = format!("/api/v1/namespaces/default/configmaps{query}");
+        serde_json::from_slice(&self.request(&path, arguments)).ok()
+    }
+
+    /// Waits for the end of the hooks that run after the start. kube-apiserver answers requests
+    /// before that, but exits if its store fails during a hook.
+    fn wait_until_ready(&self) {
+        let is_ready = || (self.request("/readyz", &[]) == b"ok").then_some(());
+        assert!(e2e::wait_until(CLIENT_TIMEOUT, is_ready).is_some(), "{}", self.log_tail());
     }
 
     fn create_config_map(&self, name: &str) {
