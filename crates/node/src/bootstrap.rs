@@ -593,6 +593,7 @@ fn raft_loop_options(options: &Options) -> RaftLoopOptions {
         pre_vote: options.pre_vote,
         checkpoint_leases: options.is_feature_enabled("LeaseCheckpoint"),
         catchup_entries: options.catchup_entries,
+        busy_entries: options.busy_entries,
         slow_leader_transfer: options.protections.slow_leader_transfer,
         history_check: options.protections.history_check,
         auto_rejoin: options.auto_rejoin,

@@ -50,6 +50,8 @@ pub(crate) struct Driver {
     blocking_permits: Arc<Semaphore>,
     /// The moving average of the duration of steps.
     step_micros: AtomicU64,
+    /// The time in nanoseconds until which the raft thread sleeps.
+    wake_at_nanos: AtomicU64,
     inline_step: InlineStep,
 }
 
@@ -68,6 +70,7 @@ impl Driver {
             slow_request_log: SlowRequestLog::default(),
             blocking_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
             step_micros: AtomicU64::new(0),
+            wake_at_nanos: AtomicU64::new(0),
             inline_step: InlineStep::default(),
         }
     }

@@ -31,6 +31,8 @@ pub struct Options {
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`.
     pub catchup_entries: u64,
+    /// The number of uncommitted entries from which on new requests are collected into one batch.
+    pub busy_entries: u64,
     /// `--max-snapshots`, 0 for all.
     pub max_snapshots: usize,
     /// `--max-wals`, 0 for all.
@@ -185,6 +187,8 @@ pub struct Feature {
 impl Options {
     /// etcd's interval between checkpoints of a lease, for which there is no flag.
     pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
+    /// The value of [`Options::busy_entries`] in a server.
+    pub const BUSY_ENTRIES: u64 = 16;
 
     /// Returns the defaults of etcd's flags, without client URLs and without a cluster.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
@@ -200,6 +204,7 @@ impl Options {
             pre_vote: true,
             snapshot_count: 10_000,
             catchup_entries: 5000,
+            busy_entries: Self::BUSY_ENTRIES,
             max_snapshots: 5,
             max_wals: 5,
             quota_bytes: 0,

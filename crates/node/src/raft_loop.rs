@@ -3,11 +3,12 @@
 //! It has no thread and no clock. Each step gets the input and the time from its caller: the raft
 //! thread, the thread of a request, or a simulation.
 //!
-//! Files in reading order: this one, `queue`, `propose`, `log`, `apply`, `read_index`, `messages`,
-//! `failover`, `slow_leader`, `leases`, `unrenewed_file`, `install_snapshot`, `lost_log`,
-//! `history`, `history_marker`, `v2`.
+//! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `apply`, `read_index`,
+//! `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`, `install_snapshot`,
+//! `lost_log`, `history`, `history_marker`, `v2`.
 
 mod apply;
+pub(crate) mod batch;
 mod failover;
 mod heartbeats;
 mod history;
@@ -45,6 +46,7 @@ use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
 pub use apply::Tap;
+use batch::Batch;
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 use history::History;
@@ -74,6 +76,8 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) checkpoint_leases: bool,
     /// Number of applied entries kept in memory for members that are a little behind.
     pub(crate) catchup_entries: u64,
+    /// Number of uncommitted entries from which on the next batch is delayed.
+    pub(crate) busy_entries: u64,
     /// `--slow-leader-transfer`.
     pub(crate) slow_leader_transfer: bool,
     /// `--history-check`.
@@ -153,6 +157,7 @@ pub(crate) struct RaftLoop {
     outbox: Vec<proto::raftpb::Message>,
     follow_up: FollowUp,
     pending_requests: HashMap<u64, PendingRequest>,
+    batch: Batch,
     /// Requests that wait for a leader.
     held_proposals: Vec<Proposal>,
     /// Changes of the members that wait for a leader.
@@ -216,6 +221,7 @@ impl RaftLoop {
             outbox: Vec::new(),
             follow_up: FollowUp::default(),
             pending_requests: HashMap::new(),
+            batch: Batch::default(),
             held_proposals: Vec::new(),
             held_changes: Vec::new(),
             held_forwarded: Vec::new(),
@@ -264,7 +270,12 @@ impl RaftLoop {
     /// Refuses all further steps, and drops the waiting requests.
     pub(crate) fn fail(&mut self) {
         self.failed = true;
+        self.drop_requests();
+    }
+
+    fn drop_requests(&mut self) {
         self.pending_requests.clear();
+        self.batch = Batch::default();
         self.held_proposals.clear();
         self.held_changes.clear();
         self.held_forwarded.clear();
@@ -286,10 +297,8 @@ impl RaftLoop {
         }
         self.advance_time();
         self.propose_held();
-        // After a stall, the callers of the first requests have given up long ago.
-        for proposal in input.proposals.drain(..).filter(|it| !it.is_abandoned()) {
-            self.propose(proposal);
-        }
+        self.batch.proposals.append(&mut input.proposals);
+        let has_proposed = self.propose_batch();
         self.pending_reads.add(&mut input.reads);
         self.process_ready_states()?;
         if self.propose_held() | self.transfer_if_slow() {
@@ -305,6 +314,7 @@ impl RaftLoop {
                 self.process_ready_states()?;
             }
         }
+        self.plan_next_batch(has_proposed);
         self.report_lost_log()?;
         self.snapshot_if_due()?;
         self.seal_if_due()?;
@@ -445,10 +455,7 @@ impl RaftLoop {
 
     /// Commits everything to the db file and closes the log. No other thread may be committing.
     pub(crate) fn close(&mut self) -> Result<(), Fatal> {
-        self.pending_requests.clear();
-        self.held_proposals.clear();
-        self.held_changes.clear();
-        self.pending_reads.clear();
+        self.drop_requests();
         if self.failed {
             return Err(Fatal::Failed);
         }
@@ -486,7 +493,7 @@ impl RaftLoop {
 
     /// Returns the time of the next step that is due without input.
     pub(crate) fn wake_at(&self) -> Duration {
-        let also = [self.campaign_at(), self.give_up_at, self.stop_at];
+        let also = [self.campaign_at(), self.give_up_at, self.stop_at, self.batch.due_at()];
         also.into_iter().flatten().fold(self.next_tick, Duration::min)
     }
 

@@ -49,6 +49,7 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         election_ticks: u32::try_from(config.raft.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.raft.pre_vote,
         catchup_entries: config.raft.snapshot_catchup_entries,
+        busy_entries: node::Options::BUSY_ENTRIES,
         strict_reconfig_check: config.raft.strict_reconfig_check,
         snapshot_count: config.raft.snapshot_count,
         max_snapshots: to_usize(config.raft.max_snapshots),

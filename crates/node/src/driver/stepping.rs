@@ -5,6 +5,9 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::task::Poll;
+use std::time::Duration;
+
+use env::nanos;
 
 use super::Driver;
 use crate::Fatal;
@@ -89,8 +92,22 @@ impl Driver {
     pub(super) fn step_if_free(&self, run: impl FnOnce(&mut dyn FnMut())) {
         let Ok(mut raft_loop) = self.raft_loop.try_lock() else { return };
         run(&mut || self.step(&mut raft_loop, &mut Input::default()));
+        let is_due_earlier =
+            nanos(raft_loop.wake_at()) < self.wake_at_nanos.load(Ordering::Relaxed);
         drop(raft_loop);
-        self.wake_if_queued();
+        // Threads that found the raft loop locked have left their input to this one.
+        if is_due_earlier || self.queue.len() > 0 {
+            self.context.wake();
+        }
+    }
+
+    /// Runs a step on the raft thread. Returns the time of the next one that is due without input.
+    pub(crate) fn step_on_raft_thread(&self, input: &mut Input) -> Duration {
+        let mut raft_loop = self.raft_loop();
+        self.step(&mut raft_loop, input);
+        let wake_at = raft_loop.wake_at();
+        self.wake_at_nanos.store(nanos(wake_at), Ordering::Relaxed);
+        wake_at
     }
 
     /// Has the queued input processed: on this thread if steps are short, else on the raft thread.
@@ -99,14 +116,6 @@ impl Driver {
             self.context.wake();
         } else {
             self.step_if_free(|step| step());
-        }
-    }
-
-    /// Wakes the raft thread if there is input. To be called after unlocking the raft loop, because
-    /// threads that found it locked have left their input to the holder.
-    fn wake_if_queued(&self) {
-        if self.queue.len() > 0 {
-            self.context.wake();
         }
     }
 }

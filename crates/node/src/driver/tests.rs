@@ -4,6 +4,7 @@
 //! one of the jobs, the raft loops, or a worker. Some runs end with a power failure half-way.
 //! `PINTLE_OVERLAP_SEEDS` sets the number of runs for each ordered pair.
 
+mod batches;
 pub(super) mod cluster;
 
 use std::cell::{RefCell, RefMut};

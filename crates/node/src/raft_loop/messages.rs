@@ -57,7 +57,10 @@ impl RaftLoop {
             PeerEvent::Message(message) => {
                 if self.check_history(&message)? {
                     self.check_follower_log(&message)?;
-                    self.handle_message(message);
+                    match message.body {
+                        Body::Propose { .. } => self.batch.forwarded.push(message),
+                        _ => self.handle_message(message),
+                    }
                 }
             }
             PeerEvent::Unreachable(id) => self.parts.raft.report_unreachable(id),
@@ -68,7 +71,7 @@ impl RaftLoop {
         Ok(())
     }
 
-    fn handle_message(&mut self, message: Message<Payload>) {
+    pub(super) fn handle_message(&mut self, message: Message<Payload>) {
         // Snapshots come with their db file, through `PeerEvents::begin_snapshot`.
         if matches!(message.body, Body::Snapshot { .. }) {
             return;

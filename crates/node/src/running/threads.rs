@@ -105,13 +105,9 @@ fn run_raft_loop(driver: &Driver) {
     context.raft_thread.set(std::thread::current()).expect("a member has one raft thread");
     let mut input = Input::default();
     // A new member that is stopped at once stores its cluster, too.
-    driver.step(&mut driver.raft_loop(), &mut input);
+    driver.step_on_raft_thread(&mut input);
     while !context.member_status.stopped.is_set() {
-        let wake_at = {
-            let mut raft_loop = driver.raft_loop();
-            driver.step(&mut raft_loop, &mut input);
-            raft_loop.wake_at()
-        };
+        let wake_at = driver.step_on_raft_thread(&mut input);
         if driver.queue.len() == 0 {
             std::thread::park_timeout(wake_at.saturating_sub(context.environment.clock.now()));
         }

@@ -248,6 +248,8 @@ pub(super) fn options(random: &mut Random, members: usize) -> Options {
         pre_vote: !random.chance(1, 4),
         snapshot_count: [5, 20, 60, 100_000][random.index(4)],
         catchup_entries: [5, 30, 100_000][random.index(3)],
+        // The few clients would hardly ever reach the default.
+        busy_entries: 2,
         max_snapshots: 2,
         max_wals: 2,
         quota_bytes: -1,

@@ -209,7 +209,7 @@ impl Cluster {
     }
 
     /// Delivers the waiting messages. Returns whether there were any.
-    fn deliver(&self) -> bool {
+    pub(super) fn deliver(&self) -> bool {
         let messages = std::mem::take(&mut *self.network.messages.lock().unwrap());
         for message in &messages {
             let [from, to] = [message.from(), message.to()].map(|id| self.number_of(id));

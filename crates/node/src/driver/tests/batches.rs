@@ -1,0 +1,91 @@
+//! Checks the guarantee of `raft_loop/batch.rs`.
+
+use std::time::{Duration, Instant};
+
+use env::Clock as _;
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use raft::NodeId;
+
+use super::cluster::Cluster;
+use crate::raft_loop::batch::MAX_DELAY;
+use crate::raft_loop::queue::{Command, Input, Proposal};
+use crate::{Node, Options};
+
+const LEADER: usize = 0;
+const FOLLOWER: usize = 1;
+const BUSY: u64 = Options::BUSY_ENTRIES;
+
+fn idle_cluster() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.make_leader(LEADER);
+    cluster.settle();
+    cluster
+}
+
+/// Runs a step of a member with new puts. Returns by how many entries its log has grown.
+fn put(cluster: &Cluster, number: usize, count: u64) -> u64 {
+    let Node { context, driver } = &cluster.members[number].node;
+    let before = driver.raft_loop().status().last_index.0;
+    for _ in 0..count {
+        let put = Some(PutRequest { key: "k".into(), ..Default::default() });
+        let request = InternalRaftRequest { put, ..Default::default() };
+        let proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+        assert!(driver.queue.push_proposal(proposal, usize::MAX));
+    }
+    driver.step_or_wake();
+    driver.raft_loop().status().last_index.0 - before
+}
+
+fn count_puts(cluster: &Cluster) -> [u64; 3] {
+    cluster.members.each_ref().map(|member| member.store().current_revision().unsigned_abs() - 1)
+}
+
+#[test]
+fn puts_are_delayed_only_under_load_and_until_the_next_commit() {
+    let cluster = idle_cluster();
+    for _ in 0..BUSY {
+        assert_eq!(put(&cluster, LEADER, 1), 1);
+    }
+    assert_eq!(put(&cluster, LEADER, 1), 0);
+    assert_eq!(put(&cluster, FOLLOWER, 1), 0);
+    // No time passes.
+    while cluster.deliver() {}
+    assert_eq!(count_puts(&cluster), [BUSY + 2; 3]);
+    assert_eq!(put(&cluster, LEADER, 1), 1);
+}
+
+#[test]
+fn without_a_commit_the_delay_ends_in_time() {
+    let cluster = idle_cluster();
+    let Node { context, driver } = &cluster.members[LEADER].node;
+    let idle_wake_at = driver.step_on_raft_thread(&mut Input::default());
+    context.raft_thread.set(std::thread::current()).unwrap();
+    assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
+    let (parked, limit) = (Instant::now(), Duration::from_secs(60));
+    std::thread::park_timeout(limit);
+    assert!(parked.elapsed() < limit, "the raft thread must learn of the earlier time");
+    assert_eq!(driver.raft_loop().wake_at(), cluster.clock.now() + MAX_DELAY);
+
+    cluster.clock.advance(MAX_DELAY - Duration::from_micros(1));
+    assert_eq!(put(&cluster, LEADER, 3), 0);
+    cluster.clock.advance(Duration::from_micros(1));
+    assert_eq!(put(&cluster, LEADER, 0), 3);
+
+    // A member without a quorum and without new requests sleeps.
+    cluster.clock.advance(MAX_DELAY);
+    assert_eq!(driver.step_on_raft_thread(&mut Input::default()), idle_wake_at);
+    assert!(!context.member_status.collects_proposals.is_set());
+}
+
+#[test]
+fn delayed_puts_go_to_the_next_leader() {
+    let mut cluster = idle_cluster();
+    assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
+    assert_eq!(put(&cluster, LEADER, 2), 0);
+    assert_eq!(put(&cluster, 2, 1), 0);
+    let next = NodeId::new(cluster.members[FOLLOWER].node.member_id()).unwrap();
+    cluster.members[LEADER].node.driver.queue.push_command(Command::Transfer(next));
+    cluster.settle();
+    assert!(cluster.members[FOLLOWER].node.status().is_leader());
+    assert_eq!(count_puts(&cluster), [BUSY + 3; 3]);
+}

@@ -1,0 +1,72 @@
+//! Collects proposals under load, so that each message and each sync of the log carries more.
+//!
+//! The guarantee: a request is delayed only if `busy_entries` entries before it wait for their
+//! commit, and only until one of them is committed or [`MAX_DELAY`] has passed. That can happen at
+//! the member of the client, and once more at the leader.
+
+use std::time::Duration;
+
+use raft::{LogIndex, Message};
+
+use super::RaftLoop;
+use crate::raft_loop::queue::Proposal;
+use crate::wire::Payload;
+
+/// Limit of the delay, for members that are far apart or have slow disks.
+pub(crate) const MAX_DELAY: Duration = Duration::from_millis(4);
+
+/// The requests that are proposed next.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) proposals: Vec<Proposal>,
+    /// Requests that other members have forwarded.
+    pub(super) forwarded: Vec<Message<Payload>>,
+    /// Set while requests are collected.
+    delay: Option<Delay>,
+}
+
+#[derive(Clone, Copy)]
+struct Delay {
+    /// The commit index at its start.
+    committed: LogIndex,
+    until: Duration,
+}
+
+impl Batch {
+    /// Returns the time at which the collected requests are proposed at the latest.
+    pub(super) fn due_at(&self) -> Option<Duration> {
+        self.delay.map(|delay| delay.until)
+    }
+}
+
+impl RaftLoop {
+    /// Proposes the batch, unless it is delayed. Returns whether it has proposed anything.
+    pub(super) fn propose_batch(&mut self) -> bool {
+        let (now, committed) = (self.now, self.parts.raft.status().hard_state.commit);
+        self.batch.delay.take_if(|delay| now >= delay.until || committed != delay.committed);
+        if self.batch.delay.is_some() {
+            return false;
+        }
+        let mut batch = std::mem::take(&mut self.batch);
+        let has_requests = !batch.proposals.is_empty() || !batch.forwarded.is_empty();
+        for message in batch.forwarded.drain(..) {
+            self.handle_message(message);
+        }
+        // After a stall, the callers of the first requests have given up long ago.
+        for proposal in batch.proposals.drain(..).filter(|it| !it.is_abandoned()) {
+            self.propose(proposal);
+        }
+        self.batch = batch;
+        has_requests
+    }
+
+    /// Delays the next batch if this step has proposed one, and the member is under load.
+    pub(super) fn plan_next_batch(&mut self, has_proposed: bool) {
+        let status = self.parts.raft.status();
+        let committed = status.hard_state.commit;
+        if has_proposed && status.last_index.0 >= committed.0 + self.options.busy_entries {
+            self.batch.delay = Some(Delay { committed, until: self.now + MAX_DELAY });
+        }
+        self.context.member_status.collects_proposals.set(self.batch.delay.is_some());
+    }
+}
