@@ -60,6 +60,13 @@ impl RaftLoop {
         has_requests
     }
 
+    /// Proposes the batch at once, before the leadership is transferred. Afterwards this member
+    /// would have to forward it, and may stop first.
+    pub(super) fn end_delay(&mut self) {
+        self.batch.delay = None;
+        self.propose_batch();
+    }
+
     /// Delays the next batch if this step has proposed one, and the member is under load.
     pub(super) fn plan_next_batch(&mut self, has_proposed: bool) {
         let status = self.parts.raft.status();

@@ -87,6 +87,9 @@ impl RaftLoop {
         if matches!(message.body, Body::Propose { .. }) && !self.accepts_proposals() {
             return self.hold_forwarded(message);
         }
+        if matches!(message.body, Body::TransferLeader) {
+            self.end_delay();
+        }
         self.note_confirmation(&message);
         let (from, name) = (message.from, message.body.name());
         let vote_message = VoteMessage::of(&message.body);

@@ -77,15 +77,23 @@ fn without_a_commit_the_delay_ends_in_time() {
     assert!(!context.member_status.collects_proposals.is_set());
 }
 
+/// The old leader may stop as soon as there is a new one, before it could forward them.
 #[test]
-fn delayed_puts_go_to_the_next_leader() {
-    let mut cluster = idle_cluster();
-    assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
-    assert_eq!(put(&cluster, LEADER, 2), 0);
-    assert_eq!(put(&cluster, 2, 1), 0);
-    let next = NodeId::new(cluster.members[FOLLOWER].node.member_id()).unwrap();
-    cluster.members[LEADER].node.driver.queue.push_command(Command::Transfer(next));
-    cluster.settle();
-    assert!(cluster.members[FOLLOWER].node.status().is_leader());
-    assert_eq!(count_puts(&cluster), [BUSY + 3; 3]);
+fn delayed_puts_are_appended_before_the_leadership_is_transferred() {
+    for asked in [LEADER, FOLLOWER] {
+        let mut cluster = idle_cluster();
+        assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
+        assert_eq!(put(&cluster, LEADER, 2), 0);
+        cluster.lose_messages();
+        let next = NodeId::new(cluster.members[FOLLOWER].node.member_id()).unwrap();
+        let last_index = || cluster.members[LEADER].node.driver.raft_loop().status().last_index.0;
+        let before = last_index();
+        cluster.members[asked].node.driver.queue.push_command(Command::Transfer(next));
+        put(&cluster, asked, 0);
+        cluster.deliver();
+        assert_eq!(last_index(), before + 2);
+        cluster.settle();
+        assert!(cluster.members[FOLLOWER].node.status().is_leader());
+        assert_eq!(count_puts(&cluster), [BUSY + 2; 3]);
+    }
 }

@@ -220,6 +220,10 @@ impl Cluster {
         !messages.is_empty()
     }
 
+    pub(super) fn lose_messages(&self) {
+        self.network.messages.lock().unwrap().clear();
+    }
+
     fn number_of(&self, id: u64) -> usize {
         self.members.iter().position(|member| member.node.member_id() == id).unwrap()
     }
