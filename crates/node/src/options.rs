@@ -31,7 +31,7 @@ pub struct Options {
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`.
     pub catchup_entries: u64,
-    /// The number of uncommitted entries from which on new requests are collected into one batch.
+    /// The number of uncommitted entries from which on the member collects requests into batches.
     pub busy_entries: u64,
     /// `--max-snapshots`, 0 for all.
     pub max_snapshots: usize,
@@ -188,7 +188,7 @@ impl Options {
     /// etcd's interval between checkpoints of a lease, for which there is no flag.
     pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
     /// The value of [`Options::busy_entries`] in a server.
-    pub const BUSY_ENTRIES: u64 = 16;
+    pub const BUSY_ENTRIES: u64 = 32;
 
     /// Returns the defaults of etcd's flags, without client URLs and without a cluster.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {

@@ -76,7 +76,7 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) checkpoint_leases: bool,
     /// Number of applied entries kept in memory for members that are a little behind.
     pub(crate) catchup_entries: u64,
-    /// Number of uncommitted entries from which on the next batch is delayed.
+    /// Number of uncommitted entries from which on the member is busy, and delays batches.
     pub(crate) busy_entries: u64,
     /// `--slow-leader-transfer`.
     pub(crate) slow_leader_transfer: bool,

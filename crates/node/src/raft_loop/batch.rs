@@ -1,6 +1,6 @@
 //! Collects proposals under load, so that each message and each sync of the log carries more.
 //!
-//! The guarantee: a request is delayed only if `busy_entries` entries before it wait for their
+//! The guarantee: a request is delayed only at a busy member, behind entries that wait for their
 //! commit, and only until one of them is committed or [`MAX_DELAY`] has passed. That can happen at
 //! the member of the client, and once more at the leader.
 
@@ -14,6 +14,9 @@ use crate::wire::Payload;
 
 /// Limit of the delay, for members that are far apart or have slow disks.
 pub(crate) const MAX_DELAY: Duration = Duration::from_millis(4);
+/// The time for which a member counts as busy after `busy_entries` entries were uncommitted at once.
+/// Without it, small batches would slip through between the large ones.
+pub(crate) const BUSY_TIME: Duration = Duration::from_millis(50);
 
 /// The requests that are proposed next.
 #[derive(Default)]
@@ -23,6 +26,7 @@ pub(super) struct Batch {
     pub(super) forwarded: Vec<Message<Payload>>,
     /// Set while requests are collected.
     delay: Option<Delay>,
+    busy_until: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -67,11 +71,15 @@ impl RaftLoop {
         self.propose_batch();
     }
 
-    /// Delays the next batch if this step has proposed one, and the member is under load.
+    /// Delays the next batch if this step has proposed one, and the member is busy.
     pub(super) fn plan_next_batch(&mut self, has_proposed: bool) {
         let status = self.parts.raft.status();
         let committed = status.hard_state.commit;
-        if has_proposed && status.last_index.0 >= committed.0 + self.options.busy_entries {
+        let uncommitted = status.last_index.0.saturating_sub(committed.0);
+        if uncommitted >= self.options.busy_entries {
+            self.batch.busy_until = self.now + BUSY_TIME;
+        }
+        if has_proposed && uncommitted > 0 && self.now < self.batch.busy_until {
             self.batch.delay = Some(Delay { committed, until: self.now + MAX_DELAY });
         }
         self.context.member_status.collects_proposals.set(self.batch.delay.is_some());

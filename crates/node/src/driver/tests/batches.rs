@@ -7,7 +7,7 @@ use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use raft::NodeId;
 
 use super::cluster::Cluster;
-use crate::raft_loop::batch::MAX_DELAY;
+use crate::raft_loop::batch::{BUSY_TIME, MAX_DELAY};
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::{Node, Options};
 
@@ -51,7 +51,11 @@ fn puts_are_delayed_only_under_load_and_until_the_next_commit() {
     // No time passes.
     while cluster.deliver() {}
     assert_eq!(count_puts(&cluster), [BUSY + 2; 3]);
-    assert_eq!(put(&cluster, LEADER, 1), 1);
+    // A put without others before it never waits.
+    assert_eq!([(); 2].map(|()| put(&cluster, LEADER, 1)), [1, 0]);
+    while cluster.deliver() {}
+    cluster.clock.advance(BUSY_TIME);
+    assert_eq!([(); 2].map(|()| put(&cluster, LEADER, 1)), [1, 1]);
 }
 
 #[test]
