@@ -1,8 +1,8 @@
 //! Collects proposals under load, so that each message and each sync of the log carries more.
 //!
-//! The guarantee: a request is delayed only at a busy member, behind entries that wait for their
-//! commit, and only until one of them is committed or [`MAX_DELAY`] has passed. That can happen at
-//! the member of the client, and once more at the leader.
+//! The guarantee: a request is delayed only at a busy member with quick commits, behind entries
+//! that wait for their commit, and only until one of them is committed or [`MAX_DELAY`] has passed.
+//! That can happen at the member of the client, and once more at the leader.
 
 use std::time::Duration;
 
@@ -12,8 +12,11 @@ use super::RaftLoop;
 use crate::raft_loop::queue::Proposal;
 use crate::wire::Payload;
 
-/// Limit of the delay, for members that are far apart or have slow disks.
+/// Limit of a delay.
 pub(crate) const MAX_DELAY: Duration = Duration::from_millis(4);
+/// If commits take this long, writes wait for the network or the disks and not for a CPU. A delay
+/// would only add to their latency.
+pub(crate) const SLOW_COMMIT: Duration = Duration::from_millis(8);
 /// The time for which a member counts as busy after `busy_entries` entries were uncommitted at once.
 /// Without it, small batches would slip through between the large ones.
 pub(crate) const BUSY_TIME: Duration = Duration::from_millis(50);
@@ -27,6 +30,10 @@ pub(super) struct Batch {
     /// Set while requests are collected.
     delay: Option<Delay>,
     busy_until: Duration,
+    /// The entry whose commit is being timed, and the time of its append.
+    timed_entry: Option<(LogIndex, Duration)>,
+    /// The time that the last timed entry has waited for its commit.
+    commit_time: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -71,17 +78,23 @@ impl RaftLoop {
         self.propose_batch();
     }
 
-    /// Delays the next batch if this step has proposed one, and the member is busy.
+    /// Delays the next batch if this step has proposed one, and a delay is of use.
     pub(super) fn plan_next_batch(&mut self, has_proposed: bool) {
-        let status = self.parts.raft.status();
+        let (batch, now, status) = (&mut self.batch, self.now, self.parts.raft.status());
         let committed = status.hard_state.commit;
+        if let Some((_, since)) = batch.timed_entry.take_if(|(index, _)| *index <= committed) {
+            batch.commit_time = now.saturating_sub(since);
+        }
         let uncommitted = status.last_index.0.saturating_sub(committed.0);
         if uncommitted >= self.options.busy_entries {
-            self.batch.busy_until = self.now + BUSY_TIME;
+            batch.busy_until = now + BUSY_TIME;
         }
-        if has_proposed && uncommitted > 0 && self.now < self.batch.busy_until {
-            self.batch.delay = Some(Delay { committed, until: self.now + MAX_DELAY });
+        if uncommitted > 0 {
+            batch.timed_entry.get_or_insert((status.last_index, now));
+            if has_proposed && now < batch.busy_until && batch.commit_time < SLOW_COMMIT {
+                batch.delay = Some(Delay { committed, until: now + MAX_DELAY });
+            }
         }
-        self.context.member_status.collects_proposals.set(self.batch.delay.is_some());
+        self.context.member_status.collects_proposals.set(batch.delay.is_some());
     }
 }

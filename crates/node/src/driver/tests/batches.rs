@@ -7,7 +7,7 @@ use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use raft::NodeId;
 
 use super::cluster::Cluster;
-use crate::raft_loop::batch::{BUSY_TIME, MAX_DELAY};
+use crate::raft_loop::batch::{BUSY_TIME, MAX_DELAY, SLOW_COMMIT};
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::{Node, Options};
 
@@ -56,6 +56,15 @@ fn puts_are_delayed_only_under_load_and_until_the_next_commit() {
     while cluster.deliver() {}
     cluster.clock.advance(BUSY_TIME);
     assert_eq!([(); 2].map(|()| put(&cluster, LEADER, 1)), [1, 1]);
+}
+
+#[test]
+fn members_that_are_far_apart_delay_nothing() {
+    let cluster = idle_cluster();
+    put(&cluster, LEADER, 1);
+    cluster.clock.advance(SLOW_COMMIT);
+    while cluster.deliver() {}
+    assert_eq!([BUSY, 1].map(|count| put(&cluster, LEADER, count)), [BUSY, 1]);
 }
 
 #[test]
