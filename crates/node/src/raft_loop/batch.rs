@@ -17,8 +17,8 @@ pub(crate) const MAX_DELAY: Duration = Duration::from_millis(4);
 /// If commits take this long, writes wait for the network or the disks and not for a CPU. A delay
 /// would only add to their latency.
 pub(crate) const SLOW_COMMIT: Duration = Duration::from_millis(8);
-/// The time for which a member counts as busy after `busy_entries` entries were uncommitted at once.
-/// Without it, small batches would slip through between the large ones.
+/// The time for which a member counts as busy after `busy_entries` entries were uncommitted at
+/// once. Without it, small batches would slip through between the large ones.
 pub(crate) const BUSY_TIME: Duration = Duration::from_millis(50);
 
 /// The requests that are proposed next.
