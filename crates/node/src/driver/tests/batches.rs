@@ -1,8 +1,8 @@
 //! Checks the guarantee of `raft_loop/batch.rs`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use env::Clock as _;
+use env::{Clock as _, RealClock};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use raft::NodeId;
 
@@ -74,9 +74,10 @@ fn without_a_commit_the_delay_ends_in_time() {
     let idle_wake_at = driver.step_on_raft_thread(&mut Input::default());
     context.raft_thread.set(std::thread::current()).unwrap();
     assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
-    let (parked, limit) = (Instant::now(), Duration::from_secs(60));
+    let (real_clock, limit) = (RealClock::new(), Duration::from_secs(60));
+    let parked = real_clock.now();
     std::thread::park_timeout(limit);
-    assert!(parked.elapsed() < limit, "the raft thread must learn of the earlier time");
+    assert!(real_clock.now() < parked + limit, "the raft thread must learn of the earlier time");
     assert_eq!(driver.raft_loop().wake_at(), cluster.clock.now() + MAX_DELAY);
 
     cluster.clock.advance(MAX_DELAY - Duration::from_micros(1));
