@@ -4,10 +4,10 @@
 //! this process sleep, as during a sync of the log, a neighbour gets the CPU for a time slice of up
 //! to 4 ms, and a thread that wakes up has to wait for its end. A thread that could always run
 //! prevents that. This one has the lowest priority and offers the CPU to the other threads of the
-//! process all the time. It runs only while requests come in and have recently had to wait for
+//! process all the time. It runs only while requests come in and keep having to wait for
 //! neighbours, and never under a CPU quota, which it would use up.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
@@ -29,22 +29,47 @@ const BUSY_TIME: Duration = Duration::from_secs(2);
 /// The mean time for which a thread waits for its turn if neighbours use up their time slices.
 /// Threads of the same process give way sooner.
 const NEIGHBOUR_WAIT: Duration = Duration::from_millis(1);
+/// The number of the last eight intervals that must have such waits. A short burst of another
+/// process must not cost [`BUSY_TIME`] of a CPU.
+const MIN_WAITING_INTERVALS: u32 = 5;
 /// A process that uses a larger share of one CPU has no use for a thread that holds the CPU. What
 /// it waits for is mostly its own threads, or another member on the same machine.
 const MAX_LOAD: f64 = 0.15;
 
 /// The last measurement of a thread.
-#[derive(Clone, Copy)]
 struct Measurement {
     time: Duration,
     cpu_use: CpuUse,
     /// The share of one CPU that the process used in about the last eight intervals.
     load: f64,
+    /// One bit for each of the last eight intervals, set if the thread had long waits in it.
+    waits: u8,
+}
+
+impl Measurement {
+    fn new() -> Self {
+        Self { time: Duration::ZERO, cpu_use: CpuUse::default(), load: 1.0, waits: 0 }
+    }
+
+    /// Adds the interval up to `now`. Returns whether the thread has had to wait for neighbours in
+    /// it and in most intervals before, though the process uses little CPU time.
+    fn update(&mut self, now: Duration, cpu_use: CpuUse) -> bool {
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.time, now));
+        let before = std::mem::replace(&mut self.cpu_use, cpu_use);
+        if elapsed.is_zero() || elapsed > MAX_MEASURE_INTERVAL {
+            return false;
+        }
+        let running = cpu_use.process.saturating_sub(before.process);
+        self.load = (self.load * 7.0 + running.div_duration_f64(elapsed)) / 8.0;
+        let turns = u32::try_from(cpu_use.turns.saturating_sub(before.turns)).unwrap_or(u32::MAX);
+        let has_waited = cpu_use.waiting.saturating_sub(before.waiting) > NEIGHBOUR_WAIT * turns;
+        self.waits = self.waits << 1 | u8::from(has_waited);
+        has_waited && self.waits.count_ones() >= MIN_WAITING_INTERVALS && self.load < MAX_LOAD
+    }
 }
 
 thread_local! {
-    static LAST_MEASUREMENT: Cell<Measurement> =
-        Cell::new(Measurement { time: Duration::ZERO, cpu_use: CpuUse::default(), load: 1.0 });
+    static LAST_MEASUREMENT: RefCell<Measurement> = RefCell::new(Measurement::new());
 }
 
 /// The handle of the thread that keeps the CPU for this process.
@@ -101,20 +126,45 @@ impl CpuHolder {
     }
 }
 
-/// Returns whether this thread has had to wait for neighbours since its last measurement, though
-/// the process uses little CPU time.
+/// Takes a measurement of this thread. Returns whether it shows a busy machine.
 fn has_waited_for_neighbours(now: Duration) -> bool {
     let Some(cpu_use) = CpuUse::read() else { return false };
-    let last = LAST_MEASUREMENT.get();
-    let elapsed = now.saturating_sub(last.time);
-    if elapsed.is_zero() || elapsed > MAX_MEASURE_INTERVAL {
-        LAST_MEASUREMENT.set(Measurement { time: now, cpu_use, load: last.load });
-        return false;
+    LAST_MEASUREMENT.with_borrow_mut(|last| last.update(now, cpu_use))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Measures one interval per character: `w` with long waits for a CPU, `.` without, and `_` for
+    /// a long pause. Returns the positions at which the machine is taken for busy.
+    fn busy_at(load: f64, intervals: &str) -> Vec<usize> {
+        let mut last = Measurement { load, ..Measurement::new() };
+        let is_busy = |(_, interval): &(usize, char)| {
+            let elapsed = if *interval == '_' { BUSY_TIME } else { MEASURE_INTERVAL };
+            let waiting = if *interval == 'w' { NEIGHBOUR_WAIT * 8 } else { Duration::ZERO };
+            let cpu_use = CpuUse {
+                process: last.cpu_use.process + elapsed.mul_f64(load),
+                waiting: last.cpu_use.waiting + waiting,
+                turns: last.cpu_use.turns + 2,
+            };
+            last.update(last.time + elapsed, cpu_use)
+        };
+        intervals.chars().enumerate().filter(is_busy).map(|(at, _)| at).collect()
     }
-    let running = cpu_use.process.saturating_sub(last.cpu_use.process);
-    let load = (last.load * 7.0 + running.div_duration_f64(elapsed)) / 8.0;
-    LAST_MEASUREMENT.set(Measurement { time: now, cpu_use, load });
-    let waiting = cpu_use.waiting.saturating_sub(last.cpu_use.waiting);
-    let turns = cpu_use.turns.saturating_sub(last.cpu_use.turns);
-    load < MAX_LOAD && waiting > NEIGHBOUR_WAIT * u32::try_from(turns).unwrap_or(u32::MAX)
+
+    #[test]
+    fn short_bursts_of_other_processes_do_not_make_the_machine_busy() {
+        assert_eq!(busy_at(0.05, "w...w...w...ww......www.......w"), [0; 0]);
+    }
+
+    #[test]
+    fn lasting_waits_make_the_machine_busy_until_they_end() {
+        assert_eq!(busy_at(0.05, "www.ww_w_......w"), [5, 7]);
+    }
+
+    #[test]
+    fn a_process_with_much_work_waits_for_itself() {
+        assert_eq!(busy_at(0.5, "wwwwwwww"), [0; 0]);
+    }
 }
