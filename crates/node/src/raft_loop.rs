@@ -276,7 +276,7 @@ impl RaftLoop {
     fn drop_requests(&mut self) {
         self.pending_requests.clear();
         self.batch = Batch::default();
-        self.context.member_status.collects_proposals.set(false);
+        self.context.member_status.delays_proposals.set(false);
         self.held_proposals.clear();
         self.held_changes.clear();
         self.held_forwarded.clear();

@@ -440,6 +440,8 @@ impl Cluster {
         }
         self.report.steps += 1;
         let stepped = self.hosts[host].step(now);
+        let member = self.hosts[host].member.as_ref();
+        self.report.delays += u64::from(member.is_some_and(|member| member.delays_proposals()));
         self.process_results(host, stepped)
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct MemberStatus {
     /// everything that was ever acknowledged, and a read needs no quorum.
     pub(crate) reads_without_quorum: Flag,
     /// Whether the next batch of proposals is delayed, so that a new one needs no step of its own.
-    pub(crate) collects_proposals: Flag,
+    pub(crate) delays_proposals: Flag,
     /// This member has lost a part of its raft log, and does not vote until it is restarted.
     pub(crate) log_lost: Flag,
     /// This member is a learner.

@@ -73,7 +73,7 @@ impl Driver {
         let _pending = self.context.metrics.pending_proposal();
         let answered = tokio::time::timeout(self.context.limits.request_timeout, async {
             // The step that ends a delay takes the queue, or is followed by one that does.
-            if !self.context.member_status.collects_proposals.is_set() {
+            if !self.context.member_status.delays_proposals.is_set() {
                 self.step_after_ready_tasks().await;
             }
             outcome.await

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use raft::{LogIndex, Message};
+use raft::{LogIndex, Message, NodeId};
 
 use super::RaftLoop;
 use crate::raft_loop::queue::Proposal;
@@ -71,6 +71,12 @@ impl RaftLoop {
         has_requests
     }
 
+    /// Starts a transfer of the leadership.
+    pub(super) fn transfer_leader(&mut self, to: NodeId) {
+        self.end_delay();
+        self.parts.raft.transfer_leader(to);
+    }
+
     /// Proposes the batch at once, before the leadership is transferred. Afterwards this member
     /// would have to forward it, and may stop first.
     pub(super) fn end_delay(&mut self) {
@@ -95,6 +101,6 @@ impl RaftLoop {
                 batch.delay = Some(Delay { committed, until: now + MAX_DELAY });
             }
         }
-        self.context.member_status.collects_proposals.set(batch.delay.is_some());
+        self.context.member_status.delays_proposals.set(batch.delay.is_some());
     }
 }

@@ -31,10 +31,7 @@ impl RaftLoop {
             Command::Change { id, change, answer } => {
                 self.propose_member_change(MemberChangeProposal { id, change, answer });
             }
-            Command::Transfer(to) => {
-                self.end_delay();
-                self.parts.raft.transfer_leader(to);
-            }
+            Command::Transfer(to) => self.transfer_leader(to),
             Command::Install(received_snapshot) => self.offer_snapshot(*received_snapshot)?,
             Command::Synced { number, outcome } => self.on_synced(number, outcome)?,
             Command::SnapshotWritten(written) => self.on_snapshot_written(&written?)?,

@@ -131,7 +131,7 @@ impl RaftLoop {
         );
         self.context.metrics.slow_disk_transfers.inc();
         self.context.member_status.record_disk_transfer(self.now);
-        self.parts.raft.transfer_leader(to);
+        self.transfer_leader(to);
         true
     }
 }

@@ -43,6 +43,11 @@ impl Stepped {
         self.context.member_status.leads.is_set()
     }
 
+    /// Returns whether new proposals wait for the next batch.
+    pub fn delays_proposals(&self) -> bool {
+        self.context.member_status.delays_proposals.is_set()
+    }
+
     /// Returns the last applied entry.
     pub fn applied(&self) -> EntryId {
         self.raft_loop.state().applied()

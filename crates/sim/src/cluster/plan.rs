@@ -117,6 +117,8 @@ pub struct ClusterReport {
     pub digest: u64,
     /// Steps of members.
     pub steps: u64,
+    /// Steps after which a member delays new proposals.
+    pub delays: u64,
     /// Committed entries.
     pub entries: u64,
     /// Terms with a leader.
@@ -190,9 +192,10 @@ impl ClusterReport {
     }
 
     /// Returns all counters with their names.
-    pub fn counts(&self) -> [(&'static str, u64); 31] {
+    pub fn counts(&self) -> [(&'static str, u64); 32] {
         [
             ("steps", self.steps),
+            ("delays of proposals", self.delays),
             ("entries", self.entries),
             ("elections", self.elections),
             ("messages", self.messages),
@@ -226,9 +229,10 @@ impl ClusterReport {
         ]
     }
 
-    fn counts_mut(&mut self) -> [&mut u64; 31] {
+    fn counts_mut(&mut self) -> [&mut u64; 32] {
         [
             &mut self.steps,
+            &mut self.delays,
             &mut self.entries,
             &mut self.elections,
             &mut self.messages,

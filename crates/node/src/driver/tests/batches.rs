@@ -1,5 +1,7 @@
 //! Checks the guarantee of `raft_loop/batch.rs`.
 
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use env::{Clock as _, RealClock};
@@ -22,14 +24,17 @@ fn idle_cluster() -> Cluster {
     cluster
 }
 
+fn put_request() -> InternalRaftRequest {
+    let put = Some(PutRequest { key: "k".into(), ..Default::default() });
+    InternalRaftRequest { put, ..Default::default() }
+}
+
 /// Runs a step of a member with new puts. Returns by how many entries its log has grown.
 fn put(cluster: &Cluster, number: usize, count: u64) -> u64 {
     let Node { context, driver } = &cluster.members[number].node;
     let before = driver.raft_loop().status().last_index.0;
     for _ in 0..count {
-        let put = Some(PutRequest { key: "k".into(), ..Default::default() });
-        let request = InternalRaftRequest { put, ..Default::default() };
-        let proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+        let proposal = Proposal::new(context.request_ids.next(), put_request(), || None).unwrap();
         assert!(driver.queue.push_proposal(proposal, usize::MAX));
     }
     driver.step_or_wake();
@@ -73,11 +78,13 @@ fn without_a_commit_the_delay_ends_in_time() {
     let Node { context, driver } = &cluster.members[LEADER].node;
     let idle_wake_at = driver.step_on_raft_thread(&mut Input::default());
     context.raft_thread.set(std::thread::current()).unwrap();
+    // Takes the token of an earlier `unpark`, if there is one.
+    std::thread::park_timeout(Duration::ZERO);
     assert_eq!(put(&cluster, LEADER, BUSY), BUSY);
-    let (real_clock, limit) = (RealClock::new(), Duration::from_secs(60));
-    let parked = real_clock.now();
+    let (clock, limit) = (RealClock::new(), Duration::from_secs(60));
+    let parked = clock.now();
     std::thread::park_timeout(limit);
-    assert!(real_clock.now() < parked + limit, "the raft thread must learn of the earlier time");
+    assert!(clock.now() < parked + limit, "the raft thread must learn of the earlier time");
     assert_eq!(driver.raft_loop().wake_at(), cluster.clock.now() + MAX_DELAY);
 
     cluster.clock.advance(MAX_DELAY - Duration::from_micros(1));
@@ -88,7 +95,37 @@ fn without_a_commit_the_delay_ends_in_time() {
     // A member without a quorum and without new requests sleeps.
     cluster.clock.advance(MAX_DELAY);
     assert_eq!(driver.step_on_raft_thread(&mut Input::default()), idle_wake_at);
-    assert!(!context.member_status.collects_proposals.is_set());
+    assert!(!context.member_status.delays_proposals.is_set());
+}
+
+#[test]
+fn a_busy_follower_forwards_its_puts_after_the_delay() {
+    let cluster = idle_cluster();
+    put(&cluster, LEADER, BUSY);
+    cluster.deliver();
+    cluster.lose_messages();
+    let forwards = |count| {
+        put(&cluster, FOLLOWER, count);
+        cluster.lose_messages() > 0
+    };
+    assert_eq!([forwards(1), forwards(1)], [true, false]);
+    cluster.clock.advance(MAX_DELAY);
+    assert!(forwards(0));
+}
+
+/// Such a request asks for no step of its own.
+#[tokio::test]
+async fn a_request_that_comes_during_a_delay_is_answered() {
+    let cluster = idle_cluster();
+    put(&cluster, LEADER, BUSY);
+    let driver = &cluster.members[LEADER].node.driver;
+    let mut request = pin!(driver.propose(put_request()));
+    let mut poll = || request.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(poll().is_pending() && poll().is_pending());
+    assert_eq!(driver.queue.len(), 1);
+    while cluster.deliver() {}
+    let Poll::Ready(Ok((_, revision))) = poll() else { panic!("the request has no answer") };
+    assert_eq!(revision.unsigned_abs(), BUSY + 2);
 }
 
 /// The old leader may stop as soon as there is a new one, before it could forward them.

@@ -220,8 +220,9 @@ impl Cluster {
         !messages.is_empty()
     }
 
-    pub(super) fn lose_messages(&self) {
-        self.network.messages.lock().unwrap().clear();
+    /// Drops the waiting messages. Returns their number.
+    pub(super) fn lose_messages(&self) -> usize {
+        self.network.messages.lock().unwrap().drain(..).count()
     }
 
     fn number_of(&self, id: u64) -> usize {
