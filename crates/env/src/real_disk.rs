@@ -185,11 +185,13 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        if self.len()? >= len {
+        let end = self.len()?;
+        if end >= len {
             return Ok(());
         }
         loop {
-            match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
+            // From offset 0, the time would grow with the file: ext4 looks at each extent.
+            match fallocate(&self.file, FallocateFlags::empty(), end, len - end) {
                 Err(rustix::io::Errno::INTR) => {}
                 // The file system does not support preallocation.
                 Err(rustix::io::Errno::OPNOTSUPP) => return self.set_len(len),
