@@ -94,7 +94,7 @@ pub fn find_expired(
 fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
     let count = Manifest::read(store, base)?.parts();
     let names: Vec<_> = (0..count).map(|number| base.part(number)).collect();
-    store.read_all(&names).try_for_each(|part| part.map(drop))
+    store.read_each(&names, |_, _| Ok(()))
 }
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.

@@ -85,17 +85,17 @@ impl<'a> Replay<'a> {
         let (Plan { segments, end, .. }, store) = (self.plan, self.store);
         let names: Vec<_> = segments.iter().map(ToString::to_string).collect();
         let (parts, total) = (self.manifest.parts(), self.manifest.parts() + names.len() as u64);
-        for ((name, content), done) in segments.iter().zip(store.read_all(&names)).zip(parts + 1..)
-        {
+        store.read_each(&names, |position, content| {
             let wanted = self.state.applied().index + 1..=end.index;
-            for record in segment::decode(name, content?)? {
+            for record in segment::decode(&segments[position], content)? {
                 if wanted.contains(&record.entry.index()) {
                     self.apply(&record)?;
                     after_entry(&self.state, record.position())?;
                 }
             }
-            (self.progress)(done, total);
-        }
+            (self.progress)(parts + position as u64 + 1, total);
+            Ok(())
+        })?;
         self.commit()?;
         Ok(self.state)
     }
@@ -132,13 +132,14 @@ fn download(
     file.set_len(0).and_then(|()| file.allocate(manifest.db_bytes)).map_err(Error::file(path))?;
     let (mut db, mut snapshot) = (BulkWriter::new(file), Vec::new());
     let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
-    for (number, part) in (0..).zip(store.read_all(&names)) {
-        match number < manifest.db_parts() {
-            true => db.write_all(&part?).map_err(Error::file(path))?,
-            false => snapshot.extend_from_slice(&part?),
+    store.read_each(&names, |number, part| {
+        match (number as u64) < manifest.db_parts() {
+            true => db.write_all(&part).map_err(Error::file(path))?,
+            false => snapshot.extend_from_slice(&part),
         }
-        progress(number + 1);
-    }
+        progress(number as u64 + 1);
+        Ok(())
+    })?;
     db.finish().map_err(Error::file(path))?;
     Ok(snapshot)
 }

@@ -1,3 +1,4 @@
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
@@ -53,18 +54,21 @@ impl Store {
         }
     }
 
-    /// Returns the contents of objects in their order, and reads a few of them at a time.
-    pub(crate) fn read_all<'a>(
-        &'a self,
-        names: &'a [String],
-    ) -> impl Iterator<Item = Result<Bytes, Error>> + 'a {
-        names.chunks(PARALLEL_READS).flat_map(|names| {
-            std::thread::scope(|scope| {
-                let reads = names.iter().map(|name| scope.spawn(|| self.read(name)));
-                let reads: Vec<_> = reads.collect();
-                let results = reads.into_iter().map(|read| read.join().expect("no read panics"));
-                results.collect::<Vec<_>>()
-            })
+    /// Passes the contents of objects to `take` in their order, with their positions in `names`.
+    /// The next few are read in the meantime. Ends at the first error.
+    pub(crate) fn read_each(
+        &self,
+        names: &[String],
+        mut take: impl FnMut(usize, Bytes) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        std::thread::scope(|scope| {
+            let mut reads = names.iter().map(|name| scope.spawn(|| self.read(name))).enumerate();
+            let mut running: VecDeque<_> = reads.by_ref().take(PARALLEL_READS).collect();
+            while let Some((position, read)) = running.pop_front() {
+                take(position, read.join().expect("no read panics")?)?;
+                running.extend(reads.next());
+            }
+            Ok(())
         })
     }
 
