@@ -16,6 +16,8 @@ pub(super) struct AbbreviatedKeys {
 
 /// The capacity grows by this many keys at a time, like that of a leaf.
 const GROWTH: usize = 8;
+/// The number of abbreviations in a cache line.
+const PER_LINE: usize = 8;
 
 impl AbbreviatedKeys {
     /// Builds the abbreviations of sorted keys.
@@ -38,11 +40,9 @@ impl AbbreviatedKeys {
             return Err(if key < self.prefix.as_ref() { 0 } else { self.abbreviations.len() });
         };
         let abbreviation = abbreviate(tail);
-        let (mut from, mut to) =
-            (self.abbreviations.partition_point(|other| *other < abbreviation), 0);
-        if self.abbreviations.get(from).is_some_and(|other| *other == abbreviation) {
-            to = from + self.abbreviations[from..].partition_point(|other| *other == abbreviation);
-        }
+        let mut from = count_less(&self.abbreviations, abbreviation);
+        let equal = self.abbreviations[from..].iter().take_while(|other| **other == abbreviation);
+        let mut to = from + equal.count();
         while from < to {
             let middle = from.midpoint(to);
             match key_at(middle).cmp(key) {
@@ -70,6 +70,16 @@ impl AbbreviatedKeys {
     }
 }
 
+/// Returns how many of the sorted numbers are less than `number`.
+///
+/// It first compares the last number of each cache line. The processor loads these at the same time,
+/// while a binary search would wait for one cache miss after the other.
+fn count_less(sorted: &[u64], number: u64) -> usize {
+    let (lines, _) = sorted.as_chunks::<PER_LINE>();
+    let skipped = PER_LINE * lines.iter().filter(|line| line[PER_LINE - 1] < number).count();
+    skipped + sorted[skipped..].iter().take(PER_LINE).filter(|other| **other < number).count()
+}
+
 pub(super) fn common_prefix_len(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }
@@ -92,6 +102,16 @@ mod tests {
         assert_eq!(abbreviate(b"\x01\x02"), 0x0102 << 48);
         assert_eq!(abbreviate(b"\x01\x02\x03\x04\x05\x06\x07\x08\x09"), 0x0102_0304_0506_0708);
         assert!(abbreviate(b"a") < abbreviate(b"aa") && abbreviate(b"aa") < abbreviate(b"b"));
+    }
+
+    #[test]
+    fn counts_like_a_binary_search() {
+        for len in 0..=65 {
+            let sorted: Vec<u64> = (0..len).map(|at| at / 3 * 2 + 1).collect();
+            for number in 0..50 {
+                assert_eq!(count_less(&sorted, number), sorted.partition_point(|it| *it < number));
+            }
+        }
     }
 
     #[test]
