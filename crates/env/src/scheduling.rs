@@ -11,25 +11,19 @@ pub struct CpuUse {
     pub process: Duration,
     /// The time for which the thread could have run, but had no CPU.
     pub waiting: Duration,
-    /// The number of times that the thread got a CPU.
-    pub turns: u64,
 }
 
 impl CpuUse {
     /// Returns the current values; `None` if the kernel does not record them.
     pub fn read() -> Option<Self> {
-        let (waiting, turns) =
-            parse(&std::fs::read_to_string("/proc/thread-self/schedstat").ok()?)?;
+        let waiting = parse_waiting(&std::fs::read_to_string("/proc/thread-self/schedstat").ok()?)?;
         let process = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok()?;
-        Some(Self { process, waiting, turns })
+        Some(Self { process, waiting })
     }
 }
 
-/// Returns the time of waiting and the number of turns.
-fn parse(schedstat: &str) -> Option<(Duration, u64)> {
-    let mut numbers = schedstat.split_whitespace().skip(1).map(|number| number.parse().ok());
-    let mut next = || numbers.next().flatten();
-    Some((Duration::from_nanos(next()?), next()?))
+fn parse_waiting(schedstat: &str) -> Option<Duration> {
+    schedstat.split_whitespace().nth(1)?.parse().ok().map(Duration::from_nanos)
 }
 
 /// Lowers the priority of the calling thread by some of Linux's 20 steps.
@@ -44,7 +38,7 @@ mod tests {
 
     #[test]
     fn parses_the_statistics_of_a_thread() {
-        assert_eq!(parse("1500 2500 3\n"), Some((Duration::from_nanos(2500), 3)));
-        assert_eq!(parse("1500"), None);
+        assert_eq!(parse_waiting("1500 2500 3\n"), Some(Duration::from_nanos(2500)));
+        assert_eq!(parse_waiting("1500"), None);
     }
 }

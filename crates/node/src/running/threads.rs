@@ -127,6 +127,7 @@ fn sync_log(driver: &Driver, jobs: &mpsc::Receiver<Option<(u64, wal::SyncJob)>>)
         member_status.record_sync(took);
         driver.queue.push_command(Command::Synced { number, outcome });
         driver.context.wake();
+        driver.workers.cpu_holder.hold(begun + took);
     }
 }
 
