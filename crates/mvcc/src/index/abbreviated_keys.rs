@@ -72,8 +72,8 @@ impl AbbreviatedKeys {
 
 /// Returns how many of the sorted numbers are less than `number`.
 ///
-/// It first compares the last number of each cache line. The processor loads these at the same time,
-/// while a binary search would wait for one cache miss after the other.
+/// It first compares the last number of each cache line. The processor loads these at the same
+/// time, while a binary search would wait for one cache miss after the other.
 fn count_less(sorted: &[u64], number: u64) -> usize {
     let (lines, _) = sorted.as_chunks::<PER_LINE>();
     let skipped = PER_LINE * lines.iter().filter(|line| line[PER_LINE - 1] < number).count();

@@ -112,7 +112,7 @@ mod tests {
     fn only_long_waits_of_a_process_with_little_work_make_the_machine_busy() {
         let ms = Duration::from_millis;
         let before = CpuUse { process: ms(500), waiting: ms(500) };
-        let is_busy_with = |process, waiting| {
+        let is_busy_with = |process: u64, waiting: u64| {
             let after = CpuUse { process: ms(500 + process), waiting: ms(500 + waiting) };
             is_busy(MEASURE_INTERVAL, before, after)
         };
