@@ -69,6 +69,21 @@ pub(crate) fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind,
     }
 }
 
+/// Fails if a restore into a data directory without a member runs or was interrupted. A member that
+/// started there would serve an empty cluster in place of the restored one.
+pub(crate) fn refuse_unfinished_restore(directory: &Path) -> Result<(), Error> {
+    let prepared = directory.join(utl::PREPARED_MEMBER);
+    match prepared.exists() && !directory.join("member").exists() {
+        true => Err(Error::Storage(format!(
+            "a restore into {} runs or was interrupted: wait for it or repeat it. To start without \
+             its data, remove {}",
+            directory.display(),
+            prepared.display()
+        ))),
+        false => Ok(()),
+    }
+}
+
 /// Warns, as etcd does, if others than the owner have access to the directory.
 fn warn_if_open(logger: &Logger, directory: &Path) {
     let Ok(metadata) = std::fs::metadata(directory) else { return };

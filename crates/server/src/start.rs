@@ -31,8 +31,7 @@ impl BoundMember {
     /// Looks at the data directory, and binds the addresses of checked settings. Logs its error.
     pub(crate) fn new(settings: &Settings, logger: Logger) -> Result<Self, Error> {
         let config = prepare(&logger, settings)?;
-        let checked = crate::backups::open_stores(&config).map_err(Error::Config);
-        checked.inspect_err(|error| log_start_failure(&logger, error))?;
+        check_storage(&config).inspect_err(|error| log_start_failure(&logger, error))?;
         let listeners =
             bind(&logger, &config).inspect_err(|error| log_start_failure(&logger, error))?;
         let process_id = env::Random::from_os().next_u64();
@@ -82,6 +81,15 @@ fn prepare(logger: &Logger, settings: &Settings) -> Result<MemberConfig, Error> 
     };
     logger.info(message).text("data-dir", shown).text("dir-type", kind.as_str()).send();
     config.map_err(Error::Config).inspect_err(|error| log_start_failure(logger, error))
+}
+
+fn check_storage(config: &MemberConfig) -> Result<(), Error> {
+    crate::backups::open_stores(config).map_err(Error::Config)?;
+    match config.healing.initial_snapshot {
+        // The member repeats its own restore.
+        Some(_) => Ok(()),
+        None => data_dir::refuse_unfinished_restore(&config.data_dir),
+    }
 }
 
 fn bind(logger: &Logger, config: &MemberConfig) -> Result<MemberListeners, Error> {

@@ -55,6 +55,7 @@ pub use error::{Error, MigrationError, RecoverError, RestoreError};
 pub use hash_kv::hash_kv;
 pub use key_usage::key_usage;
 pub use migrate::migrate;
+pub use prepared_member::PREPARED_MEMBER;
 pub use program::{run, run_parsed, run_with};
 pub use restore::{OnCopied, RestoreOptions, restore, restore_beside_other_files};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};

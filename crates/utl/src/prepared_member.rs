@@ -9,8 +9,8 @@ use env::{Access, Disk, File};
 use crate::data_dir::{MEMBER, remove_dir};
 use crate::{Error, RestoreError};
 
-/// The name of the directory, in the data directory.
-pub(crate) const PREPARED_MEMBER: &str = "member.tmp";
+/// The name of the directory, in the data directory, in which a restore prepares a member.
+pub const PREPARED_MEMBER: &str = "member.tmp";
 /// The name of an empty file in it.
 const LOCK: &str = "lock";
 

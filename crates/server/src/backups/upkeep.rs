@@ -1,6 +1,7 @@
 //! The thread that prunes a target after a base or a failed upload, and rehearses restores.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use backup::{Catalog, Error, Retention, Routes};
 use env::{Clock as _, Disk as _, RealClock, RealDisk};
+use targets::TargetUrl;
 
 use super::Target;
 
@@ -23,6 +25,11 @@ const REHEARSAL_BYTES: u64 = 384 << 20;
 /// Runs until the member stops. `program` is pintle, if the member runs in that.
 pub(super) fn run(target: &Target, program: Option<&Path>) {
     let Target { logger, metrics, options, url, .. } = target;
+    // Not on the thread that starts the member, because a mount can hang.
+    if matches!(url, TargetUrl::Directory(dir) if share_file_system(dir, &target.scratch_dir)) {
+        let line = logger.warn("the backup is on the file system of the data; is a mount missing?");
+        line.text("target", url.to_string()).send();
+    }
     let (clock, mut pruned_at, mut rehearsal_due) = (RealClock::new(), 0, None);
     // Older bases may be the only good ones.
     let mut has_rehearsal_failed = false;
@@ -52,6 +59,12 @@ pub(super) fn run(target: &Target, program: Option<&Path>) {
             rehearsal_due = Some(clock.now().saturating_add(interval));
         }
     }
+}
+
+/// Returns whether two directories, which need not exist yet, are on the same file system.
+fn share_file_system(one: &Path, other: &Path) -> bool {
+    let device = |dir: &Path| dir.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
+    device(one).is_some_and(|one| Some(one) == device(other))
 }
 
 fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<(), Error> {
@@ -147,4 +160,16 @@ fn run_verification(target: &Target, program: &Path, dir: &Path) -> anyhow::Resu
         bail!("{status}: {}", fs::read_to_string(dir.join("output")).unwrap_or_default().trim());
     }
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_directory_is_on_the_file_system_of_its_parent() {
+        let missing = Path::new("/proc/missing/backups");
+        assert!(share_file_system(missing, Path::new("/proc/self")));
+        assert!(!share_file_system(missing, Path::new("/")));
+    }
 }

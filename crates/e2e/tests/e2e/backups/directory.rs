@@ -166,11 +166,24 @@ fn a_killed_restore_leaves_no_member_and_can_be_repeated() {
     };
     e2e::wait_until(TIMEOUT, has_db).expect("the base is written");
     drop(running);
+    let Err(refused) = Member::start(&backup.pintle, dir.path(), &[]) else {
+        panic!("a member serves an empty cluster");
+    };
+    assert!(format!("{refused:#}").contains("runs or was interrupted"), "{refused:#}");
     assert!(!dir.join("data/member").exists());
 
     fs::rename(&kept, &last).unwrap();
     backup.json("restore", &[&data_dir]);
     assert_eq!(read_keys(&Member::start(&backup.pintle, dir.path(), &[]).unwrap()).1, keys);
+}
+
+#[test]
+fn a_target_on_the_file_system_of_the_data_gets_a_warning() {
+    let backup = Backup::in_directory();
+    let member = backup.start_member(&[]);
+    let is_warning = |line: &str| line.contains("mount missing?") && line.contains(&backup.url);
+    let warned = e2e::wait_until(TIMEOUT, || member.log().lines().any(is_warning).then_some(()));
+    assert!(warned.is_some(), "{}", member.log_tail());
 }
 
 #[test]
