@@ -118,8 +118,9 @@ fn no_rejoin(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
         ),
         None => Finding::warning(
             text,
-            "see its log. It needs three voters, their URLs in --join or --initial-cluster, and \
-             with auth --join-user and --join-password-file",
+            "if this lasts for 30 s, its log has the reason. It needs three voters, their URLs in \
+             --join or --initial-cluster, and with auth the role root for its certificate or for \
+             --join-user",
         ),
     })
 }

@@ -111,6 +111,15 @@ impl Host {
         std::fs::write(file, self.localize(text)).expect("the file can be written");
     }
 
+    /// Gives a file that was copied from another host the paths and loopback address of this one.
+    pub(super) fn adopt(&self, name: &str, from: &Self) {
+        let mut text = std::fs::read_to_string(self.file(name)).expect("the file exists");
+        for own in DIRECTORIES.into_iter().chain(["127.0.0.1"]) {
+            text = text.replace(&from.localize(own), &self.localize(own));
+        }
+        std::fs::write(self.file(name), text).expect("the file can be written");
+    }
+
     /// Runs commands of a guide in a new shell. Returns their output.
     pub(super) fn run(&self, commands: &str) -> String {
         let script = self.localize(commands);

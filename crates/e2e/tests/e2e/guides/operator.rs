@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::start_members;
+use super::systemd::{issue_certificates, start_members};
 use crate::monitoring::check_queries;
 use crate::monitoring::prometheus::Prometheus;
 
@@ -19,8 +19,8 @@ struct Operator<'a> {
 #[test]
 #[ignore = "needs the programs of the guide, and Prometheus"]
 fn alerts_announce_bad_days_and_the_manual_leads_out_of_them() {
-    let network = Network::new("guide-operator", 3);
-    let operator = Operator::install(&network.hosts);
+    let network = Network::new("guide-operator", 4);
+    let operator = Operator::install(&network.hosts[..3]);
     operator.run(0, "etcdctl put app/a 1 && etcdctl put app/b 2");
     operator.prometheus.wait_for_samples("count(pintle_member_rejoin_ready == 1) == 3");
     operator.prometheus.wait_for_samples("min(pintle_backup_last_revision) >= 3");
@@ -30,6 +30,7 @@ fn alerts_announce_bad_days_and_the_manual_leads_out_of_them() {
     operator.fill_the_quota();
     operator.lose_a_disk();
     operator.change_the_leader_beside_a_learner();
+    operator.add_and_remove(&network.hosts[3]);
     operator.replace_the_authority();
     operator.lose_the_quorum(1.., "quorum-recover");
     // Only damage raises this alarm.
@@ -60,10 +61,7 @@ impl<'a> Operator<'a> {
             operator.run(at, Guide::read_page("operate/upgrades.md").block("restart"));
         }
 
-        let certificates = systemd.block("certificates");
-        let (_, issue) =
-            certificates.split_once("pki/ca.crt\n").expect("the authority comes first");
-        operator.run(0, &format!("{issue}issue app DNS:app,IP:127.0.0.1"));
+        operator.run(0, &format!("{}issue app DNS:app,IP:127.0.0.1", issue_certificates(&systemd)));
         let script = "export ETCDCTL_CERT=pki/app.crt ETCDCTL_KEY=pki/app.key
             etcdctl put app/a 0
             if etcdctl put other 0; then exit 1; fi
@@ -147,6 +145,25 @@ impl<'a> Operator<'a> {
             follower=$(etcdctl endpoint status | awk -F', ' '$9 == \"false\" { print $2 }')
             etcdctl move-leader \"$follower\" || true";
         self.run(2, script);
+        self.check_whole();
+    }
+
+    fn add_and_remove(&self, new: &Host) {
+        let systemd = Guide::read("systemd.md");
+        self.run(0, &format!("{}{}", issue_certificates(&systemd), systemd.block("add-user")));
+        for at in 0..self.hosts.len() {
+            self.run(at, systemd.block("add-name"));
+            self.run(at, Guide::read_page("operate/upgrades.md").block("restart"));
+        }
+        self.run(0, systemd.block("add-copy"));
+        new.adopt("/etc/default/etcd", &self.hosts[0]);
+        new.run(systemd.block("start"));
+        let script =
+            "until etcdctl member list | grep ', started, m4, .*false$'; do sleep 0.2; done
+            while m4=$(etcdctl member list | grep ', m4, ')
+            do etcdctl member remove \"${m4%%,*}\" || sleep 0.2; done";
+        self.run(0, script);
+        new.run("systemctl stop pintle");
         self.check_whole();
     }
 

@@ -24,6 +24,11 @@ pub(super) fn start_members(hosts: &[Host]) -> String {
     environment
 }
 
+/// Returns the commands that define `issue` and issue all certificates of the authority.
+pub(super) fn issue_certificates(guide: &Guide) -> &str {
+    guide.block("certificates").split_once("pki/ca.crt\n").expect("the authority comes first").1
+}
+
 #[test]
 #[ignore = "needs the programs of the guide"]
 fn three_members_start_with_systemd_and_tls() {
@@ -40,9 +45,7 @@ fn three_members_start_with_systemd_and_tls() {
     // Without a certificate, nobody can connect.
     hosts[0].run("! curl --cacert /etc/etcd/pki/ca.crt https://10.0.0.2:2379/version");
 
-    let certificates = guide.block("certificates");
-    let (_, issue) = certificates.split_once("pki/ca.crt\n").expect("the authority comes first");
-    hosts[0].run(&format!("{issue}{}", guide.block("copy")));
+    hosts[0].run(&format!("{}{}", issue_certificates(&guide), guide.block("copy")));
     let served = "openssl s_client -connect 10.0.0.3:2379 -cert /etc/etcd/pki/client.crt \
                   -key /etc/etcd/pki/client.key </dev/null | openssl x509 -noout -serial";
     let renewed = hosts[0].run("openssl x509 -in pki/m3.crt -noout -serial");
@@ -55,7 +58,7 @@ fn three_members_start_with_systemd_and_tls() {
         assert_eq!(settings, "# settings of the package\n");
         assert!(host.file("/var/lib/etcd/cluster/member").exists());
     }
-    // `operator.rs` runs the last three.
+    // `operator.rs` runs those from `join` on.
     for tested in [
         "settings",
         "configure",
@@ -65,6 +68,9 @@ fn three_members_start_with_systemd_and_tls() {
         "join",
         "backup-key",
         "backups",
+        "add-user",
+        "add-name",
+        "add-copy",
     ] {
         guide.block(tested);
     }
