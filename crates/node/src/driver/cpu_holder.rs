@@ -26,11 +26,11 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(100);
 /// The time for which the machine is taken for busy.
 const BUSY_TIME: Duration = Duration::from_secs(4);
 /// The share of its time that a thread must have waited. Beside neighbours that use up their time
-/// slices it is over a half, beside the other members of a cluster a few percent.
-const MIN_WAITING: f64 = 0.25;
+/// slices it is about 70%, beside other members on the same two CPUs about 20%.
+const MIN_WAITING: f64 = 0.5;
 /// A process that uses a larger share of one CPU has no use for a thread that holds the CPU. What
 /// it waits for is mostly its own threads, or another member on the same machine.
-const MAX_LOAD: f64 = 0.2;
+const MAX_LOAD: f64 = 0.15;
 
 thread_local! {
     /// The time and the result of this thread's last measurement.
@@ -116,8 +116,8 @@ mod tests {
             let after = CpuUse { process: ms(500 + process), waiting: ms(500 + waiting) };
             is_busy(MEASURE_INTERVAL, before, after)
         };
-        assert!(is_busy_with(10, 60));
-        assert!(!is_busy_with(10, 12), "a burst of another process");
-        assert!(!is_busy_with(80, 60), "its own threads");
+        assert!(is_busy_with(10, 70));
+        assert!(!is_busy_with(10, 30), "a burst of another process, or other members");
+        assert!(!is_busy_with(80, 70), "its own threads");
     }
 }
