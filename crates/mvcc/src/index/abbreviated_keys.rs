@@ -18,6 +18,8 @@ pub(super) struct AbbreviatedKeys {
 const GROWTH: usize = 8;
 /// The number of abbreviations in a cache line.
 const PER_LINE: usize = 8;
+/// The number of cache lines of a full node. The builder of an index has far longer lists.
+const NODE_LINES: usize = 8;
 
 impl AbbreviatedKeys {
     /// Builds the abbreviations of sorted keys.
@@ -40,9 +42,10 @@ impl AbbreviatedKeys {
             return Err(if key < self.prefix.as_ref() { 0 } else { self.abbreviations.len() });
         };
         let abbreviation = abbreviate(tail);
-        let mut from = count_less(&self.abbreviations, abbreviation);
-        let equal = self.abbreviations[from..].iter().take_while(|other| **other == abbreviation);
-        let mut to = from + equal.count();
+        let (mut from, mut to) = (count_less(&self.abbreviations, abbreviation), 0);
+        if self.abbreviations.get(from).is_some_and(|other| *other == abbreviation) {
+            to = from + self.abbreviations[from..].partition_point(|other| *other == abbreviation);
+        }
         while from < to {
             let middle = from.midpoint(to);
             match key_at(middle).cmp(key) {
@@ -72,10 +75,13 @@ impl AbbreviatedKeys {
 
 /// Returns how many of the sorted numbers are less than `number`.
 ///
-/// It first compares the last number of each cache line. The processor loads these at the same
-/// time, while a binary search would wait for one cache miss after the other.
+/// In a node, it first compares the last number of each cache line. The processor loads these at
+/// the same time, while a binary search would wait for one cache miss after the other.
 fn count_less(sorted: &[u64], number: u64) -> usize {
     let (lines, _) = sorted.as_chunks::<PER_LINE>();
+    if lines.len() > NODE_LINES {
+        return sorted.partition_point(|other| *other < number);
+    }
     let skipped = PER_LINE * lines.iter().filter(|line| line[PER_LINE - 1] < number).count();
     skipped + sorted[skipped..].iter().take(PER_LINE).filter(|other| **other < number).count()
 }
@@ -106,9 +112,9 @@ mod tests {
 
     #[test]
     fn counts_like_a_binary_search() {
-        for len in 0..=65 {
+        for len in 0..80 {
             let sorted: Vec<u64> = (0..len).map(|at| at / 3 * 2 + 1).collect();
-            for number in 0..50 {
+            for number in 0..60 {
                 assert_eq!(count_less(&sorted, number), sorted.partition_point(|it| *it < number));
             }
         }
