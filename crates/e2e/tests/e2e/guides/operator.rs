@@ -158,9 +158,9 @@ impl<'a> Operator<'a> {
         self.run(0, systemd.block("add-copy"));
         new.adopt("/etc/default/etcd", &self.hosts[0]);
         new.run(systemd.block("start"));
-        let script =
-            "until etcdctl member list | grep ', started, m4, .*false$'; do sleep 0.2; done
-            while m4=$(etcdctl member list | grep ', m4, ')
+        let script = "until m4=$(etcdctl member list | grep ', started, m4, .*false$')
+            do sleep 0.2; done
+            until list=$(etcdctl member list) && [[ $list != *', m4, '* ]]
             do etcdctl member remove \"${m4%%,*}\" || sleep 0.2; done";
         self.run(0, script);
         new.run("systemctl stop pintle");
