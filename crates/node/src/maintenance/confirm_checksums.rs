@@ -3,6 +3,9 @@
 //!
 //! Guarantee: the member stops only if, twice in a row, a majority of the voters has one hash of
 //! the keys and this member another, for the same revision and compaction. It raises no alarm.
+//!
+//! Members of etcd are never asked, because they apply nothing while they compute a hash. So the
+//! comparison waits until most voters run pintle.
 
 use std::time::Duration;
 
@@ -11,11 +14,15 @@ use state::MemberId;
 
 use super::Maintenance;
 use crate::Error;
+use crate::membership::cluster_version::Versions;
+use crate::quorum::quorum;
 use crate::storage::blocking;
 
 /// The time between two looks whether a received db file needs a comparison, and the first pause
 /// after a comparison without a result.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
+/// The time between two looks whether enough voters run pintle.
+const VOTERS_PAUSE: Duration = Duration::from_secs(4);
 /// The longest pause between two comparisons. Each has all members read all their keys.
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -28,6 +35,8 @@ enum Verdict {
     Outvoted { revision: i64 },
     /// Hashes differ, and none has a majority.
     Disputed { revision: i64 },
+    /// Too few voters answer as members of pintle, so no hash was computed.
+    TooFewVoters,
     /// Too few hashes can be compared.
     Unknown,
 }
@@ -60,6 +69,7 @@ impl Maintenance<'_> {
                     ));
                 }
                 Verdict::Equal | Verdict::Outvoted { .. } => MIN_PAUSE,
+                Verdict::TooFewVoters => VOTERS_PAUSE,
                 Verdict::Disputed { .. } | Verdict::Unknown => (pause * 2).min(MAX_PAUSE),
             };
             was_outvoted = matches!(verdict, Verdict::Outvoted { .. });
@@ -78,8 +88,12 @@ impl Maintenance<'_> {
             // There is no other copy that could prove this one wrong.
             Verdict::Equal
         } else {
+            let asked = self.other_voters_of_pintle().await;
+            if asked.len() + usize::from(voters.contains(&local_id)) < quorum(voters.len()) {
+                return Ok(Verdict::TooFewVoters);
+            }
             let own = self.hash_kv(views.reader.current_revision()).await?;
-            let others = self.peer_hashes(own.revision).await.into_iter();
+            let others = self.hashes_of(&asked, own.revision).await.into_iter();
             let others = others.filter_map(|(id, answer)| Some((id, answer.ok()?.hash)));
             let hashes: Vec<_> = others.chain([(local_id, own)]).collect();
             let reader = views.reader.clone();
@@ -95,6 +109,19 @@ impl Maintenance<'_> {
             tracing::info!("confirmed the checksums of the db file");
         }
         Ok(verdict)
+    }
+
+    /// Returns the other voters that answer now, and run pintle.
+    async fn other_voters_of_pintle(self) -> Vec<MemberId> {
+        let mut found = Vec::new();
+        for (member, request) in Versions::new(self.driver).request_versions() {
+            if let Some(request) = request.filter(|_| !member.is_learner)
+                && request.await.is_ok_and(|version| version.v2_enabled.is_some())
+            {
+                found.push(member.id);
+            }
+        }
+        found
     }
 }
 

@@ -187,17 +187,21 @@ impl Maintenance<'_> {
     }
 
     /// Requests the hash at a revision from all other members.
-    pub(super) async fn peer_hashes(
+    async fn peer_hashes(self, revision: i64) -> Vec<(MemberId, Result<PeerHash, PeerError>)> {
+        let members = self.driver.views().members.list().into_iter().map(|member| member.id);
+        let others: Vec<_> = members.filter(|id| id.0 != self.context.member_id).collect();
+        self.hashes_of(&others, revision).await
+    }
+
+    /// Requests the hash at a revision from these members.
+    pub(super) async fn hashes_of(
         self,
+        members: &[MemberId],
         revision: i64,
     ) -> Vec<(MemberId, Result<PeerHash, PeerError>)> {
         let Some(transport) = self.context.peers.get() else { return Vec::new() };
-        let members = self.driver.views().members.list();
-        let requests: Vec<_> = members
-            .iter()
-            .filter(|member| member.id.0 != self.context.member_id)
-            .map(|member| (member.id, transport.hash_kv(member.id.0, revision)))
-            .collect();
+        let requests: Vec<_> =
+            members.iter().map(|id| (*id, transport.hash_kv(id.0, revision))).collect();
         let mut hashes = Vec::new();
         for (id, request) in requests {
             hashes.push((id, request.await));

@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 
 use super::FLAGS;
 use super::healing::wait_for_log;
+use super::sick_disks::metric;
 
 const VALUE: &str = "balance 1000";
 
@@ -162,14 +163,15 @@ fn without_checksums_the_majority_decides() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn members_of_etcd_confirm_the_data_that_etcd_has_left() {
+fn members_of_etcd_are_not_asked_for_hashes_during_a_takeover() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let mut cluster = Cluster::start("turns", &[&etcd, &etcd, &pintle], &FLAGS).unwrap();
     put(&cluster, 0, "key", VALUE);
-    for server in [&etcd, &pintle] {
-        cluster.stop(2).unwrap();
-        cluster.restart_as(2, server).unwrap();
-        assert_serves_without_alarm(&cluster, 2);
+    for (at, server) in [(2, &etcd), (2, &pintle), (1, &pintle)] {
+        cluster.stop(at).unwrap();
+        cluster.restart_as(at, server).unwrap();
+        assert_serves_without_alarm(&cluster, at);
     }
-    wait_for_log(&cluster, 2, "confirmed the checksums");
+    [1, 2].into_iter().for_each(|at| wait_for_log(&cluster, at, "confirmed the checksums"));
+    assert_eq!(metric(&cluster, 0, "etcd_mvcc_hash_rev_duration_seconds_count"), 0);
 }
