@@ -47,8 +47,8 @@ impl Default for ClientLimits {
         Self {
             memory_bytes: Some(64 << 20),
             fair_scheduling: true,
-            watches: Some(1_000_000),
-            watches_per_client: Some(200_000),
+            watches: None,
+            watches_per_client: None,
         }
     }
 }

@@ -123,7 +123,7 @@ impl Default for Protections {
         Self {
             disk_stall_timeout: Some(Duration::from_secs(2)),
             slow_leader_transfer: true,
-            move_clients: true,
+            move_clients: false,
             disk_space_warning: true,
             data_checksums: true,
             scrub_interval: Some(Duration::from_secs(24 * 3600)),
@@ -235,7 +235,7 @@ impl Options {
             auto_rejoin: false,
             leader_priority: 0,
             process_id: 0,
-            hold_cpu: true,
+            hold_cpu: false,
             protections: Protections::default(),
         }
     }

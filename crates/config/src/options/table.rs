@@ -585,7 +585,7 @@ pub const OPTIONS: &[OptionRow] = &[
     extension(
         "move-clients",
         BOOL,
-        "true",
+        "false",
         "Disconnect clients while this member cannot serve them and others can.",
     ),
     extension("disk-space-warning", BOOL, "true", "Warn if the disk is nearly full."),
@@ -619,22 +619,17 @@ pub const OPTIONS: &[OptionRow] = &[
         "true",
         "Let clients take turns for writes and large reads.",
     ),
-    extension(
-        "max-watches",
-        UINT,
-        "1000000",
-        "Maximum number of watches on this member; 0 is no limit.",
-    ),
+    extension("max-watches", UINT, "0", "Maximum number of watches on this member; 0 is no limit."),
     extension(
         "max-watches-per-client",
         UINT,
-        "200000",
+        "0",
         "Maximum number of watches of one client on this member; 0 is no limit.",
     ),
     extension(
         "hold-cpu",
         BOOL,
-        "true",
+        "false",
         "Keep the CPU between requests on a busy machine, which lowers latency.",
     ),
     once_experimental(

@@ -1,8 +1,12 @@
 //! The decision that the clients of this member should move to other members.
 //!
 //! The guarantee: a member makes its clients move only while it has a stalled disk or no leader,
-//! cannot serve a linearizable read, and other members have just served one. Silence of the others
-//! is no reason. It takes clients again when its reads are quick, or the others stop serving.
+//! cannot serve a linearizable read, and a member with a healthy disk has just served one. Silence
+//! of the others is no reason. It takes clients again when its reads are quick, or the others stop
+//! serving.
+//!
+//! This is off by default. A member cannot tell whether a client knows another endpoint, and one
+//! that does not is locked out.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -103,7 +107,8 @@ async fn read_elsewhere(driver: &Driver, policy: &RefCell<MovePolicy>) {
         }
         let mut probes = probe_other_voters(driver);
         while let Some(probe) = probes.join_next().await {
-            if matches!(probe, Ok(Some(_))) {
+            // While all disks stall, a member that has applied everything still serves reads.
+            if matches!(probe, Ok(Some((_, health))) if !health.has_slow_disk) {
                 policy.borrow_mut().other_read_served(driver.context.now());
                 break;
             }
