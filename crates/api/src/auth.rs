@@ -293,6 +293,9 @@ impl Authorizer {
                 ..RequestHeader::default()
             });
         }
+        if caller.require_leader && !self.node.status().has_leader() {
+            Box::pin(self.node.status().require_leader()).await?;
+        }
         let Some(span) = &caller.span else { return self.node.propose(request).await };
         span.event("Send raft proposal", Vec::new());
         let outcome = self.node.propose(request).await;

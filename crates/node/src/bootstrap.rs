@@ -24,6 +24,7 @@ use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::damage::remove_checksums;
+use crate::storage::log_writer::LogWriter;
 use crate::storage::member_list::{self, node_id};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
@@ -572,7 +573,8 @@ impl Bootstrapper<'_> {
             removed_files: self.removed_files,
         };
         let compactor = AutoCompactor::new(self.options.auto_compaction, now);
-        let parts = Parts { raft, wal, state, compactor, snapshots, bootstrap_peers, random };
+        let log = LogWriter::new(Arc::clone(&context), wal);
+        let parts = Parts { raft, log, state, compactor, snapshots, bootstrap_peers, random };
         let mut raft_loop =
             RaftLoop::new(Arc::clone(&context), parts, raft_loop_options(self.options), now);
         // Without pre-vote, a member whose connections take a while would depose a live leader.

@@ -216,9 +216,6 @@ pub enum Fatal {
     /// The member has failed before and does nothing any more.
     #[error("the member has failed before")]
     Failed,
-    /// The log could not be synced.
-    #[error("{0}")]
-    Sync(String),
     /// The member was removed from the cluster.
     #[error("the member has been permanently removed from the cluster")]
     Removed,

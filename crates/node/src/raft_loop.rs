@@ -35,13 +35,13 @@ use raft::{
     HardState, LogIndex, MemStorage, NodeId, RawNode, Ready, SoftState, StateRole, Storage as _,
 };
 use state::{Reply, State};
-use wal::Wal;
 
 use crate::Fatal;
 use crate::context::Context;
 use crate::observability::slow_request_log::RequestTimings;
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
 use crate::storage::auto_compactor::AutoCompactor;
+use crate::storage::log_writer::{LogJob, LogWriter};
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
@@ -55,8 +55,8 @@ use leases::LeaseSchedule;
 use log::PendingAppends;
 use lost_log::LeaderCheck;
 use messages::OutgoingSnapshots;
-use propose::MemberChangeProposal;
 pub(crate) use propose::no_space_alarm_request;
+use propose::{Marker, MemberChangeProposal};
 use read_index::PendingReads;
 use slow_leader::SyncComparison;
 
@@ -88,7 +88,7 @@ pub(crate) struct RaftLoopOptions {
 /// The components that the raft loop owns.
 pub(crate) struct Parts {
     pub(crate) raft: RawNode<Payload, MemStorage<Payload>>,
-    pub(crate) wal: Wal,
+    pub(crate) log: Arc<LogWriter>,
     pub(crate) state: State,
     pub(crate) compactor: AutoCompactor,
     pub(crate) snapshots: Snapshots,
@@ -126,8 +126,8 @@ pub(crate) struct FollowUp {
     pub(crate) compactions: Vec<CompactJob>,
     /// A log segment to prepare.
     pub(crate) next_segment: Option<wal::NextSegmentJob>,
-    /// A sync of the log, whose end is reported with its number.
-    pub(crate) sync: Option<(u64, wal::SyncJob)>,
+    /// Records to write to the log.
+    pub(crate) log: Option<LogJob>,
     /// The file of a snapshot to write. [`Command::SnapshotWritten`] reports the end.
     ///
     /// [`Command::SnapshotWritten`]: crate::raft_loop::queue::Command::SnapshotWritten
@@ -166,12 +166,15 @@ pub(crate) struct RaftLoop {
     held_forwarded: Vec<(Duration, raft::Message<Payload>)>,
     /// The time at which requests of earlier terms fail as lost.
     give_up_at: Option<Duration>,
+    marker: Option<Marker>,
     pending_reads: PendingReads,
     pending_appends: PendingAppends,
-    /// Whether steps sync the log, instead of leaving that to a thread.
+    /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
     fast_campaign: Option<FastCampaign>,
     election_grace_until: Duration,
+    /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
+    has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
     sync_comparison: SyncComparison,
     leader_check: LeaderCheck,
@@ -226,11 +229,13 @@ impl RaftLoop {
             held_changes: Vec::new(),
             held_forwarded: Vec::new(),
             give_up_at: None,
+            marker: None,
             pending_reads: PendingReads::default(),
             pending_appends: PendingAppends::default(),
             sync_inline: true,
             fast_campaign: None,
             election_grace_until: now,
+            has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
             sync_comparison: SyncComparison::default(),
             leader_check: LeaderCheck::default(),
@@ -319,7 +324,6 @@ impl RaftLoop {
         self.report_lost_log()?;
         self.snapshot_if_due()?;
         self.seal_if_due()?;
-        self.follow_up.next_segment = self.parts.wal.next_segment_job();
         Ok(std::mem::take(&mut self.follow_up))
     }
 
@@ -390,6 +394,11 @@ impl RaftLoop {
         }
         if leader == 0 && before != 0 {
             self.context.member_log().leader_lost(before, term);
+            let patience = match self.has_leader_timed_out {
+                true => Duration::ZERO,
+                false => self.options.election_timeout,
+            };
+            self.context.member_status.expect_leader_until(self.now + patience);
         }
         if leader != before {
             // The previous leader will not answer the requests for a read index.
@@ -435,6 +444,12 @@ impl RaftLoop {
         voters.incoming.as_slice() == [status.id] && voters.outgoing.is_empty()
     }
 
+    /// Returns whether another member takes part in elections and confirms leaders.
+    pub(crate) fn has_other_voters(&self) -> bool {
+        let status = self.parts.raft.status();
+        status.progress.iter().any(|(id, member)| *id != status.id && !member.is_learner())
+    }
+
     fn leader(&self) -> Option<NodeId> {
         self.parts.raft.status().soft_state.leader
     }
@@ -465,12 +480,16 @@ impl RaftLoop {
         backend.commit_sealed().map_err(mvcc::Error::from)?;
         self.parts.state.seal();
         backend.commit_sealed().map_err(mvcc::Error::from)?;
-        self.write_log(&[], false)?;
+        self.queue_append(&[]);
+        self.write_now()?;
         if let Some(due) = self.parts.snapshots.due_snapshot_at_stop(&self.parts.state) {
-            let written = self.parts.snapshots.job(due).run()?;
-            self.parts.snapshots.record(&written.record, &mut self.parts.wal)?.run()?;
+            let record = self.parts.snapshots.job(due).run()?.record;
+            let index = record.index();
+            self.parts.log.queue_snapshot(record);
+            self.write_now()?;
+            self.parts.snapshots.finish(index).run()?;
         }
-        self.parts.wal.sync()?;
+        self.parts.log.sync()?;
         self.stop_lessor();
         Ok(())
     }
@@ -480,7 +499,7 @@ impl RaftLoop {
         self.parts.state.take_resumed_compaction()
     }
 
-    /// Sets whether steps sync the log, or leave that to a thread.
+    /// Sets whether steps write and sync the log, or leave that to a thread.
     pub(crate) fn sync_inline(&mut self, inline: bool) {
         self.sync_inline = inline;
     }
@@ -534,6 +553,7 @@ impl RaftLoop {
             self.serve_lessor(true);
             self.context.member_status.ticked.notify_waiters();
         }
+        let had_leader = self.leader().is_some();
         // Catches up on ticks, but not on all of them after the machine was suspended.
         for _ in 0..10 {
             if now < self.next_tick {
@@ -542,6 +562,7 @@ impl RaftLoop {
             self.parts.raft.tick();
             self.next_tick += self.options.tick;
         }
+        self.has_leader_timed_out = had_leader && self.leader().is_none();
         if self.next_tick <= now {
             self.next_tick = now + self.options.tick;
         }

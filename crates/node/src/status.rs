@@ -110,13 +110,22 @@ impl<'a> Status<'a> {
         self.context.member_status.leader.read() != 0
     }
 
-    /// Returns whether there is a leader, or was one less than an election timeout ago. Members of
-    /// etcd keep a lost leader for that time. This member notices the loss at once, and usually has
-    /// the next leader in a fraction of that time.
-    pub fn had_leader_recently(self) -> bool {
-        self.context
-            .member_status
-            .had_leader_within(self.context.limits.election_timeout, self.context.now())
+    /// Returns whether there is a leader, or the next one is expected.
+    ///
+    /// Members of etcd keep a lost leader for an election timeout. This member often notices the
+    /// loss at once, and then expects the next leader for that time. If it has waited an election
+    /// timeout to notice, it expects none.
+    pub fn expects_leader(self) -> bool {
+        let status = &self.context.member_status;
+        self.has_leader() || !status.leader_expected_for(self.context.now()).is_zero()
+    }
+
+    /// Waits for a leader for as long as one is expected, and fails with [`Error::NoLeader`] then.
+    pub async fn require_leader(self) -> Result<(), Error> {
+        let status = &self.context.member_status;
+        let patience = status.leader_expected_for(self.context.now());
+        let elected = tokio::time::timeout(patience, status.wait_leader_other_than(0));
+        elected.await.map_err(|_| Error::NoLeader)
     }
 
     /// Returns when there has been no leader for three election timeouts, or there is none and

@@ -22,6 +22,7 @@ use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
 use crate::context::Context;
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::raft_loop::{AppliedRequest, RaftLoop};
+use crate::storage::log_writer::{LogJob, LogWriter};
 use crate::storage::scrub::{Scrub, save_checksums};
 use crate::storage::vacuum::Vacuum;
 use crate::wire::member_change;
@@ -41,7 +42,7 @@ pub struct Stepped {
     raft_loop: RaftLoop,
     corrected_members: usize,
     input: Input,
-    syncs: VecDeque<(u64, wal::SyncJob)>,
+    syncs: VecDeque<(u64, Arc<LogWriter>)>,
     reads: BTreeMap<u64, oneshot::Receiver<Result<(), Error>>>,
     pending_requests: BTreeMap<u64, oneshot::Receiver<Result<AppliedRequest, Error>>>,
     compactions: VecDeque<CompactJob>,
@@ -103,7 +104,10 @@ impl Stepped {
         }
         self.compactions.extend(follow_up.compactions);
         self.segments.extend(follow_up.next_segment);
-        self.syncs.extend(follow_up.sync);
+        if let Some(LogJob { log, sync_number }) = follow_up.log {
+            self.segments.extend(log.write()?);
+            self.syncs.extend(sync_number.map(|number| (number, log)));
+        }
         if let Some(job) = follow_up.snapshot {
             self.input.commands.push(Command::SnapshotWritten(job.run()));
         }
@@ -244,9 +248,8 @@ impl Stepped {
 
     /// Makes the next requested sync of the log. Returns whether there was one.
     pub fn sync(&mut self) -> bool {
-        let Some((number, job)) = self.syncs.pop_front() else { return false };
-        let outcome = job.run().map_err(|error| error.to_string());
-        self.input.commands.push(Command::Synced { number, outcome });
+        let Some((number, log)) = self.syncs.pop_front() else { return false };
+        self.input.commands.push(Command::Synced { number, outcome: log.sync() });
         true
     }
 

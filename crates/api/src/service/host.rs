@@ -160,7 +160,7 @@ impl Host for Services {
         }
         let label = if matches!(rpc.kind, Kind::Unary(_)) { "unary" } else { "stream" };
         self.client_metrics.count(label, caller.api_version.as_deref());
-        if caller.require_leader && !self.node.status().had_leader_recently() {
+        if caller.require_leader && !self.node.status().expects_leader() {
             return Err(error::NO_LEADER);
         }
         Ok(())

@@ -9,8 +9,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::Fatal;
 
-/// If syncs of the log take longer than this (in microseconds), a thread of their own makes them,
-/// so that they do not delay heartbeats and votes.
+/// If syncs of the log take longer than this (in microseconds), a sole voter leaves them to a thread
+/// of their own, too.
 const FAST_SYNC_MICROS: u64 = 1000;
 
 /// The time for which a member that has handed over because of its disk declines the leadership
@@ -62,6 +62,9 @@ pub(crate) struct MemberStatus {
     /// The time when the last leader was lost: milliseconds of the member's clock plus one, or zero
     /// if none was lost.
     leader_lost_at: Number,
+    /// The time until which calls that require a leader wait for the next one, in milliseconds of
+    /// the member's clock.
+    leader_expected_until: Number,
     /// The id of the last leader, and the time when this member first heard of it, in nanoseconds
     /// of the member's clock.
     last_leader: Number,
@@ -143,13 +146,14 @@ impl MemberStatus {
         self.leaders.send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
-    /// Returns whether there is a leader, or was one within this time.
-    pub(crate) fn had_leader_within(&self, time: Duration, now: Duration) -> bool {
-        if self.leader.read() != 0 {
-            return true;
-        }
-        let leader_lost_at = self.leader_lost_at.read();
-        leader_lost_at != 0 && millis(now) < (leader_lost_at - 1).saturating_add(millis(time))
+    /// Sets the time until which the next leader is expected. Call it before the leader is cleared.
+    pub(crate) fn expect_leader_until(&self, time: Duration) {
+        self.leader_expected_until.set(millis(time));
+    }
+
+    /// Returns for how much longer the next leader is expected.
+    pub(crate) fn leader_expected_for(&self, now: Duration) -> Duration {
+        Duration::from_millis(self.leader_expected_until.read()).saturating_sub(now)
     }
 
     /// Returns whether there has been no leader since this time. Then no request was proposed
@@ -267,23 +271,6 @@ impl Flag {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_lost_leader_counts_for_a_while() {
-        let member_status = MemberStatus::default();
-        let (second, at) = (Duration::from_secs(1), Duration::from_millis);
-        assert!(!member_status.had_leader_within(second, at(0)), "it never had one");
-        member_status.set_leader(0, at(1));
-        assert!(!member_status.had_leader_within(second, at(2)), "it never had one");
-        member_status.set_leader(7, at(3));
-        assert!(member_status.had_leader_within(second, at(100_000)));
-        member_status.set_leader(0, at(100_000));
-        member_status.set_leader(0, at(100_500));
-        assert!(member_status.had_leader_within(second, at(100_999)));
-        assert!(!member_status.had_leader_within(second, at(101_000)));
-        member_status.set_leader(8, at(200_000));
-        assert!(member_status.had_leader_within(second, at(300_000)));
-    }
 
     #[test]
     fn the_last_leader_is_remembered_while_there_is_none() {

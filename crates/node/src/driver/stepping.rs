@@ -46,7 +46,9 @@ impl Driver {
         if !input.proposals.is_empty() || !input.peer_events.is_empty() {
             self.workers.cpu_holder.hold(begun);
         }
-        raft_loop.sync_inline(self.context.member_status.has_fast_syncs());
+        // Any sync may stall, and other voters need the heartbeats of this member meanwhile.
+        let may_wait = self.context.member_status.has_fast_syncs() && !raft_loop.has_other_voters();
+        raft_loop.sync_inline(may_wait);
         match raft_loop.step(begun, input) {
             Ok(follow_up) => self.run_follow_up(follow_up),
             Err(failure) => self.context.fail(failure),
@@ -72,18 +74,16 @@ impl Driver {
         for job in follow_up.compactions {
             self.workers.compactions.add(job);
         }
+        self.prepare_segment(follow_up.next_segment);
         // The receiving threads end only when the member stops.
-        if let Some(job) = follow_up.next_segment {
-            let _ = self.workers.segments.send(Some(job));
-        }
         if let Some(job) = follow_up.snapshot {
             let _ = self.workers.snapshots.send(Some(FileJob::WriteSnapshot(Box::new(job))));
         }
         if let Some(job) = follow_up.purge {
             let _ = self.workers.snapshots.send(Some(FileJob::Purge(job)));
         }
-        if let Some(job) = follow_up.sync {
-            let _ = self.workers.syncs.send(Some(job));
+        if let Some(job) = follow_up.log {
+            let _ = self.workers.log.send(Some(job));
         }
     }
 

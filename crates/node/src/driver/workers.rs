@@ -12,6 +12,7 @@ use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Command;
 use crate::storage::compaction_thread::{CompactionPace, CompactionThread, CompactionWorker};
 use crate::storage::db::{Committer, DbWorker};
+use crate::storage::log_writer::LogJob;
 use crate::storage::scrub::Scrub;
 use crate::storage::snapshot::FileJob;
 use crate::storage::vacuum::Vacuum;
@@ -22,7 +23,7 @@ pub(crate) struct Workers {
     pub(crate) committer: Committer,
     pub(crate) compactions: CompactionThread,
     pub(crate) segments: mpsc::Sender<Option<wal::NextSegmentJob>>,
-    pub(crate) syncs: mpsc::Sender<Option<(u64, wal::SyncJob)>>,
+    pub(crate) log: mpsc::Sender<Option<LogJob>>,
     pub(crate) snapshots: mpsc::Sender<Option<FileJob>>,
     pub(crate) cpu_holder: CpuHolder,
 }
@@ -32,7 +33,7 @@ pub(crate) struct WorkerStates {
     pub(crate) db: DbWorker,
     pub(crate) compaction: CompactionWorker,
     pub(crate) segment_jobs: mpsc::Receiver<Option<wal::NextSegmentJob>>,
-    pub(crate) sync_jobs: mpsc::Receiver<Option<(u64, wal::SyncJob)>>,
+    pub(crate) log_jobs: mpsc::Receiver<Option<LogJob>>,
     pub(crate) snapshot_jobs: mpsc::Receiver<Option<FileJob>>,
 }
 
@@ -68,18 +69,18 @@ impl Workers {
             raft_loop.take_resumed_compaction(),
         );
         let (segments, segment_jobs) = mpsc::channel();
-        let (syncs, sync_jobs) = mpsc::channel();
+        let (log, log_jobs) = mpsc::channel();
         let (snapshots, snapshot_jobs) = mpsc::channel();
         (
             Self {
                 committer,
                 compactions,
                 segments,
-                syncs,
+                log,
                 snapshots,
                 cpu_holder: CpuHolder::default(),
             },
-            WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs },
+            WorkerStates { db, compaction, segment_jobs, log_jobs, snapshot_jobs },
         )
     }
 
@@ -89,12 +90,31 @@ impl Workers {
         self.compactions.stop();
         // The threads may have ended before.
         let _ = self.segments.send(None);
-        let _ = self.syncs.send(None);
+        let _ = self.log.send(None);
         let _ = self.snapshots.send(None);
     }
 }
 
 impl Driver {
+    /// Runs a job of the thread `sync`, and reports its result to the member.
+    pub(crate) fn run_log_job(&self, LogJob { log, sync_number }: LogJob) {
+        let written = log.write().map(|next_segment| self.prepare_segment(next_segment));
+        let Some(number) = sync_number else {
+            return written.unwrap_or_else(|failure| self.context.fail(failure.into()));
+        };
+        let outcome = written.and_then(|()| log.sync());
+        self.queue.push_command(Command::Synced { number, outcome });
+        self.step_or_wake();
+        self.workers.cpu_holder.hold(self.context.now());
+    }
+
+    /// Passes a job to the thread `segments`, which ends only when the member stops.
+    pub(super) fn prepare_segment(&self, job: Option<wal::NextSegmentJob>) {
+        if job.is_some() {
+            let _ = self.workers.segments.send(job);
+        }
+    }
+
     /// Runs a job of the thread `snapshots`, and reports its result to the member.
     pub(crate) fn run_file_job(&self, job: FileJob) {
         match job {

@@ -110,6 +110,7 @@ impl RaftLoop {
             Some(PendingRequest { answer, since, .. }) => (Some(answer), since),
             None => (None, Duration::ZERO),
         };
+        self.check_marker(id);
         let durable = self.pending_appends.durable_at(at.index);
         let kind = RequestKind::of(request);
         let lease_keys = self.lease_keys(request);

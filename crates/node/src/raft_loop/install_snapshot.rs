@@ -70,17 +70,17 @@ impl RaftLoop {
         self.context.metrics.snapshot_applying.set(1);
         // Entries that are not synced yet belong to the log that ends here.
         self.sync_now()?;
-        let hard_state = self.unwritten_hard_state.take().map(wire::hard_state_to_pb);
-        self.parts
-            .snapshots
-            .save_received(&wire::snapshot_to_pb(&snapshot), &mut self.parts.wal)?;
-        let _ = self.parts.wal.append(&[], hard_state)?;
-        self.parts.wal.sync()?;
+        self.write_now()?;
+        let record = wire::snapshot_to_pb(&snapshot);
+        self.parts.snapshots.save_received(&record, &mut self.parts.log.wal())?;
+        self.queue_append(&[]);
+        self.write_now()?;
+        self.parts.log.sync()?;
         self.parts.snapshots.replace_db(&path, self.now)?;
         state.take_watchers_from(&self.parts.state);
         self.parts.state = state;
         self.parts.raft.storage_mut().apply_snapshot(snapshot).map_err(storage_failure)?;
-        self.parts.wal.release_lock_to(index);
+        self.parts.log.wal().release_lock_to(index);
         self.parts.snapshots.last_index = index;
         self.sealed = None;
         self.cancel_outgoing_snapshots();
@@ -95,6 +95,7 @@ impl RaftLoop {
         self.context.member_status.set_applied(index);
         self.leases.checkpoints_stored();
         self.update_peers();
+        self.propose_marker();
         self.context.metrics.snapshot_applying.set(0);
         tracing::info!("snapshot-index" = index, "applied snapshot");
         // The caller may have gone away.

@@ -1,13 +1,14 @@
 //! Writing, syncing and compaction of the log, and commits of the db file that precede the latter.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
-use wal::{EntryRef, MustSync};
 
 use super::{RaftLoop, storage_failure};
 use crate::observability::lifecycle_log;
+use crate::storage::log_writer::{LogJob, StoredEntry};
 use crate::storage::snapshot::WrittenSnapshot;
 use crate::wire::{self, Payload};
 use crate::{Fatal, SERVER_VERSION};
@@ -28,11 +29,26 @@ const MAX_KEPT_BYTES: u64 = 128 << 20;
 /// else another snapshot.
 const MAX_KEPT_BYTES_DURING_SNAPSHOT: u64 = 512 << 20;
 
-/// Appends that are written, but not known to be durable yet.
+/// A part of the log that is queued or written, but not known to be durable yet.
+#[derive(Debug)]
+enum PendingAppend {
+    /// An append of raft, after which the log ends at `last_index`.
+    Entries { ticket: AppendTicket, needs_sync: bool, last_index: u64 },
+    /// The record of a snapshot.
+    Snapshot(WrittenSnapshot),
+}
+
+impl PendingAppend {
+    fn needs_sync(&self) -> bool {
+        !matches!(self, Self::Entries { needs_sync: false, .. })
+    }
+}
+
+/// The appends that wait for a sync.
 #[derive(Debug, Default)]
 pub(super) struct PendingAppends {
-    /// Raft's ticket, whether it needs a sync, and the last index; the oldest first.
-    waiting: VecDeque<(AppendTicket, bool, u64)>,
+    /// The oldest comes first.
+    waiting: VecDeque<PendingAppend>,
     /// Last index and time of the syncs since the last applied entry.
     durable: VecDeque<(u64, Duration)>,
     /// Number of the sync that is in progress, and how many of the waiting appends it covers.
@@ -65,27 +81,51 @@ impl RaftLoop {
         if let Some(snapshot) = snapshot {
             self.install_snapshot(snapshot)?;
         }
-        let mut needs_sync = false;
-        if must_sync || !entries.is_empty() {
-            needs_sync = self.write_log(&entries, must_sync)?;
+        // A hard state with nothing new but the commit index waits for the next write: no other
+        // member relies on it, and it would cost another write per batch.
+        let needs_sync = must_sync || !entries.is_empty();
+        if needs_sync {
+            self.queue_append(&entries);
             self.parts.raft.storage_mut().append(entries).map_err(storage_failure)?;
         }
-        let last = self.parts.raft.storage().last_index().0;
-        self.pending_appends.waiting.push_back((ticket, needs_sync, last));
-        if self.sync_inline && self.pending_appends.syncing.is_none() {
-            self.sync_now()?;
+        let last_index = self.parts.raft.storage().last_index().0;
+        self.await_sync(PendingAppend::Entries { ticket, needs_sync, last_index })
+    }
+
+    /// Queues the entries and the newest hard state for the log.
+    pub(super) fn queue_append(&mut self, entries: &[Entry<Payload>]) {
+        let entries = entries.iter().map(|entry| {
+            let (kind, data) = wire::entry_data(&entry.body);
+            StoredEntry { kind, term: entry.id.term.0, index: entry.id.index.0, data }
+        });
+        let hard_state = self.unwritten_hard_state.take().map(wire::hard_state_to_pb);
+        self.parts.log.queue_append(entries, hard_state);
+    }
+
+    fn await_sync(&mut self, append: PendingAppend) -> Result<(), Fatal> {
+        self.pending_appends.waiting.push_back(append);
+        if self.writes_log_inline() { self.sync_now() } else { Ok(()) }
+    }
+
+    fn writes_log_inline(&self) -> bool {
+        self.sync_inline && self.pending_appends.syncing.is_none()
+    }
+
+    /// Writes the queued records on this thread, without a sync.
+    pub(super) fn write_now(&mut self) -> Result<(), Fatal> {
+        if let Some(job) = self.parts.log.write()? {
+            self.follow_up.next_segment = Some(job);
         }
         Ok(())
     }
 
-    /// Syncs the log on this thread, and reports all appends as done.
+    /// Writes and syncs the log on this thread, and reports all appends as done.
     pub(super) fn sync_now(&mut self) -> Result<(), Fatal> {
-        if self.pending_appends.waiting.iter().any(|(_, needs_sync, _)| *needs_sync) {
-            let started = self.context.slow_apply_log.now();
-            self.parts.wal.sync()?;
-            let took = self.context.slow_apply_log.now().saturating_sub(started);
-            self.context.metrics.wal_fsync.observe(took.as_secs_f64());
-            self.context.member_status.record_sync(took);
+        if self.pending_appends.waiting.iter().any(PendingAppend::needs_sync) {
+            let started = self.context.now();
+            self.write_now()?;
+            self.parts.log.sync()?;
+            let took = self.context.now().saturating_sub(started);
             if took > self.options.tick {
                 // No message was read meanwhile, so this time says nothing about other members.
                 self.next_tick += took;
@@ -103,29 +143,24 @@ impl RaftLoop {
         if self.pending_appends.syncing.is_some() {
             return Ok(false);
         }
-        let without_sync = self
-            .pending_appends
-            .waiting
-            .iter()
-            .take_while(|(_, needs_sync, _)| !needs_sync)
-            .count();
+        let waiting = self.pending_appends.waiting.iter();
+        let without_sync = waiting.take_while(|append| !append.needs_sync()).count();
         self.report_appended(without_sync)?;
         if !self.pending_appends.waiting.is_empty() {
             self.pending_appends.last_number += 1;
             let number = self.pending_appends.last_number;
             self.pending_appends.syncing = Some((number, self.pending_appends.waiting.len()));
-            self.follow_up.sync = Some((number, self.parts.wal.sync_job()));
+            self.follow_up.log = Some(self.log_job(Some(number)));
         }
         Ok(without_sync > 0)
     }
 
+    fn log_job(&self, sync_number: Option<u64>) -> LogJob {
+        LogJob { log: Arc::clone(&self.parts.log), sync_number }
+    }
+
     /// Handles the end of a sync that `complete_appends` has requested.
-    pub(super) fn on_synced(
-        &mut self,
-        number: u64,
-        outcome: Result<(), String>,
-    ) -> Result<(), Fatal> {
-        outcome.map_err(Fatal::Sync)?;
+    pub(super) fn on_synced(&mut self, number: u64) -> Result<(), Fatal> {
         match self.pending_appends.syncing {
             Some((syncing, count)) if syncing == number => {
                 self.pending_appends.syncing = None;
@@ -137,52 +172,24 @@ impl RaftLoop {
     }
 
     fn report_appended(&mut self, count: usize) -> Result<(), Fatal> {
-        if let Some((.., last)) =
-            count.checked_sub(1).and_then(|at| self.pending_appends.waiting.get(at))
-        {
-            let last = *last;
-            self.pending_appends.record_durable(last, self.context.slow_apply_log.now());
-        }
+        let mut durable_index = None;
         for _ in 0..count {
-            let Some((ticket, ..)) = self.pending_appends.waiting.pop_front() else { break };
-            self.parts
-                .raft
-                .on_append_done(ticket, &mut self.released)
-                .map_err(|error| Fatal::Raft(error.to_string()))?;
+            match self.pending_appends.waiting.pop_front().expect("the appends were counted") {
+                PendingAppend::Entries { ticket, last_index, .. } => {
+                    durable_index = Some(last_index);
+                    let done = self.parts.raft.on_append_done(ticket, &mut self.released);
+                    done.map_err(|error| Fatal::Raft(error.to_string()))?;
+                }
+                PendingAppend::Snapshot(written) => self.on_snapshot_recorded(&written)?,
+            }
+        }
+        if let Some(index) = durable_index {
+            self.pending_appends.record_durable(index, self.context.now());
         }
         let mut released = std::mem::take(&mut self.released);
         self.send(&mut released);
         self.released = released;
         Ok(())
-    }
-
-    /// Appends the entries and the newest hard state to the log. Returns whether that needs a sync.
-    ///
-    /// A hard state with nothing new but the commit index waits for the next call: no other member
-    /// relies on it, and it would cost another write per batch.
-    pub(super) fn write_log(
-        &mut self,
-        entries: &[Entry<Payload>],
-        must_sync: bool,
-    ) -> Result<bool, Fatal> {
-        let hard_state = self.unwritten_hard_state.take();
-        let timer = self.context.metrics.wal_write.start_timer();
-        let data: Vec<_> = entries.iter().map(|entry| wire::entry_data(&entry.body)).collect();
-        let refs: Vec<_> = entries
-            .iter()
-            .zip(&data)
-            .map(|(entry, (kind, data))| EntryRef {
-                kind: *kind,
-                term: entry.id.term.0,
-                index: entry.id.index.0,
-                data,
-            })
-            .collect();
-        let written = self.parts.wal.append(&refs, hard_state.map(wire::hard_state_to_pb))?;
-        timer.observe_duration();
-        let written_bytes = self.parts.wal.written_bytes();
-        self.context.metrics.wal_write_bytes.set(i64::try_from(written_bytes).unwrap_or(i64::MAX));
-        Ok(must_sync || written == MustSync::Yes)
     }
 
     /// Drops applied entries from memory, except for those that members behind may need.
@@ -248,7 +255,12 @@ impl RaftLoop {
             || pending.bytes >= SEAL_BYTES
             || self.outgoing_snapshots.needs_commit();
         if due && self.unwritten_hard_state.is_some() {
-            self.write_log(&[], false)?;
+            self.queue_append(&[]);
+            if self.writes_log_inline() {
+                self.write_now()?;
+            } else if self.follow_up.log.is_none() {
+                self.follow_up.log = Some(self.log_job(None));
+            }
         }
         if due && self.seal() {
             self.follow_up.commit = true;
@@ -292,16 +304,20 @@ impl RaftLoop {
     }
 
     /// Records a snapshot whose file is written in the log.
-    pub(super) fn on_snapshot_written(&mut self, written: &WrittenSnapshot) -> Result<(), Fatal> {
+    pub(super) fn on_snapshot_written(&mut self, written: WrittenSnapshot) -> Result<(), Fatal> {
         if written.record.index() <= self.parts.snapshots.last_index {
             // One from the leader was installed in the meantime.
             self.parts.snapshots.is_writing = false;
             return Ok(());
         }
         // A snapshot in the log is valid only after a hard state whose commit index reaches it.
-        self.write_log(&[], false)?;
-        let purge = self.parts.snapshots.record(&written.record, &mut self.parts.wal)?;
-        self.follow_up.purge = Some(purge);
+        self.queue_append(&[]);
+        self.parts.log.queue_snapshot(written.record.clone());
+        self.await_sync(PendingAppend::Snapshot(written))
+    }
+
+    fn on_snapshot_recorded(&mut self, written: &WrittenSnapshot) -> Result<(), Fatal> {
+        self.follow_up.purge = Some(self.parts.snapshots.finish(written.record.index()));
         // The older etcd cannot read all entries before the snapshot, so this comes after it.
         let lower = self.parts.state.storage_downgrade_target().filter(|_| written.forced);
         if let Some(version) = lower {

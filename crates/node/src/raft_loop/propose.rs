@@ -25,6 +25,13 @@ pub(super) struct MemberChangeProposal {
     answer: ResponseSender,
 }
 
+/// A request that this member has proposed after it has installed a snapshot.
+pub(super) struct Marker {
+    id: u64,
+    /// The requests that were pending then.
+    earlier: Vec<u64>,
+}
+
 impl RaftLoop {
     pub(super) fn run_command(&mut self, command: Command) -> Result<(), Fatal> {
         match command {
@@ -33,8 +40,11 @@ impl RaftLoop {
             }
             Command::Transfer(to) => self.transfer_leader(to),
             Command::Install(received_snapshot) => self.offer_snapshot(*received_snapshot)?,
-            Command::Synced { number, outcome } => self.on_synced(number, outcome)?,
-            Command::SnapshotWritten(written) => self.on_snapshot_written(&written?)?,
+            Command::Synced { number, outcome } => {
+                outcome?;
+                self.on_synced(number)?;
+            }
+            Command::SnapshotWritten(written) => self.on_snapshot_written(written?)?,
             Command::Call(call) => call(self),
         }
         Ok(())
@@ -176,6 +186,26 @@ impl RaftLoop {
         }
     }
 
+    /// Finds out which pending requests were inside a snapshot that was just installed, and will
+    /// therefore never be applied here. Others may still follow in the log. So a request without an
+    /// effect takes the same way behind them all, and [`RaftLoop::check_marker`] waits for it.
+    pub(super) fn propose_marker(&mut self) {
+        if self.pending_requests.is_empty() {
+            return;
+        }
+        let id = self.propose_no_op();
+        self.marker = Some(Marker { id, earlier: self.pending_requests.keys().copied().collect() });
+    }
+
+    /// Fails the requests that the marker has overtaken, if this is its id. Their results are
+    /// unknown, as after a timeout.
+    pub(super) fn check_marker(&mut self, applied_id: u64) {
+        let Some(marker) = self.marker.take_if(|marker| marker.id == applied_id) else { return };
+        for pending in marker.earlier.iter().filter_map(|id| self.pending_requests.remove(id)) {
+            let _ = pending.answer.send(Err(Error::Timeout));
+        }
+    }
+
     /// Proposes an automatic compaction if one is due.
     pub(super) fn compact_if_due(&mut self) {
         let (now, leads) = (self.now, self.leads());
@@ -199,13 +229,21 @@ impl RaftLoop {
         }
     }
 
-    /// Proposes a request of this member, for whose result nobody waits.
-    pub(super) fn propose_own(&mut self, request: InternalRaftRequest) {
+    /// Proposes a request of this member, for whose result nobody waits. Returns its id.
+    pub(super) fn propose_own(&mut self, request: InternalRaftRequest) -> u64 {
+        let id = self.context.request_ids.next();
         let agreed = || self.parts.state.views().members.cluster_version();
-        match Proposal::new(self.context.request_ids.next(), request, agreed) {
+        match Proposal::new(id, request, agreed) {
             Ok(proposal) => self.propose(proposal),
             Err(error) => tracing::debug!(%error, "did not propose a request of this member"),
         }
+        id
+    }
+
+    /// Proposes a request that every version of etcd applies without an effect. Returns its id.
+    pub(super) fn propose_no_op(&mut self) -> u64 {
+        let list_alarms = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
+        self.propose_own(InternalRaftRequest { alarm: Some(list_alarms), ..Default::default() })
     }
 
     pub(super) fn raise_no_space_alarm(&mut self) {

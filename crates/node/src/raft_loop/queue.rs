@@ -75,7 +75,7 @@ pub(crate) enum Command {
     /// Replaces the state by a received snapshot.
     Install(Box<ReceivedSnapshot>),
     /// Reports the end of a sync that a step has requested.
-    Synced { number: u64, outcome: Result<(), String> },
+    Synced { number: u64, outcome: Result<(), wal::Error> },
     /// Reports that the file of a snapshot is written, or has failed.
     SnapshotWritten(Result<WrittenSnapshot, Fatal>),
     /// Calls a function with the raft loop.

@@ -2,7 +2,7 @@
 //!
 //! The guarantee: while clients write, a leader whose syncs take at least 50 ms, and four times as
 //! long as a quorum of the other voters needs to acknowledge the same entries, hands over within
-//! 5 s. If the others are about as slow, it keeps leading.
+//! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
@@ -56,6 +56,14 @@ struct SlowSync {
     others: Duration,
 }
 
+/// The action that the comparison asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    /// Append another entry, to see whether the disks of the others still work.
+    Probe,
+    Transfer(SlowSync),
+}
+
 /// Compares the syncs of a leader with the acknowledgements of the others, one entry at a time.
 #[derive(Debug, Default)]
 pub(super) struct SyncComparison {
@@ -63,15 +71,17 @@ pub(super) struct SyncComparison {
     /// The entry that is being timed, and the newest one after it, which is timed next.
     sample: Option<Sample>,
     next_sample: Option<Sample>,
+    /// The index of the probe for the sample, once its sync has stalled.
+    probe_index: Option<u64>,
     /// The start of the slow samples in a row, and their number.
     slow: Option<(Duration, u32)>,
     next_transfer: Duration,
 }
 
 impl SyncComparison {
-    /// Takes the positions after a step. Returns the reason if the leader should hand over. One
-    /// sync suffices if it is `stall` behind those of the others.
-    fn observe(&mut self, now: Duration, log: LogPositions, stall: Duration) -> Option<SlowSync> {
+    /// Takes the positions after a step. One sync suffices for a transfer if it is `stall` behind
+    /// those of the others, and they sync another entry after that.
+    fn observe(&mut self, now: Duration, log: LogPositions, stall: Duration) -> Option<Action> {
         if std::mem::replace(&mut self.last_index, log.last) < log.last {
             self.next_sample = Some(Sample { index: log.last, appended: now, others: None });
         }
@@ -86,8 +96,14 @@ impl SyncComparison {
         let others = sample.others.filter(|others| own >= MIN_SLOW_SYNC.max(*others * SLOW_FACTOR));
         let slow = others.map(|others| SlowSync { own, others });
         if log.own < sample.index {
-            return slow.filter(|slow| own >= slow.others + stall);
+            let slow = slow.filter(|slow| own >= slow.others + stall)?;
+            let Some(probe_index) = self.probe_index else {
+                self.probe_index = Some(log.last + 1);
+                return Some(Action::Probe);
+            };
+            return (log.others >= probe_index).then_some(Action::Transfer(slow));
         }
+        self.probe_index = None;
         self.sample = self.next_sample.take().filter(|next| log.own < next.index);
         let (since, count) = self.slow.take().unwrap_or((sample.appended, 0));
         let slow = slow?;
@@ -96,7 +112,7 @@ impl SyncComparison {
             return None;
         }
         self.next_transfer = now + TRANSFER_PAUSE;
-        Some(slow)
+        Some(Action::Transfer(slow))
     }
 
     /// Forgets the samples, as this member no longer leads.
@@ -107,7 +123,7 @@ impl SyncComparison {
 
 impl RaftLoop {
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
-    /// has.
+    /// has given raft any work.
     pub(super) fn transfer_if_slow(&mut self) -> bool {
         let status = self.parts.raft.status();
         let is_leader = status.soft_state.role == StateRole::Leader;
@@ -122,7 +138,14 @@ impl RaftLoop {
         let log =
             LogPositions { last: status.last_index.0, own: own.matched().0, others: acknowledged };
         let stall = self.options.election_timeout;
-        let Some(slow) = self.sync_comparison.observe(self.now, log, stall) else { return false };
+        let slow = match self.sync_comparison.observe(self.now, log, stall) {
+            None => return false,
+            Some(Action::Probe) => {
+                self.propose_no_op();
+                return true;
+            }
+            Some(Action::Transfer(slow)) => slow,
+        };
         tracing::warn!(
             "transferee-member-id" = %MemberId(to.get()),
             "local-sync-duration" = ?slow.own,
@@ -160,30 +183,30 @@ mod tests {
     const STALL: Duration = Duration::from_secs(1);
 
     /// Writes one entry after the other, whose syncs take these times in milliseconds on the leader
-    /// and on the others. Returns the times of the transfers.
-    fn transfers(syncs: impl IntoIterator<Item = (u64, u64)>) -> Vec<u64> {
-        let (mut comparison, mut start, mut transfers) = (SyncComparison::default(), 0, Vec::new());
+    /// and on the others. Returns the times of the actions.
+    fn actions(syncs: impl IntoIterator<Item = (u64, u64)>) -> Vec<u64> {
+        let (mut comparison, mut start, mut actions) = (SyncComparison::default(), 0, Vec::new());
         for (last, (own_ms, others_ms)) in (1..).zip(syncs) {
             for elapsed in 0..=own_ms.max(others_ms) {
                 let position = |took| last - u64::from(elapsed < took);
                 let log = LogPositions { last, own: position(own_ms), others: position(others_ms) };
                 let now = Duration::from_millis(start + elapsed);
-                transfers.extend(comparison.observe(now, log, STALL).map(|_| start + elapsed));
+                actions.extend(comparison.observe(now, log, STALL).map(|_| start + elapsed));
             }
             start += own_ms.max(others_ms);
         }
-        transfers
+        actions
     }
 
     #[test]
     fn a_slow_leader_hands_over_after_two_seconds_and_not_again_soon() {
-        assert_eq!(transfers([(300, 2); 110]), [2100, 32_100]);
-        assert_eq!(transfers([(50, 12); 50]), [2000]);
+        assert_eq!(actions([(300, 2); 110]), [2100, 32_100]);
+        assert_eq!(actions([(50, 12); 50]), [2000]);
     }
 
     #[test]
-    fn a_stalled_leader_hands_over_during_the_sync() {
-        assert_eq!(transfers([(1, 1), (60_000, 9)])[0], 1 + 9 + 1000);
+    fn a_stall_is_found_during_the_sync() {
+        assert_eq!(actions([(1, 1), (60_000, 9)])[0], 1 + 9 + 1000);
     }
 
     #[test]
@@ -193,19 +216,32 @@ mod tests {
             comparison.observe(Duration::from_millis(ms), LogPositions { last, own, others }, STALL)
         };
         assert_eq!([observe(0, 1, 0, 0), observe(1, 2, 0, 1), observe(2, 2, 1, 2)], [None; 3]);
-        assert!(observe(1002, 2, 1, 2).is_some());
+        assert_eq!(observe(1002, 2, 1, 2), Some(Action::Probe));
+    }
+
+    #[test]
+    fn a_stalled_leader_hands_over_only_when_the_others_have_synced_its_probe() {
+        let mut comparison = SyncComparison::default();
+        let mut observe = |ms, last, others| {
+            let log = LogPositions { last, own: 0, others };
+            comparison.observe(Duration::from_millis(ms), log, STALL)
+        };
+        assert_eq!([observe(0, 1, 0), observe(1, 2, 1), observe(2, 2, 2)], [None; 3]);
+        assert_eq!(observe(1001, 2, 2), Some(Action::Probe));
+        assert_eq!(observe(9000, 3, 2), None, "their disks have stalled a moment later");
+        assert!(matches!(observe(9001, 3, 3), Some(Action::Transfer(_))));
     }
 
     #[test]
     fn the_leader_stays_if_it_is_quick_or_the_others_are_slow_too() {
         for times in [(49, 0), (300, 300), (300, 80), (5000, 1300), (2, 300)] {
-            assert_eq!(transfers([times; 60]), [0; 0], "{times:?}");
+            assert_eq!(actions([times; 60]), [0; 0], "{times:?}");
         }
     }
 
     #[test]
     fn single_slow_syncs_are_no_reason_for_a_transfer() {
         let syncs = [(600, 2), (600, 2), (600, 2), (3, 2)];
-        assert_eq!(transfers(syncs.into_iter().cycle().take(100)), [0; 0]);
+        assert_eq!(actions(syncs.into_iter().cycle().take(100)), [0; 0]);
     }
 }

@@ -6,10 +6,9 @@ use std::sync::{Arc, mpsc};
 use std::task::{self, Wake, Waker};
 use std::thread::{JoinHandle, Thread};
 
-use crate::context::Context;
 use crate::driver::Driver;
 use crate::driver::workers::WorkerStates;
-use crate::raft_loop::queue::{Command, Input};
+use crate::raft_loop::queue::Input;
 use crate::{Fatal, Options};
 
 /// The threads of a member, which are stopped when this is dropped.
@@ -25,7 +24,7 @@ impl Threads {
         states: WorkerStates,
         options: &Options,
     ) -> Result<Self, Fatal> {
-        let WorkerStates { db, compaction, segment_jobs, sync_jobs, snapshot_jobs } = states;
+        let WorkerStates { db, compaction, segment_jobs, log_jobs, snapshot_jobs } = states;
         let mut threads = Self { driver, handles: Vec::new() };
         if options.hold_cpu && !env::has_cpu_quota() {
             threads.spawn("cpu-holder", |driver| driver.workers.cpu_holder.run(&driver.context))?;
@@ -38,7 +37,11 @@ impl Threads {
         })?;
         threads.spawn("segments", move |_| prepare_segments(&segment_jobs))?;
         threads.spawn("raft", run_raft_loop)?;
-        threads.spawn("sync", move |driver| sync_log(driver, &sync_jobs))?;
+        threads.spawn("sync", move |driver| {
+            while let Ok(Some(job)) = log_jobs.recv() {
+                driver.run_log_job(job);
+            }
+        })?;
         threads.spawn("snapshots", move |driver| {
             while let Ok(Some(job)) = snapshot_jobs.recv() {
                 driver.run_file_job(job);
@@ -114,21 +117,6 @@ fn run_raft_loop(driver: &Driver) {
     }
     // Callers that still wait get an error when their senders are dropped.
     driver.queue.take(&mut input);
-}
-
-/// Makes the syncs of the log that are too slow for a step to wait for them.
-fn sync_log(driver: &Driver, jobs: &mpsc::Receiver<Option<(u64, wal::SyncJob)>>) {
-    let Context { environment, member_status, metrics, .. } = &*driver.context;
-    while let Ok(Some((number, job))) = jobs.recv() {
-        let begun = environment.clock.now();
-        let outcome = job.run().map_err(|error| error.to_string());
-        let took = environment.clock.now().saturating_sub(begun);
-        metrics.wal_fsync.observe(took.as_secs_f64());
-        member_status.record_sync(took);
-        driver.queue.push_command(Command::Synced { number, outcome });
-        driver.context.wake();
-        driver.workers.cpu_holder.hold(begun + took);
-    }
 }
 
 fn prepare_segments(jobs: &mpsc::Receiver<Option<wal::NextSegmentJob>>) {

@@ -184,20 +184,13 @@ impl Snapshots {
         }
     }
 
-    /// Records a snapshot whose file is written in the log. Returns a job that deletes the files
-    /// that it makes obsolete.
-    pub(crate) fn record(
-        &mut self,
-        record: &walpb::Snapshot,
-        wal: &mut Wal,
-    ) -> Result<PurgeJob, Fatal> {
+    /// Ends the saving of a snapshot, which the log has recorded. Returns a job that deletes the
+    /// files that it makes obsolete.
+    pub(crate) fn finish(&mut self, index: u64) -> PurgeJob {
         self.is_writing = false;
-        wal.save_snapshot(record)?;
-        let index = record.index();
-        wal.release_lock_to(index);
         self.last_index = index;
         tracing::info!("snapshot-index" = index, "saved snapshot to disk");
-        Ok(self.purge_job())
+        self.purge_job()
     }
 
     /// Returns a job that deletes old files, every [`PURGE_INTERVAL`].

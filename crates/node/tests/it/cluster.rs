@@ -531,3 +531,28 @@ fn a_removed_member_is_disconnected_and_cannot_be_removed_twice() {
     cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&again));
     assert!(cluster.outcomes[&again].as_ref().is_err_and(|error| error.contains("removed")));
 }
+
+#[test]
+fn a_put_inside_a_snapshot_is_answered_at_once_and_one_after_it_succeeds() {
+    let mut cluster = TestCluster::new(3);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    (0..20).for_each(|_| cluster.step());
+    let leader = cluster.leader().expect("there is a leader");
+    let late = (leader + 1) % 3;
+    let inside = cluster.put(late, "inside");
+    cluster.step();
+    cluster.members[late].is_isolated = true;
+    (0..30).for_each(|_| _ = cluster.put(leader, "filler"));
+    (0..20).for_each(|_| cluster.step());
+    cluster.members[late].is_isolated = false;
+    // Some of these are pending when the snapshot is installed, and come after it in the log.
+    let mut later = Vec::new();
+    while cluster.revisions()[late] == 1 {
+        later.push(cluster.put(late, "later"));
+        cluster.step();
+    }
+    let is_answered = |it: &TestCluster| later.iter().all(|id| it.outcomes.contains_key(id));
+    assert!(cluster.run_until("the answers", is_answered) < Duration::from_millis(300));
+    assert_eq!(cluster.outcomes[&inside], Err("request timed out".to_owned()));
+    assert!(cluster.outcomes[later.last().unwrap()].is_ok());
+}

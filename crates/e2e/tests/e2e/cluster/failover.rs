@@ -68,6 +68,36 @@ fn watches_that_require_a_leader_are_refused_after_an_election_timeout() {
     assert!(e2e::now() >= begun + Duration::from_millis(1990), "watches were refused too early");
 }
 
+#[test]
+fn a_leader_that_has_lost_its_quorum_refuses_calls_that_require_a_leader_at_once() {
+    let pintle = Server::pintle();
+    let cluster = Cluster::start("no-quorum", &[&pintle; 3], &["--election-timeout=3000"]).unwrap();
+    cluster.move_leader(0).unwrap();
+    cluster.isolate(0);
+    let has_no_leader = || cluster.status(0).filter(|status| status.leader == 0);
+    e2e::wait_until(TIMEOUT, has_no_leader).expect("the leader steps down");
+    assert_eq!(watch_requiring_leader(&cluster, 0).unwrap_err().message, "etcdserver: no leader");
+}
+
+#[test]
+fn a_put_that_requires_a_leader_is_refused_when_the_election_has_failed() {
+    let pintle = Server::pintle();
+    let mut cluster = Cluster::start("held", &[&pintle; 3], &["--election-timeout=3000"]).unwrap();
+    cluster.move_leader(0).unwrap();
+    cluster.kill(1).unwrap();
+    cluster.kill(0).unwrap();
+    let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
+    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+    let refused = cluster.runtime().block_on(async {
+        let grpc = GrpcClient::connect(cluster.member(2).address()).await.unwrap();
+        let mut call = grpc.open_with(rpc::PUT.path, &[("hasleader", "true")]).await?;
+        // A refusal can end the stream first. The reply has its text.
+        let _ = call.send(&PutRequest { key: "k".into(), ..PutRequest::default() });
+        call.finish().await
+    });
+    assert_eq!(refused.unwrap_err().message, "etcdserver: no leader", "it must not time out");
+}
+
 fn watch_requiring_leader(cluster: &Cluster, at: usize) -> Result<(), Status> {
     let address = cluster.member(at).address();
     cluster.runtime().block_on(async {

@@ -9,7 +9,8 @@ use e2e::{BackgroundClient, ClientOptions, Cluster, Files, GrpcClient, RunningCo
 use env::{Clock as _, RealClock};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
+    WatchCreateRequest, WatchRequest, WatchResponse,
 };
 
 use crate::clients::find_client;
@@ -20,6 +21,7 @@ const SLOW: Duration = Duration::from_millis(300);
 const QUIET_TIME: Duration = Duration::from_secs(4);
 const TRANSFERS: &str = "pintle_server_slow_disk_transfers_total";
 const MOVING: &str = "pintle_server_moving_clients";
+const MOVE: &str = "--move-clients";
 const STALLED: &str = "pintle_disk_stalled";
 
 /// Starts three members, of which the first runs pintle and leads.
@@ -48,7 +50,7 @@ pub(super) fn wait_for_metric(cluster: &Cluster, at: usize, name: &str, value: u
 
 #[test]
 fn probes_answer_during_a_stall_and_report_it() {
-    let cluster = Cluster::start_with_sync_faults("stall", &[&Server::pintle()], &[]).unwrap();
+    let cluster = Cluster::start_with_sync_faults("stall", &[&Server::pintle()], &[MOVE]).unwrap();
     let get = |path| cluster.member(0).get(path).unwrap();
     cluster.stall_syncs(0, Files::Log);
     let _writes = start_writes(&cluster);
@@ -123,7 +125,7 @@ fn check_handover(cluster: &Cluster) {
 
 #[test]
 fn the_leader_and_the_clients_stay_if_all_disks_are_sick() {
-    let mut cluster = start("all-sick", &Server::pintle(), &["--disk-stall-timeout=4s"]);
+    let mut cluster = start("all-sick", &Server::pintle(), &["--disk-stall-timeout=4s", MOVE]);
     // Its disk is healthy, but it is no part of a quorum.
     cluster.add_member(&Server::pintle(), true).unwrap();
     // The leader comes last, so that it is never the only one.
@@ -133,14 +135,65 @@ fn the_leader_and_the_clients_stay_if_all_disks_are_sick() {
     (0..3).rev().for_each(|at| cluster.stall_syncs(at, Files::Db));
     (0..3).for_each(|at| wait_for_metric(&cluster, at, STALLED, 1));
     writes.wait_for_writes(10).unwrap();
+    // This member serves no more reads. The others do, but clients would be no better off there.
+    cluster.stall_syncs(2, Files::All);
+    cluster.call_until_ok(0, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
+    e2e::sleep(QUIET_TIME);
     for at in 0..3 {
         assert_eq!(metric(&cluster, at, TRANSFERS) + metric(&cluster, at, MOVING), 0, "m{at}");
     }
 }
 
+/// Puts a value in the background, whatever becomes of the call.
+fn start_put(cluster: &Cluster, at: usize, bytes: usize) {
+    let address = cluster.member(at).address();
+    let put = PutRequest { key: "key".into(), value: vec![7; bytes].into(), ..Default::default() };
+    cluster.runtime().spawn(async move {
+        let client = GrpcClient::connect(address).await.unwrap();
+        client.call(&put).await.ok()
+    });
+}
+
+#[test]
+fn leases_are_renewed_while_all_disks_stall() {
+    let cluster = start("all-stall", &Server::pintle(), &["--election-timeout=10000"]);
+    let grant = LeaseGrantRequest { ttl: 600, ..Default::default() };
+    let lease = cluster.call_until_ok(0, &grant).unwrap().id;
+    (0..3).rev().for_each(|at| cluster.stall_syncs(at, Files::All));
+    // This is more than the log writes without a sync.
+    (0..12).for_each(|number| start_put(&cluster, number % 3, 1 << 20));
+    (0..3).for_each(|at| wait_for_metric(&cluster, at, STALLED, 1));
+    for at in 0..3 {
+        let renewed = cluster.runtime().block_on(async {
+            let client = GrpcClient::connect(cluster.member(at).address()).await.unwrap();
+            let mut renewals = client.open(proto::rpc::LEASE_KEEP_ALIVE.path).await.unwrap();
+            renewals.send(&LeaseKeepAliveRequest { id: lease }).unwrap();
+            renewals.next::<LeaseKeepAliveResponse>().await
+        });
+        assert_eq!(renewed.unwrap().unwrap().ttl, 600, "m{at}");
+    }
+}
+
+#[test]
+fn by_default_a_client_is_served_through_a_stall_and_a_slow_disk() {
+    let cluster = start("only-endpoint", &Server::pintle(), &[]);
+    cluster.move_leader(1).unwrap();
+    let connect = GrpcClient::connect(cluster.member(0).address());
+    let client = cluster.runtime().block_on(connect).unwrap();
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    cluster.stall_syncs(0, Files::Log);
+    cluster.call_until_ok(1, &put).unwrap();
+    wait_for_metric(&cluster, 0, STALLED, 1);
+    e2e::sleep(QUIET_TIME);
+    connect_and_wait(&cluster, 0).read_exact(&mut [0; 9]).unwrap();
+    cluster.slow_syncs(0, Files::Log, SLOW * 4);
+    let served = e2e::wait_until(TIMEOUT, || cluster.runtime().block_on(client.call(&put)).ok());
+    assert!(served.is_some(), "the connection from before the stall is not served");
+}
+
 #[test]
 fn each_protection_can_be_turned_off() {
-    let flags = ["--slow-leader-transfer=false", "--move-clients=false", "--disk-stall-timeout=0"];
+    let flags = ["--slow-leader-transfer=false", "--disk-stall-timeout=0"];
     let cluster = start("unprotected", &Server::pintle(), &flags);
     let _writes = start_writes(&cluster);
     cluster.slow_syncs(0, Files::Log, SLOW);
@@ -166,7 +219,7 @@ fn connect_and_wait(cluster: &Cluster, at: usize) -> TcpStream {
 
 #[test]
 fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
-    let mut cluster = start("move", &Server::pintle(), &["--auto-tls"]);
+    let mut cluster = start("move", &Server::pintle(), &["--auto-tls", MOVE]);
     cluster.move_leader(1).unwrap();
     let (_client, mut watch) = cluster.runtime().block_on(async {
         let client = GrpcClient::connect(cluster.member(0).address()).await.unwrap();
@@ -203,7 +256,7 @@ fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
 
 #[test]
 fn an_isolated_member_keeps_its_clients() {
-    let cluster = start("isolated", &Server::pintle(), &[]);
+    let cluster = start("isolated", &Server::pintle(), &[MOVE]);
     cluster.isolate(0);
     wait_for_metric(&cluster, 0, "etcd_server_has_leader", 0);
     e2e::sleep(QUIET_TIME);
@@ -239,7 +292,11 @@ fn the_go_client_leaves_a_follower_that_is_cut_off_from_its_leader_of_etcd() {
 /// that the member takes clients again afterwards.
 fn check_go_client(others: &Server, cause_fault: fn(&Cluster)) {
     let mut command = Command::new(find_client("go").join("goclient"));
-    let cluster = start("go-moves", others, &[]);
+    let mut cluster = start("go-moves", others, &[]);
+    cluster.stop(0).unwrap();
+    cluster.add_flag(0, MOVE);
+    cluster.restart(0).unwrap();
+    cluster.move_leader(0).unwrap();
     command.args(["steady", "24"]).args((0..3).map(|at| cluster.member(at).endpoint()));
     let client = RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap();
     let wait_for_lines = |from: usize, wanted: &[(&str, usize)]| {

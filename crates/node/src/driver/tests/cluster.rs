@@ -110,8 +110,16 @@ impl Member {
     fn step_raft_loop(&self) {
         let Node { context, driver } = &self.node;
         driver.step(&mut driver.raft_loop(), &mut Input::default());
+        self.step_log();
         let failure = context.member_status.failure().borrow().clone();
         assert!(failure.is_none(), "{failure:?}");
+    }
+
+    /// Runs all jobs of the thread `sync`.
+    fn step_log(&self) {
+        while let Ok(Some(job)) = self.workers.log_jobs.try_recv() {
+            self.node.driver.run_log_job(job);
+        }
     }
 
     /// Runs the next job of the threads `segments` and `snapshots`.
@@ -210,11 +218,13 @@ impl Cluster {
 
     /// Delivers the waiting messages. Returns whether there were any.
     pub(super) fn deliver(&self) -> bool {
+        self.members.iter().for_each(Member::step_log);
         let messages = std::mem::take(&mut *self.network.messages.lock().unwrap());
         for message in &messages {
             let [from, to] = [message.from(), message.to()].map(|id| self.number_of(id));
             if self.isolated != Some(from) && self.isolated != Some(to) {
                 self.members[to].node.peer_events().deliver([message.clone()]).unwrap();
+                self.members[to].step_log();
             }
         }
         !messages.is_empty()
