@@ -135,7 +135,8 @@ impl Cluster {
         ]
     }
 
-    fn spawn(&mut self, index: usize, server: &Server) -> anyhow::Result<()> {
+    /// Kills a member if it runs, starts it with this server, and returns at once.
+    pub fn spawn(&mut self, index: usize, server: &Server) -> anyhow::Result<()> {
         let entry = &mut self.members[index];
         entry.paused = false;
         let Network::Links(links) = &self.network else { return entry.member.spawn(server) };
@@ -287,7 +288,8 @@ impl Cluster {
         self.call_within(REPLY_TIMEOUT, index, Some(token), request)
     }
 
-    fn call_within<R: Rpc>(
+    /// Like [`Cluster::call`], with this time limit and an optional auth token.
+    pub fn call_within<R: Rpc>(
         &self,
         timeout: Duration,
         index: usize,

@@ -38,6 +38,8 @@
 //! | `PINTLE_SEED` | seed of all random choices | 1 |
 //! | `PINTLE_ROUND_SEED` | repeats the one round that printed this seed | |
 //! | `PINTLE_ROUNDS` | number of rounds of the randomized tests | depends on the test |
+//! | `PINTLE_SEEDS`, `PINTLE_FIRST_SEED` | number of seeds of the twin run, and the first | |
+//! | `PINTLE_JOBS` | number of those seeds that run at the same time | 1 |
 //!
 //! `docs/develop/testing.md` has the long runs, and the faults that a test can ask of a
 //! [`Cluster`].
@@ -81,7 +83,7 @@ pub use member::{Member, member_flags};
 pub use proxy::Proxy;
 pub use requests::{NormalizedReply, Request, RequestGenerator, RequestMix};
 pub use rpc::{Client, all_keys};
-pub use seeds::{round_seeds, rounds, seed};
+pub use seeds::{jobs, long_run_seeds, round_seeds, rounds, seed};
 pub use server::{Server, xtask};
 pub use service_user::ServiceUser;
 pub use testkit::{

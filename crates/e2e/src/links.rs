@@ -99,6 +99,11 @@ impl Links {
         self.faults.send_modify(|faults| _ = faults.blocked.insert((from, to)));
     }
 
+    /// Ends the block of one direction. The data that was held back is delivered.
+    pub(crate) fn unblock(&self, from: usize, to: usize) {
+        self.faults.send_modify(|faults| _ = faults.blocked.remove(&(from, to)));
+    }
+
     /// Delays data from one member to another until [`Links::heal`].
     pub(crate) fn delay(&self, from: usize, to: usize, delay: Duration) {
         self.faults.send_modify(|faults| _ = faults.delays.insert((from, to), delay));

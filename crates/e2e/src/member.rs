@@ -123,9 +123,14 @@ impl Member {
         self.flags.push(flag.to_owned());
     }
 
+    /// Asks the process to stop (SIGTERM) and returns at once.
+    pub fn stop_without_waiting(&self) -> anyhow::Result<()> {
+        self.signal(Signal::TERM)
+    }
+
     /// Stops the process (SIGTERM) and waits until it has exited.
     pub fn stop(&mut self) -> anyhow::Result<ExitStatus> {
-        self.signal(Signal::TERM)?;
+        self.stop_without_waiting()?;
         let mut child = self.child.take().context("the process is gone")?;
         let status = time::wait_until(TIMEOUT, || child.try_wait().transpose());
         match status {

@@ -30,6 +30,24 @@ pub fn round_seeds(test: &'static str, default_rounds: u64) -> impl Iterator<Ite
     })
 }
 
+/// Returns the seeds of a long run, if one is asked for: `PINTLE_SEEDS` of them from
+/// `PINTLE_FIRST_SEED` on, or only `PINTLE_SEED`.
+pub fn long_run_seeds() -> Option<Vec<u64>> {
+    if let Some(seed) = number("PINTLE_SEED") {
+        return Some(vec![seed]);
+    }
+    let (first, count) = (number("PINTLE_FIRST_SEED").unwrap_or(1), number("PINTLE_SEEDS")?);
+    assert_ne!(count, 0, "PINTLE_SEEDS=0 would test nothing");
+    Some((first..first + count).collect())
+}
+
+/// Returns the number of seeds to run at the same time: `PINTLE_JOBS`, or 1.
+pub fn jobs() -> u64 {
+    let jobs = number("PINTLE_JOBS").unwrap_or(1);
+    assert_ne!(jobs, 0, "PINTLE_JOBS=0 would test nothing");
+    jobs
+}
+
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))

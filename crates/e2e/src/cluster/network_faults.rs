@@ -23,6 +23,11 @@ impl Cluster {
         }
     }
 
+    /// Ends one [`Cluster::block`], and leaves the other faults. Not for members on hosts.
+    pub fn unblock(&self, from: usize, to: usize) {
+        self.links().unblock(from, to);
+    }
+
     /// Ends all network faults. Links deliver the data that they held back.
     pub fn heal(&self) {
         match &self.network {
@@ -47,7 +52,7 @@ impl Cluster {
     fn links(&self) -> &Links {
         match &self.network {
             Network::Links(links) => links,
-            Network::Hosts(_) => panic!("use Hosts::delay_packets"),
+            Network::Hosts(_) => panic!("members on hosts have no links: use the faults of Hosts"),
         }
     }
 }

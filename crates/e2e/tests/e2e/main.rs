@@ -50,6 +50,7 @@ mod timing;
 mod tls;
 mod tracing;
 mod transcripts;
+mod twin;
 mod upgrade;
 mod utl;
 mod v2;
