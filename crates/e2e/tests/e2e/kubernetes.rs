@@ -4,6 +4,8 @@
 //! `crates/e2e/peers/kubernetes` has the newest available kube-apiserver, and a client that checks
 //! its answers. For a comparison, set `PINTLE_BIN` to an etcd binary.
 
+mod slow_disk;
+
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -28,7 +30,7 @@ fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
     let flags = flags(&authority);
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&server; 3], &flags).unwrap();
-    let mut apiserver = programs.start_apiserver(&cluster, &authority);
+    let mut apiserver = programs.start_apiserver(&cluster, &[0, 1, 2], &authority);
     let client = programs.start_client(&apiserver, &cluster);
     let printed = kill_leaders(&mut cluster, client, &mut apiserver);
     eprintln!("{printed}");
@@ -53,7 +55,7 @@ fn kube_apiserver_continues_on_a_restored_backup() {
     let flags = [flags(&authority), vec![backup.flag(), QUICK_UPLOADS.to_owned()]].concat();
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&Server::pintle()], &flags).unwrap();
-    let apiserver = Programs::find().start_apiserver(&cluster, &authority);
+    let apiserver = Programs::find().start_apiserver(&cluster, &[0], &authority);
     apiserver.wait_until_ready();
     apiserver.create_config_map("before");
     let revision = cluster.revision(0).unwrap();
@@ -151,16 +153,17 @@ impl Programs {
         Self { apiserver, client: e2e::kubernetes_binary("kubeclient") }
     }
 
-    /// Starts kube-apiserver on a cluster with the usual flags, but with short intervals for work
-    /// that it does every few minutes or hours.
+    /// Starts kube-apiserver on these members with the usual flags, but with short intervals for
+    /// work that it does every few minutes or hours.
     fn start_apiserver(
         &self,
         cluster: &Cluster,
+        members: &[usize],
         authority: &CertificateAuthority,
     ) -> KubeApiserver {
         let file = |name: &str| authority.file(name).display().to_string();
         let endpoints =
-            (0..cluster.size()).map(|at| format!("https://{}", cluster.member(at).endpoint()));
+            members.iter().map(|at| format!("https://{}", cluster.member(*at).endpoint()));
         let endpoints: Vec<_> = endpoints.collect();
         let port = e2e::free_port();
         let mut command = Command::new(&self.apiserver);
