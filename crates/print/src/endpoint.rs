@@ -133,7 +133,6 @@ impl Printable for Vec<EndpointStatus> {
             field(&mut out, "Leader", reply.leader);
             field(&mut out, "IsLearner", reply.is_learner);
             field(&mut out, "RaftIndex", reply.raft_index);
-            field(&mut out, "RaftTerm", reply.raft_term);
             field(&mut out, "RaftAppliedIndex", reply.raft_applied_index);
             field(&mut out, "Errors", format_args!("[{}]", reply.errors.join(" ")));
             field(&mut out, "Endpoint", quote(endpoint.as_bytes()));

@@ -126,7 +126,6 @@ fn status_of_two_endpoints() {
 "Leader" : 8200978485311207153
 "IsLearner" : false
 "RaftIndex" : 48
-"RaftTerm" : 2
 "RaftAppliedIndex" : 48
 "Errors" : [memberID:8200978485311207153  alarm:NOSPACE]
 "Endpoint" : "ENDPOINT"

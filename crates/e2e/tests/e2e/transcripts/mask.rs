@@ -13,9 +13,19 @@ pub(crate) fn mask(text: &str, places: &[(String, &str)], args: &[String]) -> St
         }
     }
     if verb.first() == Some(&"endpoint") {
-        text = mask_cells(&text);
+        text = mask_cells(&without_second_term(&text));
     }
     text
+}
+
+/// Removes the second `RaftTerm` of a status, which etcdctl prints up to 3.7.1.
+fn without_second_term(text: &str) -> String {
+    let mut previous = "";
+    let lines = text.split_inclusive('\n').filter(|line| {
+        let follows_index = std::mem::replace(&mut previous, line).starts_with("\"RaftIndex\"");
+        !(follows_index && line.starts_with("\"RaftTerm\""))
+    });
+    lines.collect()
 }
 
 /// Shortens JSON log lines of clients to level, message, attempt and error.
