@@ -22,6 +22,10 @@
 //! Rarely used request types in [`InternalRaftRequest`] are boxed, so that the common ones are
 //! cheap to move.
 //!
+//! Transactions can be nested deeper than a stack allows: recurse into them through [`descend`].
+//!
+//! [`stored`] decodes log entries, in which etcd allows more than in the generated decoders.
+//!
 //! [`rpc`] links the path of each gRPC method to the types of its request and its reply.
 //!
 //! [`json`] converts the messages of the client API to and from JSON, with generated tables.
@@ -36,6 +40,7 @@
 
 #[path = "generated/authpb.rs"]
 pub mod authpb;
+pub mod byte_text;
 #[path = "generated/etcdserverpb.rs"]
 pub mod etcdserverpb;
 #[path = "generated/json.rs"]
@@ -51,6 +56,7 @@ pub mod leasepb;
 pub mod membershippb;
 #[path = "generated/mvccpb.rs"]
 pub mod mvccpb;
+mod nested_txn;
 /// The spans of OpenTelemetry and the RPC that exports them.
 #[path = "generated/opentelemetry.rs"]
 pub mod opentelemetry;
@@ -62,6 +68,7 @@ pub mod raftpb;
 pub mod rpc;
 #[path = "generated/snappb.rs"]
 pub mod snappb;
+pub mod stored;
 #[path = "generated/v3electionpb.rs"]
 pub mod v3electionpb;
 #[path = "generated/v3lockpb.rs"]
@@ -70,5 +77,6 @@ pub mod v3lockpb;
 pub mod walpb;
 
 pub use key_range::prefix_end;
+pub use nested_txn::{MAX_TXN_LEVELS, descend};
 pub use prost::{DecodeError, Message};
 pub use rpc::Rpc;

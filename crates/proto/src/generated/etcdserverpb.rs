@@ -232,11 +232,7 @@ pub struct DeleteRangeResponse {
     #[prost(message, repeated, tag = "3")]
     pub prev_kvs: ::prost::alloc::vec::Vec<super::mvccpb::KeyValue>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RequestOp {
-    #[prost(oneof = "request_op::Request", tags = "1, 2, 3, 4")]
-    pub request: ::core::option::Option<request_op::Request>,
-}
+pub use crate::nested_txn::RequestOp;
 /// Nested message and enum types in `RequestOp`.
 pub mod request_op {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
@@ -252,11 +248,7 @@ pub mod request_op {
         RequestTxn(super::TxnRequest),
     }
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ResponseOp {
-    #[prost(oneof = "response_op::Response", tags = "1, 2, 3, 4")]
-    pub response: ::core::option::Option<response_op::Response>,
-}
+pub use crate::nested_txn::ResponseOp;
 /// Nested message and enum types in `ResponseOp`.
 pub mod response_op {
     #[derive(Clone, PartialEq, ::prost::Oneof)]

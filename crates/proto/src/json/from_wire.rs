@@ -2,9 +2,7 @@
 
 use super::base64;
 use super::schema::{Field, Kind, Schema};
-
-/// The maximum nesting depth of messages. Our responses are never nested that deep.
-const MAX_DEPTH: usize = 200;
+use crate::nested_txn::{MAX_MESSAGE_DEPTH, descend};
 
 /// The bytes are not a valid encoding of the message. This does not happen with messages that we
 /// encoded.
@@ -35,8 +33,11 @@ pub fn wire_to_json(
     style: Escaping,
     out: &mut Vec<u8>,
 ) -> Result<(), MalformedMessage> {
-    Writer { style, as_struct: false, write_bytes: write_base64, out }
-        .message(schema, wire, MAX_DEPTH)
+    Writer { style, as_struct: false, write_bytes: write_base64, out }.message(
+        schema,
+        wire,
+        MAX_MESSAGE_DEPTH,
+    )
 }
 
 /// Converts an encoded message to JSON and appends it to `out`, like Go's `encoding/json` with the
@@ -49,8 +50,11 @@ pub fn wire_to_struct_json(
     write_bytes: WriteBytes,
     out: &mut Vec<u8>,
 ) -> Result<(), MalformedMessage> {
-    Writer { style: Escaping::Html, as_struct: true, write_bytes, out }
-        .message(schema, wire, MAX_DEPTH)
+    Writer { style: Escaping::Html, as_struct: true, write_bytes, out }.message(
+        schema,
+        wire,
+        MAX_MESSAGE_DEPTH,
+    )
 }
 
 /// A function that appends bytes to `out` as a JSON value.
@@ -174,7 +178,9 @@ impl Writer<'_> {
         depth: usize,
     ) -> Result<(), MalformedMessage> {
         match (field.kind, value) {
-            (Kind::Message(schema), Value::Bytes(wire)) => self.message(schema, wire, depth)?,
+            (Kind::Message(schema), Value::Bytes(wire)) => {
+                descend(|| self.message(schema, wire, depth))?;
+            }
             (Kind::Bytes, Value::Bytes(bytes)) => (self.write_bytes)(bytes, self.out),
             (Kind::String, Value::Bytes(bytes)) => {
                 self.text(std::str::from_utf8(bytes).map_err(|_| MalformedMessage)?);

@@ -5,15 +5,13 @@ use std::fmt::Write as _;
 use super::from_wire::{MalformedMessage, Value, is_default, sorted_fields, varint};
 use super::schema::{Kind, Schema};
 use crate::generated_json::INTERNAL_RAFT_REQUEST;
-
-/// The maximum nesting depth of messages: that of transactions in transactions.
-const MAX_DEPTH: usize = 200;
+use crate::nested_txn::descend;
 
 /// Converts an encoded `InternalRaftRequest` to text:
 /// `header:<ID:7 > put:<key:"foo" value:"bar" > `.
 pub fn internal_raft_request_to_text(wire: &[u8]) -> Result<String, MalformedMessage> {
     let mut out = String::new();
-    write_message(&mut out, INTERNAL_RAFT_REQUEST, wire, MAX_DEPTH)?;
+    write_message(&mut out, INTERNAL_RAFT_REQUEST, wire)?;
     Ok(out)
 }
 
@@ -21,9 +19,7 @@ fn write_message(
     out: &mut String,
     schema: &'static Schema,
     wire: &[u8],
-    depth: usize,
 ) -> Result<(), MalformedMessage> {
-    let depth = depth.checked_sub(1).ok_or(MalformedMessage)?;
     for (_, field, value) in sorted_fields(schema, wire)? {
         if is_default(field, value) {
             continue;
@@ -33,7 +29,7 @@ fn write_message(
             (Kind::Message(schema), Value::Bytes(wire)) => {
                 out.push_str(name);
                 out.push_str(":<");
-                write_message(out, schema, wire, depth)?;
+                descend(|| write_message(out, schema, wire))?;
                 out.push_str("> ");
             }
             (Kind::String | Kind::Bytes, Value::Bytes(bytes)) => {

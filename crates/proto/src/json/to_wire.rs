@@ -5,9 +5,7 @@ use super::error::Error;
 use super::number;
 use super::schema::{Field, Kind, Schema};
 use super::token::{Token, TokenKind, Tokenizer};
-
-/// The maximum nesting depth of messages. The protobuf decoder has the same limit.
-const MAX_DEPTH: usize = 100;
+use crate::nested_txn::{MAX_MESSAGE_DEPTH, descend};
 
 /// Converts a JSON value to an encoded message and appends it to `out`. A
 /// [`Scanner`](super::Scanner) must have found the value, so that its syntax is correct. Unknown
@@ -29,7 +27,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn message(&mut self, schema: &'static Schema, out: &mut Vec<u8>) -> Result<(), Error> {
-        if self.depth >= MAX_DEPTH {
+        if self.depth >= MAX_MESSAGE_DEPTH {
             return Err(Error::new("proto: exceeded max recursion depth"));
         }
         self.depth += 1;
@@ -117,7 +115,7 @@ impl Reader<'_> {
     fn value(&mut self, field: &Field, out: &mut Vec<u8>) -> Result<bool, Error> {
         if let Kind::Message(schema) = field.kind {
             let start = out.len();
-            self.message(schema, out)?;
+            descend(|| self.message(schema, out))?;
             put_len(start, out);
             return Ok(true);
         }

@@ -201,17 +201,16 @@ fn internal_raft_requests_stay_small() {
 }
 
 #[test]
-fn deeply_nested_txns_are_an_error_and_no_stack_overflow() {
-    let mut txn = TxnRequest::default();
-    for _ in 0..5_000 {
-        let wire = txn.encode_to_vec();
-        if wire.len() > 1 << 20 || TxnRequest::decode(wire.as_slice()).is_err() {
-            break;
-        }
+fn txns_are_decoded_as_deep_as_etcd_reads_them_from_its_log() {
+    let wrap = |txn| {
         let op = RequestOp { request: Some(request_op::Request::RequestTxn(txn)) };
-        txn = TxnRequest { success: vec![op], ..TxnRequest::default() };
-    }
-    assert!(TxnRequest::decode(txn.encode_to_vec().as_slice()).is_err());
+        TxnRequest { success: vec![op], ..TxnRequest::default() }
+    };
+    let deepest = (1..proto::MAX_TXN_LEVELS).fold(TxnRequest::default(), |txn, _| wrap(txn));
+    let wire = deepest.encode_to_vec();
+    let error = TxnRequest::decode(&*wrap(deepest.clone()).encode_to_vec()).err();
+    assert!(error.expect("one level too many").to_string().len() < 200);
+    assert!(TxnRequest::decode(&*wire).is_ok_and(|decoded| decoded == deepest));
 }
 
 /// Checks that a message is unchanged after encoding and decoding, if `wire` can be decoded at all.

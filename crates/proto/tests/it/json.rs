@@ -215,7 +215,8 @@ fn invalid_json_has_the_error_texts_of_go() {
 
 #[test]
 fn rejects_messages_that_are_nested_too_deep() {
-    let nested = format!("{}{}", r#"{"success":[{"request_txn":"#.repeat(3000), "}]}".repeat(3000));
+    let nested =
+        format!("{}{{}}{}", r#"{"success":[{"request_txn":"#.repeat(5001), "}]}".repeat(5001));
     let error = read::<TxnRequest>(TXN, &nested).expect_err("nested too deep");
     assert_eq!(error, "proto: exceeded max recursion depth");
     let unknown = format!("{{\"x\":{}{}}}", "[".repeat(9000), "]".repeat(9000));
