@@ -38,7 +38,6 @@ mod ids;
 mod image;
 mod lease;
 mod members;
-mod nested_txn;
 mod offline;
 mod quota;
 mod reply;
@@ -51,7 +50,7 @@ mod version;
 
 pub use alarm::Alarms;
 pub use apply::{ApplyResult, ConfChangeResult, Effect};
-pub use auth::{Auth, AuthInfo, RequiredPermission};
+pub use auth::{Auth, AuthInfo, MAX_NAME_BYTES, RequiredPermission};
 pub use error::{Error, Rejected};
 pub use ids::{LeaseId, MemberId};
 pub use image::{Image, SnapshotInfo};

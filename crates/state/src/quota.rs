@@ -36,7 +36,7 @@ pub const fn lease_cost() -> u64 {
 fn op_cost(op: &RequestOp) -> u64 {
     match &op.request {
         Some(request_op::Request::RequestPut(put)) => put_cost(put),
-        Some(request_op::Request::RequestTxn(txn)) => txn_cost(txn),
+        Some(request_op::Request::RequestTxn(txn)) => proto::descend(|| txn_cost(txn)),
         _ => 0,
     }
 }

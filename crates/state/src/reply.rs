@@ -117,6 +117,12 @@ pub struct TxnReply {
     pub responses: Vec<OpReply>,
 }
 
+impl Drop for TxnReply {
+    fn drop(&mut self) {
+        proto::descend(|| self.responses.clear());
+    }
+}
+
 /// The reply to one operation of a txn. Its header has only a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpReply {

@@ -13,7 +13,7 @@ use proto::membershippb;
 use proto::{DecodeError, Message};
 
 use crate::members::Attributes;
-use crate::{MemberId, go_json, nested_txn};
+use crate::{MemberId, go_json};
 
 /// The decoded data of a normal entry.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,7 +49,7 @@ impl EntryRequest {
         if is_raw_v2_request(data) {
             return convert_v2_request(Request::decode(data.clone())?);
         }
-        let request = nested_txn::decode_request(data)?;
+        let request = proto::stored::decode_request(data)?;
         match request.v2 {
             Some(v2) => convert_v2_request(*v2),
             None => Ok(Self::Request(Box::new(request))),

@@ -162,7 +162,9 @@ impl PermissionCheck<'_> {
             }
             Some(Request::RequestPut(put)) => self.check_put(put),
             Some(Request::RequestDeleteRange(delete)) => self.check_delete_range(delete),
-            Some(Request::RequestTxn(txn)) if !self.skipped.in_txns => self.check_txn(txn),
+            Some(Request::RequestTxn(txn)) if !self.skipped.in_txns => {
+                proto::descend(|| self.check_txn(txn))
+            }
             Some(Request::RequestTxn(_)) | None => Ok(()),
         }
     }

@@ -14,6 +14,10 @@ use crate::schema::{self, RecordWrite};
 
 const ROOT: &str = "root";
 
+/// The maximum length of the name of a user or role, which is a key of the db file. etcd stops at
+/// an entry with a longer one.
+pub const MAX_NAME_BYTES: usize = 32768;
+
 /// All users and roles, and whether auth is enabled.
 #[derive(Debug, Default)]
 pub(crate) struct AuthStore {
@@ -129,6 +133,7 @@ impl AuthStore {
         if request.name.is_empty() {
             return Err(Rejected::UserEmpty);
         }
+        check_name_length(&request.name)?;
         if self.user(&request.name).is_some() {
             return Err(Rejected::UserExists);
         }
@@ -194,6 +199,7 @@ impl AuthStore {
         if name.is_empty() {
             return Err(Rejected::RoleEmpty);
         }
+        check_name_length(name)?;
         if self.role(name).is_some() {
             return Err(Rejected::RoleExists);
         }
@@ -351,6 +357,11 @@ impl AuthStore {
         self.revision += 1;
         schema::auth_revision(self.revision)
     }
+}
+
+fn check_name_length(name: &str) -> Result<(), Rejected> {
+    let fits = proto::byte_text::to_field(name).len() <= MAX_NAME_BYTES;
+    if fits { Ok(()) } else { Err(Rejected::InvalidAuthManagement) }
 }
 
 fn to_strings<'a>(names: impl Iterator<Item = &'a Bytes>) -> Vec<String> {

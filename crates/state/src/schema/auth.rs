@@ -1,12 +1,18 @@
 //! The buckets `auth` (whether auth is enabled, auth revision), `authUsers` and `authRoles`.
+//!
+//! etcd up to 3.6 accepts names that are not UTF-8. The records have their bytes, and memory has
+//! the [escaped](proto::byte_text) texts.
 
 use bytes::Bytes;
 use mvcc::Bucket;
-use proto::Message;
 use proto::authpb::{Role, User};
+use proto::{Message, byte_text};
 
 use super::{RecordWrite, keys, read_u64, record_error};
 use crate::Error;
+
+/// The number of the field `roles` of a user.
+const USER_ROLES: u32 = 3;
 
 pub(crate) fn auth_enabled(enabled: bool) -> RecordWrite {
     let value = Bytes::from_static(if enabled { &[1] } else { &[0] });
@@ -19,19 +25,36 @@ pub(crate) fn auth_revision(revision: u64) -> RecordWrite {
 }
 
 pub(crate) fn user_put(user: &User) -> RecordWrite {
-    RecordWrite::put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec())
+    let name = stored_name(&user.name);
+    let mut roles: Vec<_> = user.roles.iter().map(|role| stored_name(role.as_bytes())).collect();
+    roles.sort_unstable();
+    // The roles need not be strings, so the fields before and after them are encoded on their own.
+    let before = User { name: name.clone(), password: user.password.clone(), ..User::default() };
+    let mut record = before.encode_to_vec();
+    prost::encoding::bytes::encode_repeated(USER_ROLES, &roles, &mut record);
+    record.extend(User { options: user.options, ..User::default() }.encode_to_vec());
+    RecordWrite::put(Bucket::AuthUsers, name, record)
 }
 
 pub(crate) fn user_deleted(name: &str) -> RecordWrite {
-    RecordWrite::delete(Bucket::AuthUsers, name.to_owned())
+    RecordWrite::delete(Bucket::AuthUsers, stored_name(name.as_bytes()))
 }
 
 pub(crate) fn role_put(role: &Role) -> RecordWrite {
+    let role = Role { name: stored_name(&role.name), ..role.clone() };
     RecordWrite::put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec())
 }
 
 pub(crate) fn role_deleted(name: &str) -> RecordWrite {
-    RecordWrite::delete(Bucket::AuthRoles, name.to_owned())
+    RecordWrite::delete(Bucket::AuthRoles, stored_name(name.as_bytes()))
+}
+
+fn stored_name(name: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&byte_text::to_field(&byte_text::from_field(name)))
+}
+
+fn name_in_memory(stored: &[u8]) -> Bytes {
+    byte_text::from_field(stored).into_owned().into()
 }
 
 /// As in etcd, auth is enabled only if the value is the single byte 1.
@@ -44,11 +67,16 @@ pub(crate) fn read_auth_revision(value: &[u8]) -> Result<u64, Error> {
 }
 
 pub(crate) fn read_user(key: &[u8], value: &[u8]) -> Result<User, Error> {
-    User::decode(value).map_err(|error| record_error(Bucket::AuthUsers, key, error))
+    let user = proto::stored::decode_user(value);
+    let mut user = user.map_err(|error| record_error(Bucket::AuthUsers, key, error))?;
+    user.name = name_in_memory(&user.name);
+    user.roles.sort_unstable();
+    Ok(user)
 }
 
 pub(crate) fn read_role(key: &[u8], value: &[u8]) -> Result<Role, Error> {
-    Role::decode(value).map_err(|error| record_error(Bucket::AuthRoles, key, error))
+    let role = Role::decode(value).map_err(|error| record_error(Bucket::AuthRoles, key, error))?;
+    Ok(Role { name: name_in_memory(&role.name), ..role })
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ impl TxnExecutor<'_> {
                 Op::Range(range) => OpReply::Range(self.range(range)?),
                 Op::Put(put) => OpReply::Put(self.put(put)?),
                 Op::DeleteRange(delete) => OpReply::DeleteRange(self.delete_range(delete)?),
-                Op::Txn(nested) => OpReply::Txn(self.run_nested(nested)?),
+                Op::Txn(nested) => OpReply::Txn(proto::descend(|| self.run_nested(nested))?),
                 Op::Empty => OpReply::Empty,
             });
         }

@@ -1,3 +1,4 @@
+use proto::descend;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
@@ -46,7 +47,7 @@ impl<'a> Plan<'a> {
             let checked = match op {
                 Op::Range(range) => check_range(view, range),
                 Op::Put(put) => check_put(view, leases, put)?,
-                Op::Txn(nested) => nested.check(view, leases)?,
+                Op::Txn(nested) => descend(|| nested.check(view, leases))?,
                 Op::DeleteRange(_) | Op::Empty => Ok(()),
             };
             if checked.is_err() {
@@ -57,13 +58,19 @@ impl<'a> Plan<'a> {
     }
 }
 
+impl Drop for Plan<'_> {
+    fn drop(&mut self) {
+        descend(|| self.ops.clear());
+    }
+}
+
 impl<'a> Op<'a> {
     fn new<V: KeyView>(view: &V, op: &'a RequestOp) -> Result<Self, Error> {
         Ok(match &op.request {
             Some(Request::RequestRange(range)) => Self::Range(range),
             Some(Request::RequestPut(put)) => Self::Put(put),
             Some(Request::RequestDeleteRange(delete)) => Self::DeleteRange(delete),
-            Some(Request::RequestTxn(txn)) => Self::Txn(Plan::new(view, txn)?),
+            Some(Request::RequestTxn(txn)) => Self::Txn(descend(|| Plan::new(view, txn))?),
             None => Self::Empty,
         })
     }

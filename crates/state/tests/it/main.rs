@@ -10,3 +10,4 @@ mod replay;
 mod replies;
 mod restart;
 mod txn;
+mod unusual_entries;

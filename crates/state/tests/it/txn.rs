@@ -352,30 +352,3 @@ fn detects_read_only_and_serializable_txns() {
     let put = TxnRequest { failure: vec![put_op("a", "")], ..TxnRequest::default() };
     assert!(!state::is_read_only(&put));
 }
-
-#[test]
-fn entries_of_etcd_with_deeply_nested_txns_are_applied() {
-    use proto::Message as _;
-    use state::EntryRequest;
-
-    let nested = |levels: usize| {
-        let wrap = |inner, level: usize| match level % 2 {
-            0 => success(vec![range_op("k", ""), txn_op(inner)]),
-            _ => TxnRequest {
-                compare: vec![exists("none")],
-                success: vec![put_op("wrong", "")],
-                failure: vec![txn_op(inner)],
-            },
-        };
-        txn_request((1..levels).fold(success(vec![put_op("k", "v")]), wrap))
-    };
-    for levels in [50, 128, 1024] {
-        let (mut machine, request) = (Machine::new(), nested(levels));
-        let read = EntryRequest::read(&request.encode_to_vec().into());
-        let Ok(EntryRequest::Request(read)) = read else { panic!("{levels} levels") };
-        assert!(*read == request);
-        machine.outcome(&read).expect("the txn is valid");
-        assert_eq!(machine.rows(), ["k=v 2/2/1/0"]);
-    }
-    assert!(EntryRequest::read(&nested(1100).encode_to_vec().into()).is_err());
-}
