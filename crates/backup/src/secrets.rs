@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use proto::Message as _;
-use proto::etcdserverpb::InternalRaftRequest;
 use state::Auth;
 
 /// The fields of `InternalRaftRequest` that log in, add a user, and change a password.
@@ -15,7 +14,7 @@ pub(crate) fn without_secrets(data: &Bytes, auth: &Auth, has_changed: bool) -> O
     if !has_secret_field(data) {
         return None;
     }
-    let mut request = InternalRaftRequest::decode(data.clone()).ok()?;
+    let mut request = proto::stored::decode_request(data).ok()?;
     let (name, password, hash) =
         match (&mut request.auth_user_add, &mut request.auth_user_change_password) {
             (Some(add), _) if has_changed => {

@@ -29,7 +29,7 @@ pub(super) fn decode(bucket: &str, key: &[u8], value: &[u8]) -> Option<String> {
             Some(format!("key={name}, value=[{}]", bytes.join(" ")))
         }
         ("authRoles", _) => role(&Role::decode(value).ok()?),
-        ("authUsers", _) => Some(user(&User::decode(value).ok()?)),
+        ("authUsers", _) => Some(user(&proto::stored::decode_user(value).ok()?)),
         ("meta", b"scheduledCompactRev" | b"finishedCompactRev") => {
             let revision = RecordKey::parse(value).ok()?.revision;
             Some(format!("key={name}, value={{{} {}}}", revision.main, revision.sub))

@@ -49,8 +49,7 @@ impl Content {
             EntryType::EntryConfChangeV2 => None,
             EntryType::EntryNormal => Some(match internal_raft_request_to_text(&data) {
                 Ok(text) => {
-                    // A text in the request that is not valid UTF-8 is an error here.
-                    let request = InternalRaftRequest::decode(data).unwrap_or_default();
+                    let request = proto::stored::decode_request(&data).unwrap_or_default();
                     Self::request(request, text)
                 }
                 Err(_) => {
