@@ -112,7 +112,7 @@ async fn respond(api: &V2Api, request: Request) -> Response<HttpBody> {
         return keys::answer(api, request).await;
     }
     let path = unescape_valid(http.path);
-    let path = String::from_utf8_lossy(&path);
+    let path = proto::byte_text::escape(&path);
     match path.strip_prefix("/v2").unwrap_or_default() {
         "/machines" => HttpBody::whole(machines::answer(&api.node, &parts.method)),
         "/stats/self" | "/stats/leader" | "/stats/store" => {

@@ -11,4 +11,6 @@ mod path;
 mod percent_encoding;
 
 pub use path::{canonical_path, clean_path};
-pub use percent_encoding::{DecodedByte, percent_decode, percent_encode, unescape_valid};
+pub use percent_encoding::{
+    DecodedByte, percent_decode, percent_encode, percent_encode_bytes, unescape_valid,
+};

@@ -1,6 +1,7 @@
 //! Requests to `/v2/keys`, with the checks of etcd in their order.
 
 use bytes::Bytes;
+use proto::byte_text;
 use proto::etcdserverpb::Request;
 
 use crate::form::Form;
@@ -146,15 +147,15 @@ impl KeysRequest {
 }
 
 fn replicated(request: Request, path: &str) -> Operation {
-    let path = Some(Bytes::copy_from_slice(path.as_bytes()));
+    let path = Some(Bytes::copy_from_slice(&byte_text::unescape(path)));
     Operation::Replicated(Box::new(Request { path, ..request }))
 }
 
-/// Returns the decoded path below `/v2/keys`. Invalid UTF-8 is replaced, as in the store.
+/// Returns the decoded path below `/v2/keys`. Invalid UTF-8 is escaped, as in the store.
 fn parse_path(http: &HttpRequest<'_>) -> Result<String, RejectedRequest> {
     let path = unescape(http.path.as_bytes(), UrlPart::Path);
     let path = path.map_err(|_| RejectedRequest::MalformedPath)?;
-    let path = String::from_utf8_lossy(&path);
+    let path = byte_text::escape(&path);
     if let Some(location) = redirect_location(&path, http.query) {
         let has_link = matches!(http.method, "GET" | "HEAD");
         return Err(RejectedRequest::Redirect { location, has_link });

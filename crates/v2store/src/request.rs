@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use proto::byte_text;
 use proto::etcdserverpb::Request;
 
 use crate::store::WriteResult;
@@ -20,7 +21,8 @@ pub enum Applied {
     UnknownMethod,
 }
 
-/// The strings of a request. Invalid UTF-8 is replaced, as etcd does when it shows a value.
+/// The strings of a request. Invalid UTF-8 is escaped in the path, so that keys stay apart. In
+/// values it is replaced, as etcd does when it shows them.
 struct Strings<'a> {
     path: Cow<'a, str>,
     value: Cow<'a, str>,
@@ -35,7 +37,7 @@ impl Store {
     /// cluster version.
     pub fn apply(&mut self, request: &Request, now: UnixTime) -> Applied {
         let strings = Strings {
-            path: String::from_utf8_lossy(request.path()),
+            path: byte_text::escape(request.path()),
             value: String::from_utf8_lossy(request.val()),
             prev_value: String::from_utf8_lossy(request.prev_value()),
         };

@@ -51,6 +51,22 @@ impl Client<'_> {
 }
 
 #[tokio::test]
+async fn a_name_that_is_not_utf_8_is_not_that_of_another_user_or_role() {
+    let member = TestMember::new().await;
+    let client = Client { member: &member, user: None };
+    for (request, expected) in [
+        (r#"PUT /v2/auth/users/%EF%BF%BD {"user":"\ufffd","password":"p"}"#, "201"),
+        (r#"PUT /v2/auth/users/%FE {"user":"\ufffd","password":"other"}"#, "400"),
+        ("DELETE /v2/auth/users/%FE", "404 {\"message\":\"auth: User \u{fffd} does not exist"),
+        (r#"PUT /v2/auth/roles/%EF%BF%BD {"role":"\ufffd"}"#, "201"),
+        ("DELETE /v2/auth/roles/%FE", "404"),
+    ] {
+        let reply = client.run(request).await;
+        assert!(reply.starts_with(expected), "{request}: {reply}");
+    }
+}
+
+#[tokio::test]
 async fn users_have_the_permissions_of_their_roles() {
     let member = TestMember::new().await;
     let client = |user| Client { member: &member, user };
