@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use cli::program::Arguments;
 use tokio::time::timeout;
 
 use crate::{Context, Error};
@@ -55,6 +56,18 @@ pub(crate) async fn has_more_lines(
         }
     };
     timeout(END_TIMEOUT, search).await.unwrap_or(Ok(false))
+}
+
+/// Refuses arguments that are not UTF-8. Converting them would give two users or roles one name.
+pub(crate) fn check_utf8(arguments: &Arguments) -> Result<(), Error> {
+    // The argument is not shown, because it may contain a password.
+    match arguments.words.iter().position(|word| word.to_str().is_none()) {
+        Some(index) => {
+            let number = index + 1;
+            Err(Error::bad_arguments(format!("argument {number} is not UTF-8; convert it")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns the new password in the line that was read last.

@@ -194,12 +194,18 @@ async fn revoke_role(context: &mut Context) -> Result<(), Error> {
     context.print(&AuthChange::role_revoked(&request.name, &request.role, reply)).await
 }
 
+const EMPTY_PASSWORD: &str = "empty password; enter one, or create a user who logs in only by \
+                              certificate with `user add NAME --no-password`";
+
 /// Reads the new password of a user: twice with a prompt, or once with `--interactive=false`.
 async fn read_new_password(context: &mut Context, user: &str) -> Result<String, Error> {
     let password = if context.flags().bool("interactive") {
         ask_twice(context, user).await?
     } else {
         let line = context.read_line().await?;
+        if line.trim_ascii().is_empty() {
+            return Err(Error::bad_arguments(context.at_line(EMPTY_PASSWORD)));
+        }
         new_password(context, &line)?
     };
     // The next line may be the password of `--user`.
@@ -211,7 +217,7 @@ async fn read_new_password(context: &mut Context, user: &str) -> Result<String, 
 async fn ask_twice(context: &mut Context, user: &str) -> Result<String, Error> {
     let line = context.read_hidden_line(&format!("Password of {user}: ")).await?;
     if line.trim_ascii().is_empty() {
-        return Err(Error::bad_arguments("empty password"));
+        return Err(Error::bad_arguments(EMPTY_PASSWORD));
     }
     let password = new_password(context, &line)?;
     let prompt = format!("Type password of {user} again for confirmation: ");

@@ -9,6 +9,7 @@ pub(super) fn exactly<const N: usize>(
     arguments: &Arguments,
     error: &str,
 ) -> Result<[String; N], Error> {
+    crate::input::check_utf8(arguments)?;
     let words = arguments.words.iter().map(|word| word.to_string_lossy().into_owned());
     words.collect::<Vec<_>>().try_into().map_err(|_| Error::bad_arguments(error))
 }

@@ -148,8 +148,11 @@ fn runs_the_commands_of_etcdutl_that_etcdctl_had_up_to_3_5() {
 
 #[test]
 fn new_passwords_are_read_twice() {
-    for (input, problem) in [("\n", "empty password"), ("a\nb\n", "given passwords are different")]
-    {
+    let empty = "empty password; enter one, or create a user who logs in only by certificate with \
+                 `user add NAME --no-password`";
+    let (code, _, errors) = run(&["user", "add", "u", "--interactive=false"], &[], "\n");
+    assert!(code == 128 && errors.contains(empty), "{errors}");
+    for (input, problem) in [("\n", empty), ("a\nb\n", "given passwords are different")] {
         let (code, output, errors) = run(&["user", "add", "u"], &[], input);
         assert_eq!((code, errors), (128, format!("Error: {problem}\n")));
         assert!(output.starts_with("Password of u: \n"), "{output}");

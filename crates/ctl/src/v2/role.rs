@@ -70,6 +70,7 @@ pub(super) const COMMAND: Command = Command {
 /// Returns a client and the name that is the only argument.
 async fn client_and_name(context: &mut Context) -> Result<(Client, String), Error> {
     let Some([name]) = words(context) else { return Err(refused("Please provide a role name")) };
+    crate::input::check_utf8(context.arguments()).map_err(|error| refused(error.text))?;
     Ok((Client::new(context).await?, name))
 }
 

@@ -8,7 +8,7 @@ use super::client::Client;
 use super::member::words;
 use super::refused;
 use crate::commands::Command;
-use crate::input::{check_password_end, new_password, warn_of_empty_password};
+use crate::input::{check_password_end, check_utf8, new_password, warn_of_empty_password};
 use crate::{Context, Error};
 
 const ROLES: &[Flag] = &[flag("roles", FlagKind::List, "", "names of roles, separated by commas")];
@@ -87,6 +87,7 @@ pub(super) fn text(value: &Value) -> &str {
 /// Returns a client and the name that is the only argument.
 async fn client_and_name(context: &mut Context) -> Result<(Client, String), Error> {
     let Some([name]) = words(context) else { return Err(refused("Please provide a username")) };
+    check_utf8(context.arguments()).map_err(|error| refused(error.text))?;
     Ok((Client::new(context).await?, name))
 }
 
