@@ -64,7 +64,9 @@ pub(crate) fn conf_change_to_pb(change: &ConfChange<Payload>) -> raftpb::ConfCha
     };
     let single = change.changes().first();
     raftpb::ConfChange {
-        id: Some(id),
+        // The first entries of a cluster have no id. Each member writes them itself, and etcd 3.7
+        // omits the field.
+        id: (id != 0).then_some(id),
         r#type: single.map(|change| change_type(change.kind)),
         node_id: single.map(|change| change.node.map_or(0, NodeId::get)),
         context: change.context().map(|context| context.encoded.clone()),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{DowngradeRequest, InternalRaftRequest};
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
-use state::{Downgrade, Member, Version};
+use state::{Downgrade, Member, MemberId, Version};
+use tokio::time::{Instant, timeout_at};
 
 use crate::context::Context;
 use crate::context::v2_members::LAST_V2_VERSION;
@@ -24,6 +25,9 @@ const MIN_VERSION: Version = Version::new(3, 0);
 
 /// Time between two requests for the versions of the other members.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Time after which a member that does not say what it is counts as etcd.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lowest version that a member with the v2 API reports.
 const MIN_REPORTED_VERSION: Version = Version::new(3, 4);
@@ -317,6 +321,21 @@ impl<'a> Versions<'a> {
             }
         }
         (versions, all)
+    }
+
+    /// Returns another member that is etcd or does not answer. It asks each time, because a member
+    /// can be replaced by etcd with any restart.
+    pub(crate) async fn find_possible_etcd(self) -> Option<MemberId> {
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        for (member, request) in self.request_versions() {
+            let Some(request) = request else { return Some(member.id) };
+            // Only pintle reports this option.
+            let answer = timeout_at(deadline, request).await;
+            if !matches!(answer, Ok(Ok(PeerVersion { v2_enabled: Some(_), .. }))) {
+                return Some(member.id);
+            }
+        }
+        None
     }
 
     /// Requests the versions of all other members at the same time. The requests are missing if

@@ -4,6 +4,8 @@
 //! fields, and then has other data than the members that know them. So the cluster version decides
 //! which requests may be proposed, and in which format.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use proto::Message as _;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -128,6 +130,45 @@ fn needs_nested_txns(txn: &TxnRequest) -> bool {
         || txn.success.iter().chain(&txn.failure).any(is_txn)
 }
 
+/// Returns whether a transaction may delete a key and put it afterwards. A compaction at its
+/// revision then removes the new value from the db file of etcd, which stops at the next read of
+/// the key (etcd#22376). A put with `ignore_value` or `ignore_lease` stops it at once.
+///
+/// Only deletes from a key on are considered: etcd's check for duplicate keys, which pintle shares,
+/// refuses the others.
+pub(crate) fn puts_a_deleted_key(txn: &TxnRequest) -> bool {
+    follow_deletes(txn, None).is_break()
+}
+
+/// Returns the key from which on all keys may be deleted after a transaction, given that before it.
+/// Breaks at a put of such a key.
+fn follow_deletes<'a>(
+    txn: &'a TxnRequest,
+    before: Option<&'a Bytes>,
+) -> ControlFlow<(), Option<&'a Bytes>> {
+    let lower = |one: Option<&'a Bytes>, other| one.into_iter().chain(other).min();
+    let mut after = before;
+    for branch in [&txn.success, &txn.failure] {
+        let mut deleted_from = before;
+        for op in branch {
+            match &op.request {
+                Some(Op::RequestPut(put)) if deleted_from.is_some_and(|from| *from <= put.key) => {
+                    return ControlFlow::Break(());
+                }
+                Some(Op::RequestDeleteRange(delete)) if delete.range_end[..] == [0] => {
+                    deleted_from = lower(deleted_from, Some(&delete.key));
+                }
+                Some(Op::RequestTxn(nested)) => {
+                    deleted_from = proto::descend(|| follow_deletes(nested, deleted_from))?;
+                }
+                _ => {}
+            }
+        }
+        after = lower(after, deleted_from);
+    }
+    ControlFlow::Continue(after)
+}
+
 /// Formats a cluster version as logs and responses show it, like `3.7`.
 pub(crate) fn major_minor(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
@@ -136,7 +177,8 @@ pub(crate) fn major_minor(version: Version) -> String {
 #[cfg(test)]
 mod tests {
     use proto::etcdserverpb::{
-        AuthStatusRequest, Compare, LeaseCheckpointRequest, PutRequest, RequestHeader,
+        AuthStatusRequest, Compare, DeleteRangeRequest, LeaseCheckpointRequest, PutRequest,
+        RequestHeader,
     };
     use proto::membershippb::{
         Attributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DowngradeInfoSetRequest,
@@ -248,6 +290,35 @@ mod tests {
         assert!(encode(&put, || at(2)).is_ok());
         assert!(check_learner(at(3)).is_err());
         assert!(check_learner(at(4)).is_ok());
+    }
+
+    #[test]
+    fn only_a_put_after_a_delete_of_its_key_on_the_same_path_harms_etcd() {
+        let op = |request| RequestOp { request: Some(request) };
+        let put = |key: &'static str| {
+            op(Op::RequestPut(PutRequest { key: key.into(), ..Default::default() }))
+        };
+        let delete_from = |key: &'static str| {
+            let (key, range_end) = (key.into(), "\0".into());
+            op(Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false }))
+        };
+        let txn = |success, failure| TxnRequest { compare: Vec::new(), success, failure };
+        let nested = |success, failure| op(Op::RequestTxn(txn(success, failure)));
+        for (ops, is_harmful) in [
+            (vec![delete_from("b"), put("b")], true),
+            (vec![delete_from("\0"), put("a")], true),
+            (vec![delete_from("b"), delete_from("x"), put("c")], true),
+            (vec![delete_from("b"), nested(vec![], vec![put("c")])], true),
+            (vec![nested(vec![delete_from("b")], vec![delete_from("x")]), put("c")], true),
+            (vec![nested(vec![], vec![delete_from("b")]), nested(vec![put("c")], vec![])], true),
+            (vec![delete_from("b"), put("a")], false),
+            (vec![put("c"), delete_from("b")], false),
+            (vec![nested(vec![delete_from("b")], vec![put("c")])], false),
+            (vec![nested(vec![put("c")], vec![]), delete_from("b")], false),
+        ] {
+            assert_eq!(puts_a_deleted_key(&txn(ops.clone(), vec![])), is_harmful, "{ops:?}");
+            assert_eq!(puts_a_deleted_key(&txn(vec![put("z")], ops)), is_harmful);
+        }
     }
 
     #[test]
