@@ -38,7 +38,7 @@ use jwt::Jwt;
 pub use jwt::JwtOptions;
 pub(crate) use passwords::Passwords;
 use rules::{AccessRule, access_rule};
-pub(crate) use watch_permission::WatchPermission;
+pub(crate) use watch_permission::{StreamLogin, WatchPermission};
 
 /// Issues tokens and authenticates callers.
 #[derive(Debug)]

@@ -92,9 +92,10 @@ pub(crate) const AUTH_FAILED: Status =
     status(Code::InvalidArgument, "etcdserver: authentication failed, invalid user ID or password");
 pub(crate) const PERMISSION_NOT_GIVEN: Status =
     status(Code::InvalidArgument, "etcdserver: permission not given");
-/// Ends watch streams that were opened while auth was disabled.
-pub(crate) const AUTH_WAS_ENABLED: Status =
-    status(Code::Unavailable, "etcdserver: authentication was enabled, connect again");
+/// Ends a watch stream whose token is no longer valid, or that was opened while auth was disabled.
+/// Clients fetch a token only for a new stream, and they open one after this code.
+pub const LOG_IN_AGAIN: Status =
+    status(Code::Unavailable, "etcdserver: the watch stream needs a new auth token, connect again");
 pub(crate) const PERMISSION_DENIED: Status =
     status(Code::PermissionDenied, "etcdserver: permission denied");
 pub(crate) const ROLE_NOT_GRANTED: Status =
@@ -129,6 +130,11 @@ pub(crate) const STREAM_SORT: Status =
 pub(crate) const STREAM_FILTER: Status =
     status(Code::Unimplemented, "RangeStream does not support revision filters");
 
+/// Returns whether a call has failed because it has no token or an outdated one.
+pub fn needs_new_token(status: &Status) -> bool {
+    [INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY].contains(status)
+}
+
 impl From<node::Error> for Status {
     fn from(error: node::Error) -> Self {
         match error {
@@ -161,6 +167,7 @@ impl From<node::Error> for Status {
             node::Error::NoClusterVersion => NO_CLUSTER_VERSION,
             node::Error::OlderMembers { .. }
             | node::Error::MemberTooOld(_)
+            | node::Error::TxnHarmsEtcd { .. }
             | node::Error::V2Unsupported { .. } => {
                 Self::new(Code::FailedPrecondition, format!("etcdserver: {error}"))
             }

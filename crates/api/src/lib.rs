@@ -56,6 +56,7 @@ pub use audit::{Audit, AuditFilter, AuditLine};
 pub use auth::{Auth, AuthError, JwtOptions, TokenOptions};
 pub use budget::{Account, Share};
 pub use connection_info::ListenerKind;
+pub use error::{LOG_IN_AGAIN, needs_new_token};
 pub use host::Host;
 pub use http_body::{HttpBody, Request};
 pub use http_response::{text_response, typed_response};

@@ -1,8 +1,9 @@
 //! The permission of a watch, which lasts longer than the call that asked for it.
 //!
-//! etcd checks it when the watch begins and never again. Here it is checked again before something
-//! is sent, if users or roles have changed since. The token does not matter then: a client that
-//! only watches uses its token once, so that the token expires while the watch goes on.
+//! A watch goes on for as long as its user may read its keys. etcd checks that when the watch
+//! begins and never again. Here it is checked again before something is sent, if users or roles
+//! have changed since. As in etcd, token and password do not matter then: a client that only
+//! watches uses its token once, so that the token expires while the watch goes on.
 
 use std::sync::Arc;
 
@@ -16,13 +17,19 @@ use crate::rpc::Caller;
 #[derive(Debug)]
 pub(crate) struct WatchPermission {
     username: Arc<str>,
-    /// The hash of the password that the user's token was given out for. `None` for callers who are
-    /// known by a certificate.
-    password: Option<Bytes>,
     key: Bytes,
     range_end: Bytes,
     /// The auth revision at which the permission was checked last.
     revision: u64,
+}
+
+/// The memory of a stream about its token, which the client cannot replace while the stream lasts.
+///
+/// Any change of users or roles outdates a JWT, because it might be that of the password. A stream
+/// can tell: it has seen the hash of the password while its token was current.
+#[derive(Debug, Default)]
+pub(crate) struct StreamLogin {
+    password_hash: Option<Bytes>,
 }
 
 impl Authorizer {
@@ -30,28 +37,31 @@ impl Authorizer {
     pub(crate) async fn permit_watch(
         &self,
         caller: &Caller,
+        login: &mut StreamLogin,
         key: Bytes,
         range_end: Bytes,
     ) -> Result<Option<WatchPermission>, Error> {
-        let need = RequiredPermission::Read { key: &key, range_end: &range_end };
-        let Some(user) = self.permit(caller, need).await? else { return Ok(None) };
-        let AuthInfo { username, revision } = user;
-        let credentials = &caller.credentials;
-        let has_token = credentials.token.is_some() || credentials.authorization.is_some();
-        let password = if has_token { self.password_hash(&username) } else { None };
-        if revision != self.node.auth().store().revision() {
-            // The password may be newer than the token.
+        if !self.node.auth().is_enabled() {
+            return Ok(None);
+        }
+        let user = self.auth.authenticate(&self.node, &caller.credentials).await?;
+        let user = user.filter(|user| user.revision != 0).ok_or(Rejected::UserEmpty)?;
+        let store = self.node.auth().store();
+        // The revision is read last, so that the hash is not newer.
+        let password_hash = Some(store.stored_password(&user.username));
+        if user.revision >= store.revision() {
+            login.password_hash = password_hash;
+        } else if login.password_hash != password_hash {
             return Err(Rejected::AuthOldRevision.into());
         }
-        Ok(Some(WatchPermission { username, password, key, range_end, revision }))
-    }
-
-    fn password_hash(&self, username: &str) -> Option<Bytes> {
-        self.node.auth().store().password(username).ok().map(|(hash, _)| hash)
+        let mut permission =
+            WatchPermission { username: user.username, key, range_end, revision: 0 };
+        self.recheck_watch(Some(&mut permission))?;
+        Ok(Some(permission))
     }
 
     /// Refuses what was permitted by [`Self::permit_watch`], if the user may no longer read the
-    /// keys or has another password. A watch that began while auth was off belongs to no user.
+    /// keys. A watch that began while auth was off belongs to no user.
     pub(crate) fn recheck_watch(
         &self,
         permission: Option<&mut WatchPermission>,
@@ -71,10 +81,6 @@ impl Authorizer {
                 // Users were changed once more.
                 Err(Error::Rejected(Rejected::AuthOldRevision)) => continue,
                 outcome => outcome?,
-            }
-            let password = &permission.password;
-            if password.is_some() && self.password_hash(&permission.username) != *password {
-                return Err(Error::InvalidAuthToken);
             }
             permission.revision = revision;
         }

@@ -16,7 +16,7 @@ use proto::etcdserverpb::{
 };
 
 use super::{Services, decode, encode, kv, lease};
-use crate::auth::WatchPermission;
+use crate::auth::{StreamLogin, WatchPermission};
 use crate::error;
 use crate::rpc::Caller;
 use crate::status::{Code, Status};
@@ -96,8 +96,13 @@ impl LocalClient {
         start_revision: i64,
     ) -> Result<KeyWatcher, Status> {
         let services = Arc::clone(&self.services);
-        let permitted =
-            services.authorizer.permit_watch(&self.caller, key.clone(), range_end.clone());
+        let mut login = StreamLogin::default();
+        let permitted = services.authorizer.permit_watch(
+            &self.caller,
+            &mut login,
+            key.clone(),
+            range_end.clone(),
+        );
         let permission = permitted.await.map_err(client_error)?;
         let mut stream = services.node.watch_hub().open_stream();
         let filters = WatchFilters::default();

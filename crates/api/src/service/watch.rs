@@ -3,12 +3,12 @@
 mod counted_watchers;
 mod response;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::future::poll_fn;
 use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use proto::pintlepb::Load;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Services, decode_received};
-use crate::auth::WatchPermission;
+use crate::auth::{StreamLogin, WatchPermission};
 use crate::encode::Encoder;
 use crate::error;
 use crate::metrics::WatchMetrics;
@@ -62,7 +62,7 @@ pub(super) async fn watch(
             // The watchers stay after the client has closed its half of the stream.
             Input::Request(None) => session.requests_ended = true,
             Input::Watchers(WatchNext::Batch(batch)) => {
-                if session.check_permission(&batch)? {
+                if session.check_permission(&batch) {
                     session.queue_batch(&batch);
                 }
             }
@@ -75,6 +75,9 @@ pub(super) async fn watch(
             if !session.responses.is_empty() {
                 poll_fn(|cx| session.poll_capacity(cx, &mut *replies)).await?;
             }
+        }
+        if session.needs_login {
+            return Err(error::LOG_IN_AGAIN);
         }
         if sent_bytes >= YIELD_BYTES {
             sent_bytes = 0;
@@ -137,6 +140,9 @@ impl DurationKind {
 struct WatchSession {
     services: Arc<Services>,
     caller: Caller,
+    login: StreamLogin,
+    /// True if the stream ends after its queued responses, so that the client logs in again.
+    needs_login: bool,
     stream: WatchStream,
     watchers: CountedWatchers,
     responses: VecDeque<StreamReply>,
@@ -160,6 +166,8 @@ impl WatchSession {
         Ok(Self {
             services,
             caller,
+            login: StreamLogin::default(),
+            needs_login: false,
             stream,
             watchers: CountedWatchers::new(counted),
             responses: VecDeque::new(),
@@ -204,7 +212,12 @@ impl WatchSession {
         match decode_received::<WatchRequest>(request)?.request_union {
             Some(RequestUnion::CreateRequest(create)) => match self.permit(&create).await {
                 Ok(permission) => self.create_watcher(create, permission, request_bytes),
-                Err(reason) => self.refuse_watcher(&reason),
+                // Without watchers the stream stays, or a client with a wrong token would
+                // connect again and again. It has nothing to keep the stream for.
+                Err(status) if error::needs_new_token(&status) && self.watchers.ids().len() > 0 => {
+                    self.end_for_login(None);
+                }
+                Err(status) => self.refuse_watcher(&cancel_reason(status)),
             },
             // As in etcd, an unknown id gets no response.
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel_watcher(cancel.watch_id, ""),
@@ -214,17 +227,19 @@ impl WatchSession {
         Ok(())
     }
 
-    /// Checks whether the caller may read the keys. The error is the cancel reason for the client.
-    async fn permit(&self, create: &WatchCreateRequest) -> Result<Option<WatchPermission>, String> {
+    /// Checks whether the caller may read the keys.
+    async fn permit(
+        &mut self,
+        create: &WatchCreateRequest,
+    ) -> Result<Option<WatchPermission>, Status> {
         // `create_watcher` refuses a negative revision, which etcd does before it checks
         // permissions.
         if create.start_revision < 0 {
             return Ok(None);
         }
         let key = if create.key.is_empty() { Bytes::from_static(&[0]) } else { create.key.clone() };
-        let permitted =
-            self.services.authorizer.permit_watch(&self.caller, key, create.range_end.clone());
-        permitted.await.map_err(cancel_reason)
+        let (authorizer, range_end) = (&self.services.authorizer, create.range_end.clone());
+        Ok(authorizer.permit_watch(&self.caller, &mut self.login, key, range_end).await?)
     }
 
     fn create_watcher(
@@ -273,19 +288,61 @@ impl WatchSession {
 
     /// Returns whether a watcher may receive its events, and cancels it if not.
     ///
-    /// A watcher that was created while auth was disabled has no user. It ends the whole stream as
-    /// if the member had stopped: clients then reconnect, with a token if they have one.
-    fn check_permission(&mut self, batch: &WatchBatch) -> Result<bool, Status> {
-        let WatchContent::Events(_) = &batch.content else { return Ok(true) };
+    /// A watcher that was created while auth was disabled has no user, and ends the whole stream.
+    fn check_permission(&mut self, batch: &WatchBatch) -> bool {
+        let WatchContent::Events(_) = &batch.content else { return true };
         let permission = self.permissions.get_mut(&batch.watch_id);
         let has_user = permission.is_some();
-        match self.services.authorizer.recheck_watch(permission) {
-            Ok(()) => Ok(true),
-            Err(_) if !has_user => Err(error::AUTH_WAS_ENABLED),
-            Err(failure) => {
-                self.cancel_watcher(batch.watch_id, &cancel_reason(failure));
-                Ok(false)
+        let Err(failure) = self.services.authorizer.recheck_watch(permission) else { return true };
+        if has_user {
+            self.cancel_watcher(batch.watch_id, &cancel_reason(failure.into()));
+        } else {
+            self.end_for_login(Some(batch.clone()));
+        }
+        false
+    }
+
+    /// Ends the stream as if the member had stopped. Clients then log in and create their watchers
+    /// again. `unsent` is a batch that was already taken from the stream.
+    ///
+    /// A client resumes after the last revision that it was told of. For a quiet watcher that may
+    /// be compacted long ago, so each one first gets a progress notification.
+    fn end_for_login(&mut self, unsent: Option<WatchBatch>) {
+        self.needs_login = true;
+        let oldest = self.stream.revision();
+        self.stream.request_progress();
+        let newest = self.stream.revision();
+        let mut context = Context::from_waker(Waker::noop());
+        let queued = std::iter::from_fn(|| match self.stream.poll_next(&mut context) {
+            Poll::Ready(WatchNext::Batch(batch)) => Some(batch),
+            Poll::Ready(WatchNext::Failed) | Poll::Pending => None,
+        });
+        // By watch id, the revision up to which the client has all events; `None` if unknown.
+        let mut complete = BTreeMap::new();
+        for batch in unsent.into_iter().chain(queued) {
+            let first_unsent = match &batch.content {
+                WatchContent::Events(events) => events.iter().next(),
+                WatchContent::Compacted { .. } => None,
+                WatchContent::Progress if batch.watch_id != NO_WATCH_ID => continue,
+                // The answer to an earlier request of the client.
+                WatchContent::Progress if batch.revision < oldest => continue,
+                WatchContent::Progress => {
+                    for watch_id in self.watchers.ids() {
+                        complete.entry(watch_id).or_insert(Some(batch.revision));
+                    }
+                    break;
+                }
+            };
+            let revision = first_unsent.map(|it| it.event.revision.main - 1);
+            complete.entry(batch.watch_id).or_insert(revision);
+            // Without the notification for all watchers, writers could keep this loop going.
+            if revision > Some(newest) {
+                break;
             }
+        }
+        for (watch_id, revision) in complete {
+            let response = revision.map(|revision| self.begin_response(revision, watch_id));
+            self.responses.extend(response.map(|response| response.finish().into()));
         }
     }
 
@@ -363,11 +420,8 @@ impl WatchSession {
 }
 
 /// Returns the reason of a cancelled watcher as etcd words it.
-fn cancel_reason(failure: node::Error) -> String {
-    let status = Status::from(failure);
-    let is_reported =
-        [error::INVALID_AUTH_TOKEN, error::AUTH_OLD_REVISION, error::USER_EMPTY].contains(&status);
-    let reported = if is_reported { status } else { error::PERMISSION_DENIED };
+fn cancel_reason(status: Status) -> String {
+    let reported = if error::needs_new_token(&status) { status } else { error::PERMISSION_DENIED };
     format!("rpc error: code = {:?} desc = {}", reported.code, reported.message)
 }
 

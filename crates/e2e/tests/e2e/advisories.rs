@@ -10,6 +10,7 @@ mod prev_kv;
 mod revocation;
 mod tls_listeners;
 mod watch;
+mod watch_resumption;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -31,6 +32,7 @@ use crate::gateway::http::Connection;
 const DENIED: &str = "etcdserver: permission denied";
 const NO_USER: &str = "etcdserver: user name is empty";
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
+const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
 
 /// User name for calls without a token.
 const ANONYMOUS: &str = "";
@@ -120,8 +122,8 @@ impl AuthMember {
             self.client.block_on(async |grpc| grpc.clone().with_token(&token).call(request).await)
         };
         match call() {
-            // The token has expired.
-            Err(refused) if refused.message == INVALID_TOKEN => {
+            // The token has expired, or is a JWT from before a change of users.
+            Err(refused) if [INVALID_TOKEN, OLD_REVISION].contains(&&*refused.message) => {
                 self.login(ROOT);
                 call().unwrap()
             }

@@ -43,7 +43,7 @@ impl WatchStream {
         Self { call, buffered: VecDeque::new() }
     }
 
-    fn send(&mut self, request: RequestUnion) {
+    pub(crate) fn send(&mut self, request: RequestUnion) {
         self.call.send(&WatchRequest { request_union: Some(request) }).unwrap();
     }
 
@@ -92,7 +92,7 @@ impl WatchStream {
             .expect("the stream has not ended")
     }
 
-    async fn try_receive(&mut self) -> Result<Option<WatchResponse>, Status> {
+    pub(crate) async fn try_receive(&mut self) -> Result<Option<WatchResponse>, Status> {
         with_timeout("a watch response", self.call.next::<WatchResponse>()).await
     }
 

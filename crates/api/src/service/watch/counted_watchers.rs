@@ -24,6 +24,11 @@ impl CountedWatchers {
         Self { counted, weights: HashMap::new(), compacted_ids: VecDeque::new() }
     }
 
+    /// Returns the ids of the watchers.
+    pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = i64> {
+        self.weights.keys().copied()
+    }
+
     /// Creates a watcher. The error is the cancel reason for the client.
     pub(super) fn create(
         &mut self,

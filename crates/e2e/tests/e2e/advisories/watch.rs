@@ -9,9 +9,8 @@ use e2e::Client;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest, AuthUserChangePasswordRequest,
-    AuthUserDeleteRequest, AuthUserRevokeRoleRequest, WatchCreateRequest, WatchRequest,
-    WatchResponse,
+    AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest, AuthUserDeleteRequest,
+    AuthUserRevokeRoleRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use proto::json;
 use proto::v3electionpb::{LeaderRequest, LeaderResponse};
@@ -21,6 +20,8 @@ use super::{ANONYMOUS, AuthMember, DENIED, ENTRY_POINTS, EntryPoint, INVALID_TOK
 use crate::gateway::generator;
 use crate::gateway::streams::Stream;
 use crate::watch::{WatchStream, on_all, on_key, on_range};
+
+const UNAVAILABLE: u32 = 14;
 
 /// Responses of a streaming call.
 enum ResponseStream<'a> {
@@ -127,7 +128,7 @@ type Revocation = fn(&AuthMember, String);
 #[test]
 fn a_watch_ends_when_its_read_permission_is_revoked() {
     let server = AuthMember::start(&[]);
-    let revocations: [(&str, Revocation); 5] = [
+    let revocations: [(&str, Revocation); 4] = [
         ("loses-permission", |server, role| {
             let (key, range_end) = ("a".into(), "c".into());
             server.call_as_root(&AuthRoleRevokePermissionRequest { role, key, range_end });
@@ -140,11 +141,6 @@ fn a_watch_ends_when_its_read_permission_is_revoked() {
         }),
         ("is-deleted", |server, name| {
             server.call_as_root(&AuthUserDeleteRequest { name });
-        }),
-        ("has-new-password", |server, name| {
-            let password = "another".to_owned();
-            let request = AuthUserChangePasswordRequest { name, password, ..Default::default() };
-            server.call_as_root(&request);
         }),
     ];
     server.add_user("other", &[(Type::Read, "a", "c")]);
@@ -207,13 +203,23 @@ fn an_expired_token_starts_no_watch_and_cancels_none() {
         assert_eq!(client.block_on(async |_| stream.next().await).events.len(), 1);
     }
     e2e::sleep(TTL + Duration::from_millis(100));
+    let revision = server.call_as_root(&put("a", "1")).header.unwrap().revision;
     for (client, stream) in &mut watches {
-        let refused = client.block_on(async |_| stream.create(on_key("b")).await);
-        assert!(refused.canceled && refused.cancel_reason.ends_with(INVALID_TOKEN), "{refused:?}");
-    }
-    server.call_as_root(&put("a", "1"));
-    for (client, stream) in &mut watches {
-        assert_eq!(client.block_on(async |_| stream.next().await).events.len(), 1);
+        client.block_on(async |grpc| {
+            assert_eq!(stream.next().await.events.len(), 1);
+            // A further watch ends the stream, so that the client logs in again and resumes.
+            stream.send(RequestUnion::CreateRequest(on_key("b")));
+            let progress = stream.next().await;
+            assert!(!progress.created && progress.events.is_empty(), "{progress:?}");
+            assert_eq!(progress.header.unwrap().revision, revision);
+            assert_eq!(stream.try_receive().await.unwrap_err().code, UNAVAILABLE);
+            // A client that keeps its token must not be sent into a loop.
+            let mut stream = WatchStream::open(&grpc.clone().with_token(&token)).await;
+            for _ in 0..2 {
+                let refused = stream.create(on_key("a")).await;
+                assert!(refused.cancel_reason.ends_with(INVALID_TOKEN), "{refused:?}");
+            }
+        });
     }
 }
 
@@ -233,8 +239,12 @@ fn a_watch_without_a_user_ends_when_auth_is_enabled() {
     server.call_as_root(&put("a", "secret"));
     server.call_as_root(&put("a/1", "secret"));
     for (entry_point, watch, observer) in &mut watches {
-        let next: Option<WatchResponse> = watch.next();
-        assert!(next.as_ref().is_none_or(|next| next.canceled), "{entry_point:?}: {next:?}");
+        while let Some(next) = watch.next::<WatchResponse>() {
+            assert!(next.events.is_empty(), "{entry_point:?}: {next:?}");
+            if next.canceled {
+                break;
+            }
+        }
         assert_eq!(leader_value(observer.next()), None, "{entry_point:?}");
     }
 }
