@@ -3,6 +3,7 @@
 
 mod running_call;
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::Message;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
 use proto::v3lockpb::{LockRequest, UnlockRequest};
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ impl AuditFilter {
 }
 
 /// A key or a range of keys.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct KeyRange {
     key: Bytes,
     range_end: Bytes,
@@ -216,25 +217,23 @@ fn delete_keys(delete: &DeleteRangeRequest) -> KeyRange {
 
 /// Returns the keys of both branches, whichever was executed, and those of the comparisons.
 fn txn_keys(txn: &TxnRequest) -> Vec<KeyRange> {
-    let compared =
-        txn.compare.iter().map(|compare| KeyRange::new(&compare.key, &compare.range_end));
-    let ops = txn.success.iter().chain(&txn.failure).flat_map(op_keys);
-    let mut distinct: Vec<KeyRange> = Vec::new();
-    for keys in compared.chain(ops) {
-        if !distinct.contains(&keys) {
-            distinct.push(keys);
-        }
-    }
-    distinct
+    let mut keys = Vec::new();
+    add_txn_keys(txn, &mut keys);
+    let mut seen = HashSet::new();
+    keys.retain(|range| seen.insert(range.clone()));
+    keys
 }
 
-fn op_keys(op: &RequestOp) -> Vec<KeyRange> {
-    match &op.request {
-        Some(Request::RequestRange(range)) => vec![range_keys(range)],
-        Some(Request::RequestPut(put)) => vec![KeyRange::single(&put.key)],
-        Some(Request::RequestDeleteRange(delete)) => vec![delete_keys(delete)],
-        Some(Request::RequestTxn(txn)) => txn_keys(txn),
-        None => Vec::new(),
+fn add_txn_keys(txn: &TxnRequest, keys: &mut Vec<KeyRange>) {
+    keys.extend(txn.compare.iter().map(|compare| KeyRange::new(&compare.key, &compare.range_end)));
+    for op in txn.success.iter().chain(&txn.failure) {
+        match &op.request {
+            Some(Request::RequestRange(range)) => keys.push(range_keys(range)),
+            Some(Request::RequestPut(put)) => keys.push(KeyRange::single(&put.key)),
+            Some(Request::RequestDeleteRange(delete)) => keys.push(delete_keys(delete)),
+            Some(Request::RequestTxn(nested)) => proto::descend(|| add_txn_keys(nested, keys)),
+            None => {}
+        }
     }
 }
 
@@ -270,6 +269,7 @@ fn format_line(call: &AuditedCall<'_>, keys: &[KeyRange], lost: u64) -> AuditLin
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proto::etcdserverpb::RequestOp;
 
     fn call<'a>(method: &'static str, request: &'a Bytes) -> AuditedCall<'a> {
         AuditedCall {

@@ -32,11 +32,11 @@ pub(crate) fn request_key(service: &str, method: &str, request: &Bytes) -> Bytes
 /// Returns the key of the first operation, or else of the first comparison.
 fn first_key(txn: TxnRequest) -> Option<Bytes> {
     let mut operations = txn.success.into_iter().chain(txn.failure);
-    let key = operations.find_map(|operation| match operation.request? {
+    let key = operations.find_map(|mut operation| match operation.request.take()? {
         Request::RequestRange(range) => Some(range.key),
         Request::RequestPut(put) => Some(put.key),
         Request::RequestDeleteRange(delete) => Some(delete.key),
-        Request::RequestTxn(nested) => first_key(nested),
+        Request::RequestTxn(nested) => proto::descend(|| first_key(nested)),
     });
     key.or_else(|| Some(txn.compare.into_iter().next()?.key))
 }

@@ -13,7 +13,7 @@ use state::{AuthReply, Rejected, Reply};
 use super::{Services, decode, encode, kv};
 use crate::error;
 use crate::rpc::Caller;
-use crate::status::Status;
+use crate::status::{Code, Status};
 
 /// Defines the handler of a call whose request is proposed unchanged.
 macro_rules! propose {
@@ -38,11 +38,9 @@ propose!(user_list, auth_user_list, pb::AuthUserListRequest);
 propose!(user_delete, auth_user_delete, pb::AuthUserDeleteRequest);
 propose!(user_grant_role, auth_user_grant_role, pb::AuthUserGrantRoleRequest);
 propose!(user_revoke_role, auth_user_revoke_role, pb::AuthUserRevokeRoleRequest);
-propose!(role_add, auth_role_add, pb::AuthRoleAddRequest);
 propose!(role_get, auth_role_get, pb::AuthRoleGetRequest);
 propose!(role_list, auth_role_list, pb::AuthRoleListRequest);
 propose!(role_delete, auth_role_delete, pb::AuthRoleDeleteRequest);
-propose!(role_grant_permission, auth_role_grant_permission, pb::AuthRoleGrantPermissionRequest);
 propose!(role_revoke_permission, auth_role_revoke_permission, pb::AuthRoleRevokePermissionRequest);
 
 /// Proposes the request like etcd. If older members would stop at it, makes a linearizable read.
@@ -65,12 +63,51 @@ pub(super) async fn status(
     Ok(crate::reply::encode(pb::ResponseHeader { revision, ..node.header() }, &reply))
 }
 
+pub(super) async fn role_add(
+    services: Arc<Services>,
+    caller: Caller,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let request: pb::AuthRoleAddRequest = decode(request)?;
+    check_name_length(&request.name)?;
+    let auth_role_add = Some(Box::new(request));
+    let proposal = InternalRaftRequest { auth_role_add, ..Default::default() };
+    kv::propose(&services, &caller, proposal).await
+}
+
+pub(super) async fn role_grant_permission(
+    services: Arc<Services>,
+    caller: Caller,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let request: pb::AuthRoleGrantPermissionRequest = decode(request)?;
+    if request.perm.is_none() {
+        // etcd 3.4.23 stops at such an entry. These are the errors of applying it.
+        services.authorizer.require_admin(&caller).await?;
+        return Err(error::from_rejected(Rejected::PermissionNotGiven));
+    }
+    let auth_role_grant_permission = Some(Box::new(request));
+    let proposal = InternalRaftRequest { auth_role_grant_permission, ..Default::default() };
+    kv::propose(&services, &caller, proposal).await
+}
+
+/// Refuses a name at which members of etcd would stop.
+fn check_name_length(name: &str) -> Result<(), Status> {
+    let (bytes, limit) = (name.len(), state::MAX_NAME_BYTES);
+    if bytes <= limit {
+        return Ok(());
+    }
+    let text = format!("etcdserver: the name has {bytes} bytes; choose one of at most {limit}");
+    Err(Status::new(Code::InvalidArgument, text))
+}
+
 pub(super) async fn user_add(
     services: Arc<Services>,
     caller: Caller,
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let mut request: pb::AuthUserAddRequest = decode(request)?;
+    check_name_length(&request.name)?;
     // The log must not contain the plain password, even if it is not used.
     let password = std::mem::take(&mut request.password);
     if !request.options.is_some_and(|options| options.no_password) {

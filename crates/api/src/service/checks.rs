@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use proto::descend;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
@@ -54,58 +54,16 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), Status> {
     if request.key.is_empty() { Err(error::EMPTY_KEY) } else { Ok(()) }
 }
 
-/// Maximum nesting of transactions. The generated decoders of requests and replies accept only
-/// about ten levels more.
-const MAX_DEPTH: usize = 40;
-
-/// Returns whether an encoded `TxnRequest` is nested deeper than [`MAX_DEPTH`]. Invalid parts are
-/// ignored.
-pub(super) fn is_nested_too_deep(txn: &[u8]) -> bool {
-    const SUCCESS: u32 = 2;
-    const FAILURE: u32 = 3;
-    const REQUEST_TXN: u32 = 4;
-    let mut txns = vec![(txn, 1)];
-    while let Some((txn, depth)) = txns.pop() {
-        if depth > MAX_DEPTH {
-            return true;
-        }
-        let ops =
-            length_delimited_fields(txn).filter(|(field, _)| matches!(*field, SUCCESS | FAILURE));
-        let inner = ops
-            .flat_map(|(_, op)| length_delimited_fields(op))
-            .filter(|(field, _)| *field == REQUEST_TXN);
-        txns.extend(inner.map(|(_, txn)| (txn, depth + 1)));
-    }
-    false
-}
-
-/// Returns the length-delimited fields of a message, up to the first invalid field.
-fn length_delimited_fields(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
-    std::iter::from_fn(move || {
-        loop {
-            let (field, wire_type) = decode_key(&mut message).ok()?;
-            if wire_type != WireType::LengthDelimited {
-                skip_field(wire_type, field, &mut message, DecodeContext::default()).ok()?;
-                continue;
-            }
-            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-            let (part, rest) = message.split_at_checked(length)?;
-            message = rest;
-            return Some((field, part));
-        }
-    })
-}
-
 pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), Status> {
-    txn_ops(request, max_ops, MAX_DEPTH)?;
+    txn_ops(request, max_ops)?;
     WrittenKeys::collect(&request.success)?;
     WrittenKeys::collect(&request.failure)?;
     Ok(())
 }
 
-fn txn_ops(request: &TxnRequest, ops_left: usize, depth: usize) -> Result<(), Status> {
+fn txn_ops(request: &TxnRequest, ops_left: usize) -> Result<(), Status> {
     let longest_list = request.compare.len().max(request.success.len()).max(request.failure.len());
-    if longest_list > ops_left || depth == 0 {
+    if longest_list > ops_left {
         return Err(error::TOO_MANY_OPS);
     }
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
@@ -116,7 +74,7 @@ fn txn_ops(request: &TxnRequest, ops_left: usize, depth: usize) -> Result<(), St
             Some(Request::RequestRange(op)) => range(op)?,
             Some(Request::RequestPut(op)) => put(op)?,
             Some(Request::RequestDeleteRange(op)) => delete_range(op)?,
-            Some(Request::RequestTxn(op)) => txn_ops(op, ops_left - longest_list, depth - 1)?,
+            Some(Request::RequestTxn(op)) => descend(|| txn_ops(op, ops_left - longest_list))?,
             None => return Err(error::KEY_NOT_FOUND),
         }
     }
@@ -142,8 +100,8 @@ impl WrittenKeys {
         }
         for op in ops {
             if let Some(Request::RequestTxn(nested)) = &op.request {
-                written
-                    .add_nested(Self::collect(&nested.success)?, Self::collect(&nested.failure)?)?;
+                let collect = |ops| descend(|| Self::collect(ops));
+                written.add_nested(collect(&nested.success)?, collect(&nested.failure)?)?;
             }
         }
         for op in ops {
@@ -223,8 +181,6 @@ impl Intervals {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
-
     use super::*;
 
     fn put_op(key: &'static str) -> RequestOp {
@@ -293,24 +249,10 @@ mod tests {
     }
 
     #[test]
-    fn txns_nest_at_most_40_deep() {
+    fn each_level_of_a_txn_counts_as_an_operation() {
         let nest = |levels| (1..levels).fold(put_op("a"), |op, _| txn_op(vec![op], vec![]));
-        assert_eq!(check(vec![nest(MAX_DEPTH)]), Ok(()));
-        assert_eq!(check(vec![nest(MAX_DEPTH + 1)]), Err(error::TOO_MANY_OPS));
-    }
-
-    #[test]
-    fn txns_too_deep_for_the_decoder_are_detected() {
-        let nested = |levels| {
-            let nest = |op, _| txn_op(vec![delete_op("a", b""), op], vec![]);
-            let ops = vec![(1..levels).fold(put_op("a"), nest)];
-            TxnRequest { success: ops, ..TxnRequest::default() }.encode_to_vec()
-        };
-        assert!(!is_nested_too_deep(&nested(MAX_DEPTH)));
-        assert!(is_nested_too_deep(&nested(MAX_DEPTH + 1)));
-        assert!(is_nested_too_deep(&nested(2000)));
-        assert!(!is_nested_too_deep(&nested(2000)[..5000]), "it is cut off");
-        assert!(!is_nested_too_deep(b"\xff"));
+        assert_eq!(check(vec![nest(128)]), Ok(()));
+        assert_eq!(check(vec![nest(129)]), Err(error::TOO_MANY_OPS));
     }
 
     #[test]

@@ -49,10 +49,11 @@ fn long_and_deeply_nested_bodies_are_refused() {
     let reply = server.post("/v3/kv/put", &format!(r#"{{"x":"{}"}}"#, "A".repeat(20 << 20)));
     assert_eq!(reply.status, 429, "{}", reply.text());
     assert!(reply.text().contains("larger than max"), "{}", reply.text());
-    let deep = format!("{}{{}}{}", r#"{"success":[{"request_txn":"#.repeat(300), "}]}".repeat(300));
+    let deep =
+        format!("{}{{}}{}", r#"{"success":[{"request_txn":"#.repeat(3000), "}]}".repeat(3000));
     let reply = server.post("/v3/kv/txn", &deep);
     assert_eq!(reply.status, 400);
-    assert_eq!(reply.json()["message"], "proto: exceeded max recursion depth");
+    assert_eq!(reply.json()["message"], "etcdserver: too many operations in txn request");
     assert_eq!(server.post("/v3/kv/range", r#"{"key":"YQ=="}"#).status, 200);
 }
 

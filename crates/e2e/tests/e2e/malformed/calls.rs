@@ -44,16 +44,12 @@ const FRAMES_DIFFERENT: [&str; 6] = [
     "END_STREAM on the headers",
 ];
 
-const MESSAGES_DIFFERENT: [&str; 6] = [
+const MESSAGES_DIFFERENT: [&str; 3] = [
     // Go treats a field with a wrong wire type as an unknown one.
     "the wrong wire type",
     // The answer to invalid UTF-8 may differ.
     "invalid UTF-8",
-    // pintle refuses these with a short error at any depth, because it must be able to read the log
-    // again.
-    "50 nested txns",
-    "99 nested txns",
-    "101 nested txns",
+    // The decoders word their limits differently.
     "5000 nested txns",
 ];
 
