@@ -55,7 +55,7 @@ struct AuthMember {
     /// Tokens by user name.
     tokens: RefCell<HashMap<String, String>>,
     member: Member,
-    _proxy: Proxy,
+    proxy: Option<Proxy>,
     // Declared after `member`, so that the directory outlives the process.
     _temp_dir: TempDir,
 }
@@ -79,7 +79,7 @@ impl AuthMember {
             proxied: Client::connect_to(proxy.address()).unwrap(),
             tokens: RefCell::default(),
             member,
-            _proxy: proxy,
+            proxy: Some(proxy),
             _temp_dir: temp_dir,
         }
     }

@@ -99,19 +99,22 @@ impl<'a> GoClient<'a> {
 }
 
 fn survives_changes(flags: &[&str]) {
-    let server = AuthMember::start(flags);
+    let mut server = AuthMember::start(flags);
+    // The proxy has a watch stream of its own.
+    drop(server.proxy.take());
     server.add_user("u", &[(Type::Read, "a", "m")]);
     server.login(ROOT);
     server.call_as_root(&AuthDisableRequest {});
     let mut client = GoClient::start(&server);
     client.watch("a");
     client.watch("b");
+    let streams = client.opened_streams();
 
     client.compact();
     client.as_root(&AuthEnableRequest {});
     client.assert_watches("a");
     client.assert_watches("b");
-    assert_eq!(client.opened_streams(), 2);
+    assert_eq!(client.opened_streams(), streams + 1);
 
     client.as_root(&AuthRoleAddRequest { name: "unrelated".into() });
     client.assert_watches("a");
@@ -120,7 +123,7 @@ fn survives_changes(flags: &[&str]) {
     client.assert_watches("a");
     client.set_password("u");
     client.assert_watches("b");
-    assert_eq!(client.opened_streams(), 2);
+    assert_eq!(client.opened_streams(), streams + 1);
 
     client.compact();
     client.watch("d");
@@ -129,7 +132,7 @@ fn survives_changes(flags: &[&str]) {
     client.assert_watches("a");
     client.as_root(&AuthEnableRequest {});
     client.assert_watches("b");
-    assert_eq!(client.opened_streams(), 3);
+    assert_eq!(client.opened_streams(), streams + 2);
 }
 
 #[test]
