@@ -46,6 +46,10 @@ const BOXED: [&str; 23] = [
     "downgrade_version_test",
 ];
 
+/// Messages that `proto/nested_txn.rs` defines, because they can be nested too deep for the
+/// generated code.
+const HANDWRITTEN: [&str; 2] = ["RequestOp", "ResponseOp"];
+
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let crate_dir = root.join("crates/proto");
     let out_dir = crate_dir.join("src/generated");
@@ -108,10 +112,21 @@ fn generate(proto_dir: &Path) -> anyhow::Result<BTreeMap<String, String>> {
         .collect();
     let modules = config.generate(files)?.into_iter();
     modules
-        .map(|(module, code)| (module.to_file_name_or("none"), code))
+        .map(|(module, code)| (module.to_file_name_or("none"), use_handwritten(code)))
         .chain([("json.rs".to_owned(), tables), ("rpc.rs".to_owned(), methods)])
         .map(|(name, code)| Ok((name, rustfmt(&format!("{FIRST_LINE}{code}"))?)))
         .collect()
+}
+
+/// Replaces the definitions of the [`HANDWRITTEN`] messages by imports.
+fn use_handwritten(mut code: String) -> String {
+    for name in HANDWRITTEN {
+        let Some(at) = code.find(&format!("pub struct {name} {{")) else { continue };
+        let start = code[..at].rfind("#[derive").expect("a message has derives");
+        let end = at + code[at..].find('}').expect("a struct has an end");
+        code.replace_range(start..=end, &format!("pub use crate::nested_txn::{name};"));
+    }
+    code
 }
 
 fn proto_files(proto_dir: &Path) -> anyhow::Result<Vec<PathBuf>> {

@@ -98,7 +98,7 @@ fn txn_rows_size(reply: &TxnReply) -> RangeSize {
         OpReply::Range(reply) => size_of_rows(&reply.kvs),
         OpReply::Put(reply) => size_of_rows(reply.prev_kv.as_slice()),
         OpReply::DeleteRange(reply) => size_of_rows(&reply.prev_kvs),
-        OpReply::Txn(reply) => txn_rows_size(reply),
+        OpReply::Txn(reply) => proto::descend(|| txn_rows_size(reply)),
         OpReply::Empty => RangeSize::default(),
     };
     reply.responses.iter().fold(RangeSize::default(), |sum, op| sum + op_rows_size(op))
@@ -166,7 +166,7 @@ fn response_op(op: &OpReply) -> Bytes {
         OpReply::Range(reply) => (1, range(revision_header(reply.revision), reply)),
         OpReply::Put(reply) => (2, put(revision_header(reply.revision), reply)),
         OpReply::DeleteRange(reply) => (3, delete_range(revision_header(reply.revision), reply)),
-        OpReply::Txn(reply) => (4, txn(revision_header(reply.revision), reply)),
+        OpReply::Txn(reply) => (4, proto::descend(|| txn(revision_header(reply.revision), reply))),
         OpReply::Empty => return Bytes::new(),
     };
     let mut encoder = Encoder::with_capacity(field_len(message.len()));

@@ -109,6 +109,16 @@ pub enum Error {
         /// Its server version.
         version: Version,
     },
+    /// A transaction would make etcd lose a key, and another member may be etcd.
+    #[error(
+        "this transaction deletes all keys from a key on, and then puts one of them; etcd loses \
+         such a key and stops if that revision is compacted, and member {member} is etcd or does \
+         not answer: delete only the ranges between the keys that you put, or use two transactions"
+    )]
+    TxnHarmsEtcd {
+        /// The id of the member.
+        member: state::MemberId,
+    },
     /// The request has no known kind.
     #[error("unknown method")]
     UnknownMethod,

@@ -68,7 +68,7 @@ impl<'a> Reads<'a> {
         let size_of_op = |op: &RequestOp| match &op.request {
             Some(Request::RequestRange(range)) => self.size_of_range(range),
             Some(Request::RequestDeleteRange(delete)) => self.size_of_delete(delete),
-            Some(Request::RequestTxn(nested)) => self.size_of_txn(nested),
+            Some(Request::RequestTxn(nested)) => proto::descend(|| self.size_of_txn(nested)),
             Some(Request::RequestPut(_)) | None => RangeSize::default(),
         };
         let [success, failure] = [&request.success, &request.failure]

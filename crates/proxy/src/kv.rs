@@ -229,7 +229,7 @@ fn written_ranges(txn: &TxnRequest, keys: &mut Vec<KeyRange>) {
                 let (key, range_end) = (delete.key.clone(), delete.range_end.clone());
                 keys.push(KeyRange { key, range_end });
             }
-            Some(Request::RequestTxn(inner)) => written_ranges(inner, keys),
+            Some(Request::RequestTxn(inner)) => proto::descend(|| written_ranges(inner, keys)),
             Some(Request::RequestRange(_)) | None => {}
         }
     }

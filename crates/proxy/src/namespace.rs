@@ -97,7 +97,7 @@ impl Namespace {
             Some(Request::RequestDeleteRange(delete)) => {
                 self.add_prefix(&mut delete.key, &mut delete.range_end);
             }
-            Some(Request::RequestTxn(txn)) => self.prefix_txn(txn),
+            Some(Request::RequestTxn(txn)) => proto::descend(|| self.prefix_txn(txn)),
             None => {}
         }
     }
@@ -111,7 +111,7 @@ impl Namespace {
             Some(Response::ResponseRange(range)) => self.strip_range_reply(range),
             Some(Response::ResponsePut(put)) => self.strip_put_reply(put),
             Some(Response::ResponseDeleteRange(delete)) => self.strip_delete_reply(delete),
-            Some(Response::ResponseTxn(txn)) => self.strip_txn_reply(txn),
+            Some(Response::ResponseTxn(txn)) => proto::descend(|| self.strip_txn_reply(txn)),
             None => {}
         }
     }

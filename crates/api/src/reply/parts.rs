@@ -263,7 +263,9 @@ fn txn(header: ResponseHeader, reply: &mut TxnReply) -> Message {
             OpReply::DeleteRange(reply) => {
                 response.nest(3, delete_range(header(reply.revision), reply));
             }
-            OpReply::Txn(reply) => response.nest(4, txn(header(reply.revision), reply)),
+            OpReply::Txn(reply) => {
+                response.nest(4, proto::descend(|| txn(header(reply.revision), reply)));
+            }
             OpReply::Empty => {}
         }
         message.nest(3, response);

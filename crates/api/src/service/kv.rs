@@ -210,10 +210,7 @@ pub(super) async fn txn(
     request: Bytes,
 ) -> Result<UnaryReply, Status> {
     let request_bytes = request.len();
-    let request: TxnRequest = decode(request.clone()).map_err(|status| {
-        // The decoder refuses deeply nested messages with an error that lists all levels.
-        if checks::is_nested_too_deep(&request) { error::TOO_MANY_OPS } else { status }
-    })?;
+    let request: TxnRequest = decode(request)?;
     services.node.maintenance().check_quota(state::txn_cost(&request)).await?;
     checks::txn(&request, services.limits.txn_ops)?;
     let caller = caller.with_child_span("txn", || trace::txn_attributes(&request));

@@ -29,6 +29,7 @@ mod random_faults;
 mod recover;
 mod sick_disks;
 mod stale_reads;
+mod unusual_entries;
 mod warnings;
 mod watch_client;
 

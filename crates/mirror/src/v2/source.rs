@@ -97,6 +97,14 @@ pub(super) fn is_hidden(path: &str) -> bool {
     path.contains("/_")
 }
 
+/// Returns the failure for files that replies show with the same key.
+fn ambiguous_key(key: &str) -> Failure {
+    Failure::Refused(format!(
+        "several v2 keys are shown as {key}, because their names are not UTF-8; their copies \
+         would overwrite each other, so give them names in UTF-8 first"
+    ))
+}
+
 impl Source {
     pub(super) fn new(client: V2Client, directory: &str) -> Source {
         let elements = directory.split('/').filter(|element| !element.is_empty());
@@ -149,7 +157,7 @@ impl Source {
             }
             match event {
                 Ok(event) if event.node.dir => {
-                    tree.add(event.node, &directory, is_complete, &mut unread, &self.directory);
+                    tree.add(event.node, &directory, is_complete, &mut unread, &self.directory)?;
                 }
                 Ok(_) if is_first => return Err(self.no_directory()),
                 // It was deleted or replaced since its parent was read.
@@ -380,7 +388,7 @@ impl SourceTree {
         is_complete: bool,
         unread: &mut Vec<UnreadDirectory>,
         directory: &str,
-    ) {
+    ) -> Result<(), Failure> {
         let relative = |key: &str| key.strip_prefix(directory).unwrap_or(key).to_owned();
         let mut directories = vec![(node, read.ttl)];
         while let Some((node, ttl)) = directories.pop() {
@@ -397,11 +405,14 @@ impl SourceTree {
                     (false, _) => {
                         let value = child.value.unwrap_or_default();
                         let file = SourceFile { value, index: child.modified_index, ttl };
-                        self.files.insert(path, file);
+                        if self.files.insert(path, file).is_some() {
+                            return Err(ambiguous_key(&child.key));
+                        }
                     }
                 }
             }
         }
+        Ok(())
     }
 }
 
@@ -533,6 +544,16 @@ mod tests {
     }
 
     #[test]
+    fn files_that_are_shown_with_the_same_key_are_refused() {
+        let json = r#"{"dir":true,"nodes":[
+            {"key":"/m\ufffdller","value":"1"}, {"key":"/m\ufffdller","value":"2"}]}"#;
+        let node = serde_json::from_str(json).expect("the node is valid");
+        let read = UnreadDirectory { path: String::new(), ttl: None };
+        let added = SourceTree::default().add(node, &read, true, &mut Vec::new(), "");
+        assert!(matches!(added, Err(Failure::Refused(text)) if text.contains("/m\u{fffd}ller")));
+    }
+
+    #[test]
     fn files_expire_with_their_directories() {
         let json = r#"{"key":"/d","dir":true,"nodes":[
             {"key":"/d/empty","dir":true},
@@ -544,7 +565,7 @@ mod tests {
         let node = serde_json::from_str(json).expect("the node is valid");
         let mut tree = SourceTree::default();
         let read = UnreadDirectory { path: String::new(), ttl: None };
-        tree.add(node, &read, true, &mut Vec::new(), "/d");
+        tree.add(node, &read, true, &mut Vec::new(), "/d").expect("the keys differ");
         let ttls: Vec<_> =
             tree.files.iter().map(|(path, file)| (path.as_str(), file.ttl)).collect();
         let expected =

@@ -47,7 +47,7 @@ fn op_reply(op: &OpReply) -> usize {
         OpReply::Range(reply) => range(reply),
         OpReply::Put(reply) => put(reply),
         OpReply::DeleteRange(reply) => delete_range(reply),
-        OpReply::Txn(reply) => txn(reply),
+        OpReply::Txn(reply) => proto::descend(|| txn(reply)),
         OpReply::Empty => return 0,
     })
 }

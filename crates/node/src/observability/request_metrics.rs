@@ -230,7 +230,9 @@ impl KeyOpCounts {
                 (Some(Op::RequestPut(put)), _) => self.put(put),
                 (Some(Op::RequestDeleteRange(delete)), _) => self.delete(delete),
                 (Some(Op::RequestRange(_)), _) => self.ranges += 1,
-                (Some(Op::RequestTxn(request)), OpReply::Txn(reply)) => self.txn(request, reply),
+                (Some(Op::RequestTxn(request)), OpReply::Txn(reply)) => {
+                    proto::descend(|| self.txn(request, reply));
+                }
                 (Some(Op::RequestTxn(_)) | None, _) => {}
             }
         }

@@ -15,6 +15,9 @@ use proto::etcdserverpb::{
 
 use crate::observability::request_metrics::RequestKind;
 
+/// The levels of a transaction that are shown: all that the default options allow.
+const MAX_SHOWN_LEVELS: usize = 128;
+
 /// Functions that format client requests.
 pub mod text {
     pub use super::{delete_range, put, range, txn};
@@ -109,8 +112,13 @@ pub fn delete_range(request: &DeleteRangeRequest) -> String {
 
 /// Formats a `TxnRequest`, with the sizes of values instead of the values.
 pub fn txn(request: &TxnRequest) -> String {
+    txn_levels(request, MAX_SHOWN_LEVELS)
+}
+
+fn txn_levels(request: &TxnRequest, levels: usize) -> String {
+    let Some(levels) = levels.checked_sub(1) else { return "...".to_owned() };
     let compares: Vec<_> = request.compare.iter().map(compare).collect();
-    let ops = |ops: &[RequestOp]| ops.iter().map(op).collect::<Vec<_>>().join(" ");
+    let ops = |ops: &[RequestOp]| ops.iter().map(|it| op(it, levels)).collect::<Vec<_>>().join(" ");
     format!(
         "compare:<{}> success:<{}> failure:<{}>",
         compares.join(" "),
@@ -230,10 +238,10 @@ fn compare(compare: &Compare) -> String {
     fields.text
 }
 
-fn op(op: &RequestOp) -> String {
+fn op(op: &RequestOp, levels: usize) -> String {
     match &op.request {
         Some(Op::RequestPut(request)) => format!("request_put:<{}>", put(request)),
-        Some(Op::RequestTxn(request)) => format!("request_txn:<{}>", txn(request)),
+        Some(Op::RequestTxn(request)) => format!("request_txn:<{}>", txn_levels(request, levels)),
         Some(Op::RequestRange(request)) => format!("request_range:{{{}}}", range(request)),
         Some(Op::RequestDeleteRange(request)) => {
             format!("request_delete_range:{{{}}}", delete_range(request))

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::{Caller, Code, Replies, Requests, Status};
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use proto::{Message as _, rpc};
+use tokio::time::{Instant, timeout_at};
 
 use super::broadcast::{WatchedRange, Watcher};
 use super::response_queue::ResponseQueue;
@@ -21,6 +23,8 @@ use crate::status::{self, decode_reply, metadata};
 /// The watch id of responses that do not belong to a watcher.
 const INVALID_WATCH_ID: i64 = -1;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+/// The time for which a stream that ends waits for the progress of its watchers.
+const LAST_PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn watch(
     proxy: Arc<Proxy>,
@@ -42,6 +46,14 @@ pub(crate) async fn watch(
             reached
                 .into_iter()
                 .for_each(|(watch_id, revision)| stream.progress_reached(watch_id, revision));
+            continue;
+        }
+        if let Some(deadline) = stream.login_deadline {
+            let has_progress = stream.progress.is_none();
+            let filled = timeout_at(deadline, stream.queue.filled.notified());
+            if has_progress || filled.await.is_err() {
+                return Err(api::LOG_IN_AGAIN);
+            }
             continue;
         }
         tokio::select! {
@@ -71,6 +83,9 @@ struct WatchStream {
     /// The newest known header of the cluster.
     header: Option<ResponseHeader>,
     progress: Option<Progress>,
+    /// Set if the stream ends so that the client logs in again. As at a member, the client first
+    /// learns from which revision to resume.
+    login_deadline: Option<Instant>,
 }
 
 /// A progress request of the client. It is answered when all watchers have reported their progress.
@@ -98,6 +113,7 @@ impl WatchStream {
             next_id: 0,
             header: None,
             progress: None,
+            login_deadline: None,
         }
     }
 
@@ -158,8 +174,14 @@ impl WatchStream {
         if create.start_revision < 0 {
             return Err(COMPACTED.to_owned());
         }
-        let newest =
-            self.current_revision(&create).await.map_err(|status| status.message.into_owned())?;
+        let newest = match self.current_revision(&create).await {
+            Err(status) if api::needs_new_token(&status) && !self.watchers.is_empty() => {
+                self.login_deadline = Some(Instant::now() + LAST_PROGRESS_TIMEOUT);
+                self.start_progress();
+                return Ok(());
+            }
+            other => other.map_err(|status| status.message.into_owned())?,
+        };
         let WatchCreateRequest { key, range_end, start_revision, filters, .. } = create;
         if !range_end.is_empty() && range_end[..] != [0] && range_end <= key {
             return Err(String::new());

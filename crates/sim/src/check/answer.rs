@@ -72,7 +72,7 @@ impl From<OpReply> for Answer {
             OpReply::Txn(txn) => Self::Txn {
                 revision: txn.revision,
                 succeeded: txn.succeeded,
-                ops: txn.responses.into_iter().map(Self::from).collect(),
+                ops: txn.responses.iter().cloned().map(Self::from).collect(),
             },
             OpReply::Empty => Self::Empty,
         }
