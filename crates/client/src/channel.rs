@@ -115,10 +115,12 @@ impl Channel {
 
     /// Like [`Channel::new`]. With a dialer, the endpoints only name the server.
     pub fn with_dialer(
-        options: ChannelOptions,
+        mut options: ChannelOptions,
         dialer: Option<LocalDialer>,
     ) -> Result<Channel, Error> {
-        let subchannels = Mutex::new(subchannels(&options.endpoints)?);
+        let subchannels = subchannels(&options.endpoints)?;
+        options.tls = options.tls.with_first_endpoint(subchannels.first().map(|it| &it.endpoint));
+        let subchannels = Mutex::new(subchannels);
         let runtime = Handle::current();
         let (next_subchannel, state_changed) = (AtomicUsize::new(0), Notify::new());
         Ok(Channel {

@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use net::ClientTls;
+use net::{ClientTls, Dialer, Proxies};
 use proto::etcdserverpb::{
     AuthenticateRequest, AuthenticateResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
 };
@@ -35,13 +35,29 @@ pub struct Options {
     pub tls: Tls,
 }
 
-/// TLS options of a client.
+/// TLS options of a client, and the proxies that its connections pass.
 #[derive(Debug, Clone, Default)]
 pub struct Tls {
     /// The TLS configuration. Without it, endpoints that require TLS cannot be reached.
     pub client: Option<Arc<ClientTls>>,
     /// Use TLS for endpoints without a URL scheme.
     pub by_default: bool,
+    /// The proxies. Requests for HTTP/1.1 may take those of gRPC too, but not the reverse.
+    pub proxies: Proxies,
+}
+
+impl Tls {
+    /// Returns the options for a client whose list of endpoints begins with this one.
+    pub(crate) fn with_first_endpoint(mut self, first: Option<&Endpoint>) -> Tls {
+        if let Some(first) = first {
+            self.proxies = self.proxies.with_first_endpoint(first.url());
+        }
+        self
+    }
+
+    pub(crate) fn dialer(&self) -> Dialer {
+        Dialer { tls: self.client.clone(), local_address: None, proxies: self.proxies.clone() }
+    }
 }
 
 /// The credentials of an etcd user.
@@ -77,8 +93,9 @@ struct ConnectionWithToken {
 
 impl Client {
     /// Creates a client without connecting.
-    pub fn new(options: Options) -> Result<Client, Error> {
+    pub fn new(mut options: Options) -> Result<Client, Error> {
         let endpoints = Endpoint::parse_all(&options.endpoints, Endpoint::parse)?;
+        options.tls = options.tls.with_first_endpoint(endpoints.first());
         Ok(Client { options, endpoints, next_endpoint: 0, connection: None })
     }
 

@@ -154,11 +154,7 @@ pub async fn connect(endpoint: &str, tls: &Tls) -> Result<Stream, Error> {
 }
 
 async fn open_stream(endpoint: &Endpoint, tls: &Tls) -> Result<Stream, Error> {
-    let stream = match &tls.client {
-        _ if !endpoint.is_secure(tls.by_default) => Stream::connect(endpoint.url()).await,
-        Some(tls) => tls.connect(endpoint.url()).await,
-        None => Err(std::io::Error::other("TLS is not configured")),
-    };
+    let stream = tls.dialer().connect(&endpoint.dial_url(tls.by_default)).await;
     stream.map_err(|error| unreachable(endpoint, &error))
 }
 

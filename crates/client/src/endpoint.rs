@@ -105,6 +105,14 @@ impl Endpoint {
         self.is_secure.unwrap_or(by_default)
     }
 
+    /// Returns the URL to connect to, whose scheme tells whether it has TLS.
+    pub(crate) fn dial_url(&self, by_default: bool) -> Url {
+        match self.is_secure(by_default) {
+            true => self.url.with_tls(),
+            false => self.url.clone(),
+        }
+    }
+
     /// Returns the `:authority` pseudo-header of requests.
     pub(crate) fn authority(&self) -> String {
         match self.url.scheme().is_unix() {

@@ -20,7 +20,7 @@ pub use response::{V2Error, V2Event, V2Node, V2Response};
 
 use crate::client::{Tls, User};
 use crate::endpoint::Endpoint;
-use connection::{Connection, Proxy, SendError};
+use connection::{Connection, SendError};
 
 /// Upper limit of idle connections.
 const MAX_IDLE_CONNECTIONS: usize = 8;
@@ -39,8 +39,6 @@ pub struct V2Options {
     pub tls: Tls,
     /// The user whose name and password are sent with each request.
     pub user: Option<User>,
-    /// The URL of an HTTP proxy.
-    pub proxy: Option<String>,
 }
 
 /// A client of the v2 API. It makes any number of concurrent requests.
@@ -48,7 +46,6 @@ pub struct V2Options {
 pub struct V2Client {
     endpoints: Vec<Endpoint>,
     tls: Tls,
-    proxy: Option<Proxy>,
     dialer: Option<LocalDialer>,
     authorization: Option<HeaderValue>,
     response_timeout: Duration,
@@ -77,11 +74,9 @@ impl V2Client {
     pub fn new(endpoints: Vec<String>, options: V2Options) -> Result<V2Client, V2Error> {
         let endpoints = Endpoint::parse_all(&endpoints, Endpoint::parse_http)
             .map_err(|error| V2Error::Unreachable(error.to_string()))?;
-        let proxy = options.proxy.as_deref().filter(|url| !url.is_empty()).map(Proxy::parse);
         Ok(V2Client {
+            tls: options.tls.with_first_endpoint(endpoints.first()),
             endpoints,
-            tls: options.tls,
-            proxy: proxy.transpose()?,
             dialer: None,
             authorization: options.user.map(|user| basic(&user.name, &user.password)),
             response_timeout: RESPONSE_TIMEOUT,
@@ -112,7 +107,6 @@ impl V2Client {
         let client = |endpoint: &Endpoint| V2Client {
             endpoints: vec![endpoint.clone()],
             tls: self.tls.clone(),
-            proxy: self.proxy.clone(),
             dialer: self.dialer.clone(),
             authorization: self.authorization.clone(),
             response_timeout: self.response_timeout,
@@ -241,8 +235,7 @@ impl V2Client {
     async fn connect(&self, index: usize) -> Result<Connection, SendError> {
         let endpoint = self.endpoints.get(index).expect("the index is that of an endpoint");
         let limit = self.response_timeout.min(DIAL_TIMEOUT);
-        Connection::connect(endpoint, &self.tls, self.proxy.as_ref(), self.dialer.as_ref(), limit)
-            .await
+        Connection::connect(endpoint, &self.tls, self.dialer.as_ref(), limit).await
     }
 
     async fn send_on(

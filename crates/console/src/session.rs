@@ -130,7 +130,7 @@ impl Session<'_> {
             false => self.connector.options.endpoints.clone(),
         };
         let (tls, user) = (self.connector.http_tls.clone(), self.v2_user.clone());
-        let client = V2Client::new(endpoints, V2Options { tls, user, proxy: None })?;
+        let client = V2Client::new(endpoints, V2Options { tls, user })?;
         Ok(client.with_dialer(self.dialer.clone()).with_response_timeout(TIMEOUT))
     }
 

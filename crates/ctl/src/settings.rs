@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use cli::Flags;
 use client::{Channel, ChannelOptions, ClusterClient, Connector, Tls, User, split_endpoints};
-use net::{ClientTls, TlsInfo};
+use net::{ClientTls, Proxies, TlsInfo};
 use print::{Decode, Format, Style};
 
 use crate::{Context, Error, srv_endpoints};
@@ -147,10 +147,12 @@ fn read_tls_info(context: &Context) -> Result<(TlsInfo, bool), Error> {
     Ok((info, by_default))
 }
 
-/// Returns TLS options for these protocols.
+/// Returns TLS options for these protocols. Requests for HTTP/1.1 go to the ports of gRPC, so they
+/// take the same way.
 pub(crate) fn tls(info: &TlsInfo, by_default: bool, protocols: &[&str]) -> Result<Tls, Error> {
-    let client = ClientTls::new(info, protocols).map(Some);
-    Ok(Tls { client: client.map_err(|error| Error::bad_arguments(error.to_string()))?, by_default })
+    let client = ClientTls::new(info, protocols);
+    let client = client.map_err(|error| Error::bad_arguments(error.to_string()))?;
+    Ok(Tls { client: Some(client), by_default, proxies: Proxies::for_grpc() })
 }
 
 /// Returns the user of the flags `--user` and `--password`; none if the password is empty, as in

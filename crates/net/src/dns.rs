@@ -108,13 +108,8 @@ impl SrvResolver {
         Err(failure.unwrap_or_else(|| DnsError::Name(name.to_owned())))
     }
 
-    /// Returns the names of an address from `/etc/hosts` or the DNS. `None` if the lookup fails.
+    /// Returns the names of an address in the DNS. `None` if the lookup fails.
     pub(crate) async fn names_of(&self, address: IpAddr) -> Option<Vec<String>> {
-        let hosts = std::fs::read_to_string(Path::new("/etc/hosts")).unwrap_or_default();
-        let names = resolv_conf::names_in_hosts(&hosts, address);
-        if !names.is_empty() {
-            return Some(names);
-        }
         for &server in &self.config.servers {
             let query = Query::ptr(random_id(), address)?;
             match timeout(self.config.timeout, query_server(server, &query)).await {
@@ -147,6 +142,12 @@ impl SrvResolver {
         }
         Err(last)
     }
+}
+
+/// Returns the names of an address in `/etc/hosts`.
+pub(crate) fn names_in_hosts_file(address: IpAddr) -> Vec<String> {
+    let hosts = std::fs::read(Path::new("/etc/hosts")).unwrap_or_default();
+    resolv_conf::names_in_hosts(&String::from_utf8_lossy(&hosts), address)
 }
 
 /// Returns an unpredictable query id, which an attacker has to guess to forge a response.

@@ -1,4 +1,4 @@
-//! URLs, listeners, TLS, connection limits and SRV lookups.
+//! URLs, listeners, the dialer, TLS, connection limits and SRV lookups.
 //!
 //! Listen and advertise addresses are configured as URLs. This crate parses them with the rules and
 //! error texts of etcd, and turns listen URLs into sockets.
@@ -8,16 +8,18 @@
 //!
 //!  Url, SocketOptions --BoundSocket::bind--> BoundSocket
 //!  BoundSocket, ConnectionLimit --listen--> Listener --accept_loop--> Connection
+//!
+//!  Url --Dialer::connect--> Stream
 //! ```
 //!
 //! Invariants: a list of URLs is sorted by text; a `Url` has a known scheme and, for http and
 //! https, a `host:port` and no path; a connection holds its permit until it is dropped; the file of
 //! a unix socket is removed with its listener.
 //!
-//! This crate does not depend on HTTP, gRPC, members or option names.
+//! This crate does not depend on members or option names. Of HTTP, it knows only what proxies need.
 //!
 //! Files in reading order: `url`, `percent_encoding`, `address_check`, `initial_cluster`,
-//! `advertised_urls`, `connection_limit`, `listener`, `accept_loop`, `stream`, `tls/`,
+//! `advertised_urls`, `connection_limit`, `listener`, `accept_loop`, `stream`, `tls/`, `dialer`,
 //! `default_host`, `dns/`.
 
 mod accept_loop;
@@ -25,6 +27,7 @@ mod address_check;
 mod advertised_urls;
 mod connection_limit;
 mod default_host;
+mod dialer;
 mod dns;
 mod initial_cluster;
 mod listener;
@@ -36,12 +39,15 @@ mod url;
 
 pub use accept_loop::accept_loop;
 pub use address_check::{AddressError, check_advertised, check_bindable};
-pub use advertised_urls::{explain_url_difference, find_url_difference};
+pub use advertised_urls::{
+    explain_url_difference, find_url_difference, have_common_url, without_common_urls,
+};
 pub use connection_limit::{
     ConnectionLimit, DescriptorLimitTooLow, RESERVED_DESCRIPTORS, descriptor_limit,
     raise_descriptor_limit,
 };
 pub use default_host::default_host;
+pub use dialer::{Dialer, Proxies, connect_tcp, loggable_proxy_url};
 pub use dns::{DnsError, DnsLookup, SrvRecord, SrvResolver, SystemDns};
 pub use initial_cluster::InitialCluster;
 pub use listener::{

@@ -8,10 +8,10 @@ use std::task::{Context, Poll};
 
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
 
-use crate::listener::set_tcp_options;
+use crate::dialer::connect_directly;
 use crate::tls::{CertificateInfo, with_tls_error_text};
 use crate::url::Url;
 
@@ -27,8 +27,8 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Connects to a URL without TLS, even if it is an https URL; [`ClientTls`](crate::ClientTls)
-    /// adds that.
+    /// Connects to a URL without a proxy and without TLS, even if it is an https URL.
+    /// [`Dialer`](crate::Dialer) adds those.
     pub async fn connect(url: &Url) -> io::Result<Stream> {
         Stream::connect_from(None, url).await
     }
@@ -36,16 +36,7 @@ impl Stream {
     /// Connects like [`Stream::connect`], from the given local address if there is one. Unix
     /// sockets ignore it.
     pub async fn connect_from(from: Option<IpAddr>, url: &Url) -> io::Result<Stream> {
-        let address = url.address();
-        if url.scheme().is_unix() {
-            return UnixStream::connect(address).await.map(Stream::Unix);
-        }
-        let stream = match from {
-            None => TcpStream::connect(address).await?,
-            Some(from) => connect_from(from, &address).await?,
-        };
-        set_tcp_options(&stream);
-        Ok(Stream::Tcp(stream))
+        connect_directly(from, url).await
     }
 
     /// Returns the local address of a TCP connection.
@@ -94,23 +85,6 @@ impl Stream {
             Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
-}
-
-/// Connects from a local address to the first reachable address of the host.
-async fn connect_from(from: IpAddr, address: &str) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(
-        io::ErrorKind::AddrNotAvailable,
-        format!("no address of {address} can be reached from {from}"),
-    );
-    for to in lookup_host(address).await?.filter(|to| to.is_ipv4() == from.is_ipv4()) {
-        let socket = if from.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.bind((from, 0).into())?;
-        match socket.connect(to).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }
 
 fn peek(socket: impl AsFd) -> io::Result<u8> {

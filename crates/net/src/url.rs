@@ -4,7 +4,7 @@
 //! know. The most common error is a missing scheme, as in `127.0.0.1:2379`.
 
 use std::fmt;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::percent_encoding::{UrlPart, escape, escape_like_original, unescape};
 
@@ -118,6 +118,16 @@ impl Url {
         }
     }
 
+    /// Returns the URL with https instead of http. Other schemes are kept.
+    pub fn with_tls(&self) -> Url {
+        let mut url = self.clone();
+        if url.scheme == Scheme::Http {
+            url.scheme = Scheme::Https;
+            url.text.insert("http".len(), 's');
+        }
+        url
+    }
+
     /// Returns the scheme.
     pub fn scheme(&self) -> Scheme {
         self.scheme
@@ -139,6 +149,18 @@ impl Url {
     /// Returns the host without port and brackets; empty if the URL has none.
     pub fn hostname(&self) -> &str {
         split_host_port(&self.host).map_or(self.host.as_str(), |(host, _)| host)
+    }
+
+    /// Returns the host if it is an IP address: in its canonical form, and without a zone.
+    pub fn ip_address(&self) -> Option<IpAddr> {
+        let host = self.hostname().split('%').next().filter(|_| !self.scheme.is_unix())?;
+        host.parse().ok().map(|address: IpAddr| address.to_canonical())
+    }
+
+    /// Returns whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        let has_loopback_address = self.ip_address().is_some_and(|address| address.is_loopback());
+        has_loopback_address || self.hostname().eq_ignore_ascii_case("localhost")
     }
 
     /// Returns the port; empty if the URL has none.

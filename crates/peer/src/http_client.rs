@@ -2,18 +2,18 @@
 
 use std::error::Error as _;
 use std::io;
-use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use net::{ClientTls, Stream, Url};
+pub use net::Dialer;
+use net::Url;
 
 use crate::headers;
 use crate::write_timeout::WriteTimeoutStream;
@@ -71,26 +71,13 @@ fn parse_url(url: &str) -> Result<Url, RequestError> {
     Url::parse(url).map_err(|error| RequestError::Connection(format!("{url}: {error}")))
 }
 
-/// Settings for connections to other members.
-#[derive(Debug, Clone, Default)]
-pub struct Dialer {
-    /// TLS settings for https URLs. Without them, https URLs cannot be used.
-    pub tls: Option<Arc<ClientTls>>,
-    /// The local address of connections; chosen by the system if `None`.
-    pub local_address: Option<IpAddr>,
-}
-
 /// Connects to a member. All connections to members are created here.
 async fn connect(
     dialer: &Dialer,
     url: &Url,
     write_timeout: Duration,
 ) -> Result<WriteTimeoutStream, RequestError> {
-    let result = match &dialer.tls {
-        _ if !url.scheme().is_secure() => Stream::connect_from(dialer.local_address, url).await,
-        Some(tls) => tls.connect_from(dialer.local_address, url).await,
-        None => Err(io::Error::other("TLS is not set up")),
-    };
+    let result = dialer.connect(url).await;
     let stream =
         result.map_err(|error| RequestError::Connection(format!("dial {url}: {error}")))?;
     Ok(WriteTimeoutStream::new(stream, write_timeout))
@@ -128,14 +115,12 @@ pub(crate) fn error_text(error: &hyper::Error) -> String {
     }
 }
 
-/// Sets the `Host` header.
-pub(crate) fn set_host_header<B>(request: &mut Request<B>, url: &str) {
-    let host = match Url::parse(url) {
-        Ok(url) if !url.scheme().is_unix() => HeaderValue::from_str(&url.address()).ok(),
-        _ => None,
-    };
-    let host = host.unwrap_or(HeaderValue::from_static("localhost"));
-    request.headers_mut().insert(header::HOST, host);
+/// Sets the `Host` header, and what a proxy needs to forward the request.
+pub(crate) fn address_request<B>(dialer: &Dialer, url: &str, request: &mut Request<B>) {
+    // No connection can be made to an invalid URL.
+    if let Ok(url) = Url::parse(url) {
+        dialer.address_request(&url, request);
+    }
 }
 
 /// Sends a request and returns the response with its unread body.
@@ -206,7 +191,7 @@ impl ConnectionPool {
         url: &str,
         mut request: Request<Body>,
     ) -> Result<Response<Incoming>, RequestError> {
-        set_host_header(&mut request, url);
+        address_request(&self.dialer, url, &mut request);
         send_request(sender, request).await
     }
 

@@ -139,7 +139,7 @@ async fn post_snapshot(
     let octets = HeaderValue::from_static("application/octet-stream");
     request.headers_mut().insert(header::CONTENT_TYPE, octets);
     shared.insert_headers(request.headers_mut());
-    http_client::set_host_header(&mut request, url);
+    http_client::address_request(&shared.identity.dialer, url, &mut request);
     let mut sender = http_client::dial(
         &shared.identity.dialer,
         url,

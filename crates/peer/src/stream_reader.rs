@@ -97,7 +97,7 @@ async fn dial_stream(
         let mut request: Request<http_client::Body> = get(&path);
         shared.insert_headers(request.headers_mut());
         headers::insert_id(request.headers_mut(), headers::RAFT_TO, peer.id);
-        http_client::set_host_header(&mut request, url);
+        http_client::address_request(&shared.identity.dialer, url, &mut request);
         let response = http_client::send_request(&mut sender, request).await?;
         if response.status() != StatusCode::OK {
             return match http_client::read_response(response).await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::{text_response, typed_response};
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use net::{ClientTls, Stream, Url};
+use net::{ClientTls, Dialer, Url};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -42,10 +42,9 @@ pub(crate) async fn response(
 /// Fetches the metrics by HTTP/1.0. Its responses are not chunked and end when the connection is
 /// closed.
 async fn fetch(url: &Url, tls: &Arc<ClientTls>) -> io::Result<Vec<u8>> {
-    let mut stream = match url.scheme().is_secure() {
-        true => tls.connect(url).await?,
-        false => Stream::connect(url).await?,
-    };
+    // etcd's proxy uses HTTPS_PROXY only for gRPC.
+    let dialer = Dialer { tls: Some(Arc::clone(tls)), ..Dialer::default() };
+    let mut stream = dialer.connect(url).await?;
     let host = url.address();
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;

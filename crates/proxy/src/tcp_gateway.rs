@@ -136,7 +136,7 @@ impl TcpProxy {
         loop {
             let remote = self.pick()?;
             let address = remote.endpoint.address();
-            let error = match dial(&address).await {
+            let error = match dial(&remote.endpoint).await {
                 Ok(stream) => return Some(stream),
                 Err(error) => error,
             };
@@ -148,7 +148,7 @@ impl TcpProxy {
 
     async fn probe(self: Arc<Self>, remote: Arc<EndpointState>) {
         let address = remote.endpoint.address();
-        match dial(&address).await {
+        match dial(&remote.endpoint).await {
             Ok(_) => {
                 remote.inactive.store(false, Ordering::Relaxed);
                 self.logger.info("activated").text("address", &address).send();
@@ -186,12 +186,11 @@ impl TcpProxy {
     }
 }
 
-async fn dial(address: &str) -> Result<TcpStream, String> {
-    match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => {
-            net::set_tcp_options(&stream);
-            Ok(stream)
-        }
+/// Connects without a proxy, as etcd's gateway does.
+async fn dial(endpoint: &Endpoint) -> Result<TcpStream, String> {
+    let address = endpoint.address();
+    match timeout(DIAL_TIMEOUT, net::connect_tcp(None, &endpoint.host, endpoint.port)).await {
+        Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(format!("dial tcp {address}: connect: {}", os_error_text(&error))),
         Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
     }

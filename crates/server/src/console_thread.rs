@@ -55,6 +55,7 @@ fn options(config: &MemberConfig) -> anyhow::Result<Options> {
 }
 
 /// Returns the way to the other members. It has no certificate, which would have rights of its own.
+/// It has no proxy either: one that is set for backups or discovery may not reach the client URLs.
 fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
     let config::Tls { client, peer, client_auto, .. } = &config.tls;
     let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
@@ -66,7 +67,7 @@ fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
             insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
             ..TlsInfo::default()
         };
-        anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), by_default: false })
+        anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), ..Tls::default() })
     };
     let options = ChannelOptions {
         endpoints: config.advertise.client.iter().map(ToString::to_string).collect(),

@@ -90,7 +90,7 @@ fn collector_client(address: &str) -> anyhow::Result<Client> {
         keepalive_time: Duration::ZERO,
         keepalive_timeout: Duration::ZERO,
         user: None,
-        tls: client::Tls::default(),
+        tls: client::Tls { proxies: net::Proxies::for_grpc(), ..client::Tls::default() },
     };
     Client::new(options).with_context(|| format!("collector of spans {address:?}"))
 }

@@ -3,7 +3,7 @@
 use config::options::Settings;
 use config::{MemberConfig, SrvConfig};
 use logging::Logger;
-use net::{BindError, ClientTls, InitialCluster, TlsInfo};
+use net::{BindError, ClientTls, InitialCluster, Proxies, TlsInfo};
 use node::Bootstrap;
 
 use crate::bootstrap::{self, BootstrapError, ClusterSpec};
@@ -138,7 +138,8 @@ fn peer_dialer(
     let members = cluster.map(|cluster| &cluster.members);
     let info = with_srv_server_name(config.bootstrap.srv.as_ref(), members, info.clone());
     let tls = Some(ClientTls::new(&info, &[])?);
-    Ok(peer::Dialer { tls, local_address: config.member_local_address() })
+    let local_address = config.member_local_address();
+    Ok(peer::Dialer { tls, local_address, proxies: Proxies::for_http() })
 }
 
 /// Sets the domain as the expected server name of members found by SRV discovery, if no CA is

@@ -101,7 +101,9 @@ fn discovery_fields<'a>(line: LogLine<'a>, config: &MemberConfig) -> LogLine<'a>
     let discovery = &config.bootstrap.discovery;
     let line = match &config.bootstrap.v2_discovery {
         // As in etcd 3.5.
-        Some(v2) => line.text("discovery-url", &v2.url).text("discovery-proxy", &v2.proxy),
+        Some(v2) => line
+            .text("discovery-url", &v2.url)
+            .text("discovery-proxy", net::loggable_proxy_url(&v2.proxy)),
         None => line,
     };
     let line = line

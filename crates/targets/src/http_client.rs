@@ -1,5 +1,6 @@
-//! HTTP/1.1 for `object_store`, on hyper and the TLS of `net`. It owns the timeouts.
+//! HTTP/1.1 for `object_store`, on hyper and the dialer of `net`. It owns the timeouts.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use http::{HeaderValue, Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use net::{ClientTls, Stream, TlsInfo, Url};
+use net::{ClientTls, Dialer, Proxies, TlsInfo, Url};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
@@ -32,9 +33,9 @@ type Sender = SendRequest<HttpRequestBody>;
 /// A client with its unused connections. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
-    tls: Arc<ClientTls>,
+    dialer: Dialer,
     /// Each with the address of its server, and the end of its last request.
-    idle: Arc<Mutex<Vec<(String, Sender, Instant)>>>,
+    idle: Arc<Mutex<Vec<(Url, Sender, Instant)>>>,
 }
 
 impl Connector {
@@ -42,31 +43,53 @@ impl Connector {
     pub(crate) fn new(cacert: Option<&str>) -> Result<Self, String> {
         let trusted_ca_file = cacert.unwrap_or_default().into();
         let tls = ClientTls::new(&TlsInfo { trusted_ca_file, ..TlsInfo::default() }, &[]);
-        Ok(Self { tls: tls.map_err(|error| format!("cacert: {error}"))?, idle: Arc::default() })
+        let tls = Some(tls.map_err(|error| format!("cacert: {error}"))?);
+        let dialer = Dialer { tls, local_address: None, proxies: Proxies::for_http() };
+        Ok(Self { dialer, idle: Arc::default() })
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(String, Sender, Instant)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<(Url, Sender, Instant)>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take_idle(&self, server: &str) -> Option<Sender> {
+    fn take_idle(&self, server: &Url) -> Option<Sender> {
         let mut idle = self.idle();
         idle.retain(|(_, sender, since)| !sender.is_closed() && since.elapsed() < IDLE_TIME);
         let at = idle.iter().rposition(|(known, ..)| known == server)?;
         Some(idle.remove(at).1)
     }
 
-    async fn open(&self, server: &str) -> Result<Sender, Box<dyn std::error::Error + Send + Sync>> {
-        let url = Url::parse(server)?;
-        let stream = match url.scheme().is_secure() {
-            true => self.tls.connect(&url).await?,
-            false => Stream::connect(&url).await?,
-        };
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // Its error is that of the request, too.
-        tokio::spawn(async move { drop(connection.await) });
-        Ok(sender)
+    /// Returns the dialer for a request. A proxy must not see the credentials from a metadata
+    /// service, and would get those of its own machine.
+    fn dialer_for(&self, server: &Url, request: &HttpRequest) -> Dialer {
+        match is_for_metadata_service(server, request) {
+            true => Dialer { proxies: Proxies::default(), ..self.dialer.clone() },
+            false => self.dialer.clone(),
+        }
     }
+}
+
+/// Returns whether a request is for the metadata service of a cloud. Those of Azure and Google
+/// require a header, and those of AWS have link-local addresses or are in `fd00:ec2::/32`.
+fn is_for_metadata_service(server: &Url, request: &HttpRequest) -> bool {
+    let has_header = |name: &str| request.headers().contains_key(name);
+    let has_address = match server.ip_address() {
+        Some(IpAddr::V4(address)) => address.is_link_local(),
+        Some(IpAddr::V6(address)) => address.segments().starts_with(&[0xfd00, 0xec2]),
+        None => false,
+    };
+    has_address || has_header("metadata") || has_header("metadata-flavor")
+}
+
+async fn open(
+    dialer: &Dialer,
+    server: &Url,
+) -> Result<Sender, Box<dyn std::error::Error + Send + Sync>> {
+    let stream = dialer.connect(server).await?;
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // Its error is that of the request, too.
+    tokio::spawn(async move { drop(connection.await) });
+    Ok(sender)
 }
 
 impl HttpConnector for Connector {
@@ -79,9 +102,11 @@ impl HttpConnector for Connector {
 impl HttpService for Connector {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let server = address_request(&mut request)?;
+        let dialer = self.dialer_for(&server, &request);
+        dialer.address_request(&server, &mut request);
         let mut sender = match self.take_idle(&server) {
             Some(sender) => sender,
-            None => within(CONNECT_TIMEOUT, HttpErrorKind::Connect, self.open(&server)).await?,
+            None => within(CONNECT_TIMEOUT, HttpErrorKind::Connect, open(&dialer, &server)).await?,
         };
         let sending = request.body().content_length() as u64 / MIN_BYTES_PER_SECOND;
         let limit = RESPONSE_TIMEOUT + Duration::from_secs(sending);
@@ -104,7 +129,7 @@ impl HttpService for Connector {
 }
 
 /// Moves the host of a request from its URL to its header, and returns the URL of the server.
-fn address_request(request: &mut HttpRequest) -> Result<String, HttpError> {
+fn address_request(request: &mut HttpRequest) -> Result<Url, HttpError> {
     let uri = request.uri().clone();
     let no_host = || HttpError::new_boxed(HttpErrorKind::Unknown, "the URL has no host".into());
     let host: &Authority = uri.authority().ok_or_else(no_host)?;
@@ -117,7 +142,8 @@ fn address_request(request: &mut HttpRequest) -> Result<String, HttpError> {
         let length = request.body().content_length();
         request.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
     }
-    Ok(format!("{scheme}://{}:{}", host.host(), host.port_u16().unwrap_or(port)))
+    let server = format!("{scheme}://{}:{}", host.host(), host.port_u16().unwrap_or(port));
+    Url::parse(&server).map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
 }
 
 /// Runs a part of a request, whose errors are of this kind. `object_store` retries by the kind.
@@ -131,6 +157,34 @@ async fn within<T, E: Into<Box<dyn std::error::Error + Send + Sync>>>(
         Err(_) => {
             let text = format!("the server has not answered within {limit:?}");
             Err(HttpError::new_boxed(HttpErrorKind::Timeout, text.into()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only chooses the way, and opens no socket.
+    #[test]
+    fn requests_for_metadata_services_pass_no_proxy() {
+        let proxies = Proxies::only("127.0.0.1:1").unwrap();
+        let connector =
+            Connector { dialer: Dialer { proxies, ..Dialer::default() }, idle: Arc::default() };
+        for (url, header, uses_proxy) in [
+            ("https://bucket.test/a", "x-amz-meta-data", true),
+            ("http://10.0.0.1:9000/a", "accept", true),
+            ("http://[fd00::1]/a", "accept", true),
+            ("http://169.254.1.1/a", "accept", false),
+            ("http://[fd00:ec2::1]/a", "accept", false),
+            ("http://identity.test/a", "Metadata", false),
+            ("http://identity.test/a", "Metadata-Flavor", false),
+        ] {
+            let request = http::Request::get(url).header(header, "x");
+            let mut request = request.body(HttpRequestBody::empty()).unwrap();
+            let server = address_request(&mut request).unwrap();
+            let dialer = connector.dialer_for(&server, &request);
+            assert_eq!(dialer.proxies.apply_to(&server), uses_proxy, "{url} with {header}");
         }
     }
 }

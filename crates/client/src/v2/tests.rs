@@ -141,8 +141,9 @@ async fn only_reads_are_repeated_on_the_next_endpoint() {
 #[tokio::test]
 async fn sends_whole_urls_to_a_proxy() {
     let (proxy, mut requests) = serve(vec![ok()]).await;
-    let proxy = Some(format!("http://me:p%40ss@{proxy}"));
-    let client = client(&["http://example.invalid"], V2Options { proxy, ..V2Options::default() });
+    let proxies = net::Proxies::only(&format!("http://me:p%40ss@{proxy}")).expect("it is valid");
+    let tls = crate::Tls { proxies, ..crate::Tls::default() };
+    let client = client(&["http://example.invalid"], V2Options { tls, user: None });
     client.send(Method::GET, "/v2/keys/a", &[]).await.expect("the proxy responds");
     let request = requests.recv().await.expect("a request was sent");
     assert!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Tls, User, V2Client, V2Error, V2Event, V2Options, V2Response};
 use http::Method;
-use net::{ClientTls, TlsInfo};
+use net::{ClientTls, Proxies, TlsInfo};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -71,7 +71,7 @@ impl Client {
     pub(super) async fn without_sync(context: &mut Context) -> Result<Client, Error> {
         let endpoints = read_endpoints(context).await?;
         let tls = read_tls(context)?;
-        let options = V2Options { tls, user: read_user(context).await?, proxy: None };
+        let options = V2Options { tls, user: read_user(context).await? };
         let flags = context.flags();
         let total_timeout = flags.duration("total-timeout").to_std();
         let response_timeout = match flags.duration("timeout").to_std() {
@@ -320,7 +320,7 @@ fn read_tls(context: &Context) -> Result<Tls, Error> {
         ..TlsInfo::default()
     };
     let client = ClientTls::new(&info, &[]).map_err(|error| refused(error.to_string()))?;
-    Ok(Tls { client: Some(client), by_default: false })
+    Ok(Tls { client: Some(client), by_default: false, proxies: Proxies::for_http() })
 }
 
 /// Returns the user of `--username`, and asks for the password if it is missing.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cli::{Command, FlagKind, Flags, flag};
 use client::{Options, Tls, User, V2Client, V2Options};
 use mirror::v2::Failure;
-use net::{ClientTls, TlsInfo};
+use net::{ClientTls, Proxies, TlsInfo};
 
 pub(crate) const COMMAND: Command = Command {
     group: "v2-migration",
@@ -105,11 +105,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the client for the v2 keys.
 pub(super) fn source_client(flags: &Flags) -> Result<V2Client, Failure> {
-    let options = V2Options {
-        tls: tls(flags, "", &[])?,
-        user: user(flags.text("user"), "PINTLE_PASSWORD"),
-        proxy: None,
-    };
+    let options =
+        V2Options { tls: tls(flags, "", &[])?, user: user(flags.text("user"), "PINTLE_PASSWORD") };
     Ok(V2Client::new(flags.list("endpoints").to_vec(), options)?)
 }
 
@@ -143,7 +140,8 @@ fn tls(flags: &Flags, prefix: &str, protocols: &[&str]) -> Result<Tls, Failure> 
     let by_default = info != TlsInfo::default();
     let client = ClientTls::new(&info, protocols);
     let client = client.map_err(|error| Failure::Refused(error.to_string()))?;
-    Ok(Tls { client: Some(client), by_default })
+    let proxies = if protocols == ["h2"] { Proxies::for_grpc() } else { Proxies::for_http() };
+    Ok(Tls { client: Some(client), by_default, proxies })
 }
 
 /// Parses `name:password`. Without a password, it is taken from an environment variable, which

@@ -105,8 +105,8 @@ pub(super) fn names_in_hosts(text: &str, address: IpAddr) -> Vec<String> {
     let mut names = Vec::new();
     for mut words in lines.map(str::split_whitespace) {
         let line_address = words.next().and_then(|word| word.parse::<IpAddr>().ok());
-        if line_address == Some(address) {
-            names.extend(words.map(str::to_owned));
+        if line_address.is_some_and(|it| it.to_canonical() == address) {
+            names.extend(words.map(domain));
         }
     }
     names
@@ -128,6 +128,12 @@ mod tests {
         assert_eq!(config.search, ["a.example", "b.example"]);
         assert_eq!((config.ndots, config.attempts), (5, 5));
         assert_eq!(config.timeout, Duration::from_secs(2));
+    }
+
+    #[test]
+    fn the_hosts_file_has_names_on_several_lines() {
+        let text = "10.0.0.1 a b.test. # c\n10.0.0.2 d\n# 10.0.0.1 e\n::ffff:10.0.0.1\tf";
+        assert_eq!(names_in_hosts(text, IpAddr::from([10, 0, 0, 1])), ["a", "b.test", "f"]);
     }
 
     #[test]

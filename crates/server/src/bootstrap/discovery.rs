@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{Client, Error, User};
 use logging::{Level, LogLine, Logger};
-use net::{ClientTls, InitialCluster, TlsInfo};
+use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
 use proto::etcdserverpb::RangeResponse;
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 
@@ -64,7 +64,7 @@ fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> {
     };
     let by_default = !config.insecure_transport || info != TlsInfo::default();
     let client = ClientTls::new(&info, &["h2"]).map_err(|error| error.to_string())?;
-    Ok(client::Tls { client: Some(client), by_default })
+    Ok(client::Tls { client: Some(client), by_default, proxies: Proxies::for_grpc() })
 }
 
 /// A client of the discovery service.

@@ -10,7 +10,7 @@ use client::{Tls, V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
 use config::V2DiscoveryConfig;
 use http::Method;
 use logging::Logger;
-use net::{ClientTls, InitialCluster, TlsInfo};
+use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
 
 use super::DiscoveryFailure;
 use super::discovery::{Backoff, DiscoveryError, RegistryState};
@@ -50,15 +50,16 @@ impl<'a> V2DiscoveryClient<'a> {
         let (server, path) =
             split_url(url).ok_or_else(|| invalid("it must be http://HOST:PORT/PATH"))?;
         let tls = ClientTls::new(&TlsInfo::default(), &[]).map_err(|error| error.to_string())?;
-        let proxy = Some(config.proxy.clone()).filter(|proxy| !proxy.is_empty());
-        if let Some(proxy) = &proxy {
-            // The text before the @ may be a password.
-            let address = proxy.rsplit('@').next().unwrap_or_default();
-            logger.info("running proxy with discovery").text("proxy-url", address).send();
+        // As in etcd 3.5, the proxies of the environment do not apply.
+        let mut proxies = Proxies::default();
+        if !config.proxy.is_empty() {
+            proxies = Proxies::only(&config.proxy)
+                .map_err(|reason| format!("discovery: invalid --discovery-proxy: {reason}"))?;
+            let url = net::loggable_proxy_url(&config.proxy);
+            logger.info("running proxy with discovery").text("proxy-url", url).send();
         }
-        let options =
-            V2Options { tls: Tls { client: Some(tls), by_default: false }, user: None, proxy };
-        let client = V2Client::new(vec![server.to_owned()], options);
+        let tls = Tls { client: Some(tls), by_default: false, proxies };
+        let client = V2Client::new(vec![server.to_owned()], V2Options { tls, user: None });
         let client = client.map_err(|error| invalid(&error.to_string()))?;
         let directory = urltext::clean_path(&path).into_owned();
         let own_key = urltext::clean_path(&format!("{directory}/{id}")).into_owned();

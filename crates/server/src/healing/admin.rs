@@ -49,7 +49,8 @@ impl Admin {
             keepalive_time: Duration::ZERO,
             keepalive_timeout: Duration::ZERO,
             user: None,
-            tls: client::Tls { client: Some(tls), by_default: false },
+            // No proxy: one that is set for backups or discovery may not reach the client URLs.
+            tls: client::Tls { client: Some(tls), ..client::Tls::default() },
         };
         Ok(Self { options, user: config.healing.user.clone(), session: None })
     }

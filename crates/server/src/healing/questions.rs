@@ -103,7 +103,7 @@ impl<'a> Questions<'a> {
             return false;
         }
         for url in missing {
-            if !is_port_closed(url).await {
+            if !is_port_closed(&self.dialer, url).await {
                 return false;
             }
         }
@@ -130,7 +130,7 @@ impl<'a> Questions<'a> {
         list: &MemberList,
         answers: &[Answer],
     ) -> Result<(), String> {
-        let is_local = |url: &String| Url::parse(url).is_ok_and(|url| is_loopback(url.hostname()));
+        let is_local = |url: &String| Url::parse(url).is_ok_and(|url| url.is_loopback());
         let mut listed_urls = list.members.iter().flat_map(|member| &member.peer_urls);
         if self.own_urls.iter().all(is_local) && !listed_urls.any(is_local) {
             return Err(format!(
@@ -175,8 +175,12 @@ async fn ask_peer(dialer: &Dialer, url: &str, timeout: Duration) -> Result<Answe
     Ok(Answer { url: url.to_owned(), status, list })
 }
 
-async fn is_port_closed(url: &str) -> bool {
+async fn is_port_closed(dialer: &Dialer, url: &str) -> bool {
     let Ok(url) = Url::parse(url) else { return false };
+    if dialer.proxies.apply_to(&url) {
+        // A refusal would come from the firewall that makes the proxy necessary.
+        return false;
+    }
     let connected = tokio::time::timeout(REFUSAL_TIMEOUT, net::Stream::connect(&url)).await;
     matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
 }
@@ -214,8 +218,4 @@ fn choose_cluster<'a>(
         )),
         None => Ok((first.cluster_id, lists)),
     }
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
 }
