@@ -1,14 +1,16 @@
 //! Checks of client certificates in addition to the verification of their issuer.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
+use tokio::task::JoinSet;
 
 use super::certificate_info::CertificateInfo;
 use super::files::RevocationList;
 use super::tls_info::{TlsInfo, quoted};
-use crate::dns::SrvResolver;
+use crate::dns::{DnsLookup as _, SrvResolver, SystemDns, names_in_hosts_file};
 
 /// etcd's error text for certificates without an allowed name.
 pub(super) const NOT_ALLOWED: &str = "client certificate authentication failed";
@@ -70,28 +72,117 @@ pub(super) async fn check_remote_address(
         let known = known.join(", ");
         return Err(format!("x509: certificate is valid for {known}, not {address}"));
     }
-    let (wild, names): (Vec<&str>, Vec<&str>) =
-        cert_info.dns_names.iter().map(String::as_str).partition(|name| name.starts_with("*."));
-    let mut failure = String::new();
-    for name in &names {
-        match tokio::net::lookup_host((*name, 0)).await {
-            Ok(mut found) => {
-                if found.any(|it| it.ip().to_canonical() == address) {
-                    return Ok(());
-                }
-            }
-            Err(error) => failure = format!(" (lookup {name}: {error})"),
-        }
-    }
-    let found = SrvResolver::system().names_of(address).await.unwrap_or_default();
-    let is_ours = |found: &String| {
-        names.contains(&found.as_str())
-            || wild.iter().any(|name| found.ends_with(name.trim_start_matches('*')))
-    };
-    if found.iter().any(is_ours) {
+    let names = &cert_info.dns_names;
+    let in_hosts_file = names_in_hosts_file(address);
+    if has_any_name(names, &in_hosts_file) {
         return Ok(());
     }
-    let names = quoted(&cert_info.dns_names);
-    let address = address.to_string();
-    Err(format!("tls: {address:?} does not match any of DNSNames [{names}]{failure}"))
+    let names_of_address = async {
+        match in_hosts_file.is_empty() {
+            true => SrvResolver::system().names_of(address).await.unwrap_or_default(),
+            // As in Go, the name server does not add to the names in the hosts file.
+            false => Vec::new(),
+        }
+    };
+    let addresses_of = |name: String| async move { SystemDns.addresses(&name, 0).await };
+    find_by_lookups(names, address, names_of_address, addresses_of).await.map_err(|failure| {
+        let (address, names) = (address.to_string(), quoted(names));
+        format!("tls: {address:?} does not match any of DNSNames [{names}]{failure}")
+    })
+}
+
+/// Makes all lookups at once, and succeeds with the first that links the address to one of the
+/// names. A certificate often has names that cannot be resolved here, and those must delay nothing.
+/// The error is that of the last name whose lookup has failed, in parentheses, or else empty.
+async fn find_by_lookups<Lookup>(
+    names: &[String],
+    address: IpAddr,
+    names_of_address: impl Future<Output = Vec<String>>,
+    addresses_of: impl Fn(String) -> Lookup,
+) -> Result<(), String>
+where
+    Lookup: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+{
+    let mut lookups = JoinSet::new();
+    for (at, name) in names.iter().enumerate().filter(|(_, name)| !name.starts_with("*.")) {
+        let lookup = addresses_of(name.clone());
+        lookups.spawn(async move { (at, lookup.await) });
+    }
+    let mut failures = Vec::new();
+    let forward = async {
+        while let Some(Ok((at, found))) = lookups.join_next().await {
+            match found {
+                Ok(found) if found.iter().any(|it| it.ip().to_canonical() == address) => {
+                    return true;
+                }
+                Ok(_) => {}
+                Err(error) => failures.push((at, format!(" (lookup {}: {error})", names[at]))),
+            }
+        }
+        false
+    };
+    let reverse = async { has_any_name(names, &names_of_address.await) };
+    tokio::select! {
+        true = forward => Ok(()),
+        true = reverse => Ok(()),
+        else => Err(failures.into_iter().max().map(|(_, text)| text).unwrap_or_default()),
+    }
+}
+
+/// Returns whether the names of a certificate cover one of the names of a host. As in etcd, a
+/// wildcard stands for any number of labels.
+fn has_any_name(names: &[String], names_of_host: &[String]) -> bool {
+    names.iter().any(|name| match name.strip_prefix('*').filter(|rest| rest.starts_with('.')) {
+        Some(suffix) => names_of_host.iter().any(|it| it.ends_with(suffix)),
+        None => names_of_host.contains(name),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const SILENCE: Duration = Duration::from_secs(30);
+
+    /// Checks a client at 10.0.0.1, whose address has a name in the DNS or else no answer. Returns
+    /// the result, and whether it has waited for a lookup without an answer.
+    async fn check(names: &str, name_of_address: Option<&str>) -> (Result<(), String>, bool) {
+        let names: Vec<_> = names.split(' ').map(str::to_owned).collect();
+        let names_of_address = async {
+            sleep(if name_of_address.is_some() { Duration::ZERO } else { SILENCE }).await;
+            name_of_address.into_iter().map(str::to_owned).collect()
+        };
+        let addresses_of = |name: String| async move {
+            match name.as_str() {
+                "right" => Ok(vec![([10, 0, 0, 2], 0).into(), ([10, 0, 0, 1], 0).into()]),
+                "stale" => Ok(vec![([10, 0, 0, 2], 0).into()]),
+                _ => {
+                    sleep(SILENCE).await;
+                    Err(io::Error::other("timeout"))
+                }
+            }
+        };
+        let start = Instant::now();
+        let result =
+            find_by_lookups(&names, [10, 0, 0, 1].into(), names_of_address, addresses_of).await;
+        (result, start.elapsed() >= SILENCE)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_lookup_that_matches_suffices_while_others_have_no_answer() {
+        assert_eq!(check("silent stale right", None).await, (Ok(()), false));
+        assert_eq!(check("silent stale", Some("stale")).await, (Ok(()), false));
+        assert_eq!(check("silent *.test", Some("a.b.test")).await, (Ok(()), false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_refused_if_no_lookup_matches() {
+        assert_eq!(check("stale *.test", Some("test")).await, (Err(String::new()), false));
+        let failure = " (lookup second: timeout)".to_owned();
+        assert_eq!(check("first second stale", None).await, (Err(failure), true));
+    }
 }

@@ -8,6 +8,7 @@ use node::{Bootstrap, Member, MemberId, SERVER_VERSION};
 use peer::cluster_info::Versions;
 
 use super::remote_cluster::{self, MemberUrls, RemoteCluster};
+use super::url_resolver::UrlResolver;
 use super::{Bootstrapper, already_bootstrapped, names_and_urls};
 
 /// Timeout for reading the member list from another member.
@@ -57,7 +58,7 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
 
     /// Returns this member's entry in the cluster's member list. The members in `--initial-cluster`
     /// and those of the cluster must have the same URLs.
-    async fn find_local_member<'a>(
+    pub(super) async fn find_local_member<'a>(
         &self,
         local: &[Member],
         remote: &'a RemoteCluster,
@@ -65,38 +66,23 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
         if local.len() != remote.members.len() {
             return Err("member count is unequal".to_owned());
         }
-        let url_resolver = self.url_resolver();
-        let mut local_member = None;
+        // Members whose URLs are equal as written are paired first. The name server may have no
+        // answer for them, or an old one that is now the address of another member.
+        let mut candidates: Vec<&Member> = local.iter().collect();
+        let (mut pairs, mut unpaired) = (Vec::new(), Vec::new());
         for member in &remote.members {
-            let theirs = parse_urls(&member.peer_urls);
-            let mut error = String::new();
-            let mut matched = None;
-            for candidate in local {
-                let same = match (&theirs, parse_urls(&candidate.peer_urls)) {
-                    (Ok(theirs), Ok(ours)) => url_resolver.check_equal(theirs, &ours).await,
-                    (Err(error), _) => Err(error.clone()),
-                    (_, Err(error)) => Err(error),
-                };
-                match same {
-                    Ok(()) => {
-                        matched = Some(candidate);
-                        break;
-                    }
-                    Err(found) => error = found,
-                }
-            }
-            let Some(matched) = matched else {
-                return Err(format!(
-                    "PeerURLs: no match found for existing member ({}, [{}]), last resolver error \
-                     ({error})",
-                    member.id,
-                    member.peer_urls.join(" ")
-                ));
-            };
-            if matched.name == self.config.name {
-                local_member = Some(member);
+            match candidates.iter().position(|candidate| has_equal_urls(member, candidate)) {
+                Some(at) => pairs.push((member, candidates.remove(at))),
+                None => unpaired.push(member),
             }
         }
+        let url_resolver = self.url_resolver();
+        for member in unpaired {
+            let at = find_by_addresses(&url_resolver, member, &candidates).await?;
+            pairs.push((member, candidates.remove(at)));
+        }
+        let own_pair = pairs.into_iter().find(|(_, local)| local.name == self.config.name);
+        let local_member = own_pair.map(|(member, _)| member);
         local_member.ok_or_else(|| super::verify::name_not_in_cluster(&self.config.name))
     }
 
@@ -119,6 +105,38 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
         let (min, max) = joinable_versions(downgrade);
         are_compatible(&versions, min, max, self.logger)
     }
+}
+
+/// Returns whether two members have the same peer URLs, without resolving names.
+fn has_equal_urls(one: &Member, other: &Member) -> bool {
+    match (parse_urls(&one.peer_urls), parse_urls(&other.peer_urls)) {
+        (Ok(one), Ok(other)) => net::find_url_difference(&one, &other).is_none(),
+        _ => false,
+    }
+}
+
+/// Returns the position of the candidate whose peer URLs resolve to those of a member.
+async fn find_by_addresses<L: DnsLookup>(
+    url_resolver: &UrlResolver<'_, L>,
+    member: &Member,
+    candidates: &[&Member],
+) -> Result<usize, String> {
+    let mut error = String::new();
+    for (at, candidate) in candidates.iter().enumerate() {
+        let is_equal = match (parse_urls(&member.peer_urls), parse_urls(&candidate.peer_urls)) {
+            (Ok(theirs), Ok(ours)) => url_resolver.check_equal(&theirs, &ours).await,
+            (Err(error), _) | (_, Err(error)) => Err(error),
+        };
+        match is_equal {
+            Ok(()) => return Ok(at),
+            Err(found) => error = found,
+        }
+    }
+    Err(format!(
+        "PeerURLs: no match found for existing member ({}, [{}]), last resolver error ({error})",
+        member.id,
+        member.peer_urls.join(" ")
+    ))
 }
 
 /// Returns the lowest and highest cluster version that this member may join. During a downgrade the

@@ -199,6 +199,17 @@ async fn equal_urls_need_no_dns_lookup() {
     assert_eq!(messages, [""; 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_the_urls_that_differ_are_resolved() {
+    let line = [
+        "--name=a",
+        "--initial-cluster=a=http://nowhere:1,a=http://a.test:2",
+        "--initial-advertise-peer-urls=http://nowhere:1,http://10.0.0.1:2",
+    ];
+    let (outcome, _) = bootstrap_with(&line, &FakeDns::of(&[("a.test", [10, 0, 0, 1])])).await;
+    assert!(outcome.is_ok(), "{outcome:?}");
+}
+
 /// Returns a listener on a free port and its URL.
 async fn bound() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -322,6 +333,44 @@ async fn a_joining_member_takes_its_ids_from_the_cluster() {
     let actual: Vec<_> = members.iter().map(|it| (it.id, &*it.peer_urls[0])).collect();
     assert_eq!(actual, [(MemberId(1), first.as_str()), (MemberId(0xabc), ME)]);
     assert!(members[1].is_learner);
+}
+
+#[tokio::test]
+async fn a_joining_member_finds_equal_urls_whatever_the_name_server_says() {
+    // The name of the other member still leads to the address that this one has now.
+    let stale = [("me.test", [10, 0, 0, 1]), ("other.test", [10, 0, 0, 1])];
+    for (own, other, known) in [
+        ("http://me.test:2", "http://other.test:2", &[][..]),
+        ("http://me.test:2", "http://other.test:2", &stale[..]),
+        ("unix://127.0.0.1:2100200004", "unix://127.0.0.1:2100500004", &[][..]),
+    ] {
+        let members = [json(0xabc, "", own, true), json(0xabd, "other", other, false)];
+        let first = cluster(ClusterResponses { members: &members, ..COMPATIBLE }).await;
+        let line = [
+            "--name=me",
+            &format!("--initial-cluster=first={first},me={own},other={other}"),
+            "--initial-cluster-state=existing",
+        ];
+        let (config, (logger, _)) = (config(&line), Logger::memory());
+        let (lookup, dialer) = (&FakeDns::of(known), &peer::Dialer::default());
+        let bootstrapper = Bootstrapper { config: &config, logger: &logger, lookup, dialer };
+        let spec = bootstrapper.resolve_cluster().await.expect("the options are valid");
+        let Bootstrap::New { members: local } =
+            Bootstrap::with_new(super::names_and_urls(&spec.members), "token")
+        else {
+            panic!("it is new")
+        };
+        let remote = super::remote_cluster::fetch(
+            dialer,
+            &[first],
+            std::time::Duration::from_secs(60),
+            None,
+        )
+        .await;
+        let remote = remote.expect("the first member answers");
+        let found = bootstrapper.find_local_member(&local, &remote).await;
+        assert_eq!(found.map(|member| member.id), Ok(MemberId(0xabc)), "{own} with {known:?}");
+    }
 }
 
 #[tokio::test]

@@ -30,15 +30,16 @@ impl<'a, L: DnsLookup> Bootstrapper<'a, L> {
 }
 
 impl<L: DnsLookup> UrlResolver<'_, L> {
-    /// Checks that both lists have the same URLs in any order. The error names the difference. Host
-    /// names are resolved only if the lists differ as written.
+    /// Checks that both lists have the same URLs in any order. The error names the difference. Only
+    /// the URLs that differ as written are resolved.
     pub(super) async fn check_equal(&self, one: &[Url], other: &[Url]) -> Result<(), String> {
         match net::find_url_difference(one, other) {
             None => return Ok(()),
             Some(difference) if one.len() != other.len() => return Err(difference),
             Some(_) => {}
         }
-        let (one, other) = (self.resolve_all(one).await?, self.resolve_all(other).await?);
+        let (one, other) = net::without_common_urls(one, other);
+        let (one, other) = (self.resolve_all(&one).await?, self.resolve_all(&other).await?);
         net::find_url_difference(&one, &other).map_or(Ok(()), Err)
     }
 

@@ -79,8 +79,7 @@ fn texts(urls: &[Url]) -> Vec<String> {
     urls.iter().map(|url| url.as_str().to_owned()).collect()
 }
 
-/// Checks that two lists have the same URLs. Host names are resolved only if the lists differ as
-/// written.
+/// Checks that two lists have the same URLs. Only the URLs that differ as written are resolved.
 fn check_equal(
     one: &[Url],
     other: &[Url],
@@ -95,7 +94,8 @@ fn check_equal(
         let resolved = urls.iter().map(|url| resolve_host(url, resolve));
         resolved.collect::<Result<Vec<_>, _>>()
     };
-    net::find_url_difference(&resolve_all(one)?, &resolve_all(other)?).map_or(Ok(()), Err)
+    let (one, other) = net::without_common_urls(one, other);
+    net::find_url_difference(&resolve_all(&one)?, &resolve_all(&other)?).map_or(Ok(()), Err)
 }
 
 fn resolve_host(url: &Url, resolve: &dyn Fn(&str) -> io::Result<IpAddr>) -> Result<Url, String> {

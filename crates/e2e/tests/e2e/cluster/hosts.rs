@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Cluster, Server};
+use e2e::{Cluster, Server, TempDir};
 use proto::etcdserverpb::PutRequest;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use super::FLAGS;
 use super::load::Load;
+use super::proxies::Processes;
 use super::random_faults::{FaultInjector, HOST_FAULTS, SNAPSHOT_FLAGS};
 use super::sick_disks::{metric, wait_for_metric};
 use crate::verdicts::diagnose;
@@ -297,4 +299,49 @@ fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
             "m{at}"
         );
     }
+}
+
+/// Gives `node.test` an IPv4 address, and a preferred IPv6 address whose packets are dropped. Other
+/// names are asked of a name server on loopback.
+const SILENT_IPV6: &str = "set -e
+    ip link set lo up
+    ip address add 10.9.0.1/32 dev lo
+    ip address add 2001:db8::1/128 dev lo
+    nft add table ip6 e2e
+    nft 'add chain ip6 e2e in { type filter hook input priority 0; policy drop; }'
+    printf '2001:db8::1 node.test\\n10.9.0.1 node.test\\n' >hosts
+    printf 'nameserver 127.0.0.1\\noptions timeout:30\\n' >resolv.conf
+    mount --bind hosts /etc/hosts
+    mount --bind resolv.conf /etc/resolv.conf";
+
+/// Writes `ca.crt`, and `peer.crt` with `peer.key` for these names.
+fn issue_peer_certificate(dir: &TempDir, names: &[&str]) {
+    let mut authority = CertificateParams::default();
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority.distinguished_name.push(DnType::CommonName, "authority");
+    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+    let names: Vec<_> = names.iter().map(ToString::to_string).collect();
+    let key = KeyPair::generate().unwrap();
+    let peer = CertificateParams::new(names).unwrap().signed_by(&key, &authority).unwrap();
+    fs::write(dir.join("ca.crt"), authority.pem()).unwrap();
+    fs::write(dir.join("peer.crt"), peer.pem()).unwrap();
+    fs::write(dir.join("peer.key"), key.serialize_pem()).unwrap();
+}
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn names_in_the_hosts_file_work_while_ipv6_and_the_name_server_are_silent() {
+    let name = "names_in_the_hosts_file_work_while_ipv6_and_the_name_server_are_silent";
+    if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &Server::pintle()) {
+        return;
+    }
+    let mut processes = Processes::new("silent", &[]);
+    let dir = processes.dir.path();
+    let output = e2e::run(Command::new("sh").args(["-c", SILENT_IPV6]).current_dir(dir), "", dir);
+    assert_eq!(output.as_ref().unwrap().code, 0, "{output:?}");
+    let _name_server = UdpSocket::bind("127.0.0.1:53").unwrap();
+    issue_peer_certificate(&processes.dir, &["public.test", "node.test"]);
+    let tls = "--peer-cert-file=peer.crt --peer-key-file=peer.key --peer-trusted-ca-file=ca.crt";
+    let ports = processes.start_cluster("https", ("node.test", "10.9.0.1"), tls);
+    processes.wait_for_put(&format!("http://node.test:{}", ports[0]));
 }
