@@ -26,6 +26,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
     quorum(cluster, &mut findings);
     unreachable(cluster, &mut findings);
     member_list(cluster, &mut findings);
+    findings.extend(cluster.members().iter().filter_map(|it| peer_url_mismatch(cluster, it)));
     different_lists(cluster, &mut findings);
     versions(cluster, &mut findings);
     for state in &cluster.endpoints {
@@ -168,6 +169,30 @@ fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
             findings.push(Finding::warning(text, remedy));
         }
     }
+}
+
+/// Finds a member that runs with other peer URLs than the cluster has for it. The member reports
+/// that, and so do the others: it cannot answer while it waits for a snapshot, or may be etcd.
+fn peer_url_mismatch(cluster: &Cluster, member: &Member) -> Option<Finding> {
+    let id = format!("{:x}", member.id);
+    let mut reports = cluster.endpoints.iter().map(|state| {
+        state.metrics.labels_where("pintle_peer_url_mismatch", "url", ("member_id", &id))
+    });
+    let advertised = reports.find(|urls| !urls.is_empty())?;
+    let advertised: Vec<_> = advertised.into_iter().map(str::to_owned).collect();
+    // A report lasts for some seconds after `member update`.
+    if net::have_common_url(&advertised, &member.peer_urls) {
+        return None;
+    }
+    let (advertised, listed) = (advertised.join(","), member.peer_urls.join(","));
+    let text = format!(
+        "{} advertises the peer URL {advertised}, but the cluster has {listed} for it, so it \
+         cannot get a snapshot",
+        cluster.name(member.id)
+    );
+    let update = cluster.command(&format!("member update {id} --peer-urls={advertised}"));
+    let remedy = format!("restart it with the peer URL {listed}, or if it has moved: {update}");
+    Some(Finding::warning(text, remedy))
 }
 
 /// Finds an endpoint of another cluster.

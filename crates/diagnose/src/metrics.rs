@@ -65,6 +65,14 @@ impl Metrics {
         samples.filter_map(|it| Some((label_value(&it.labels, label)?, it.value))).collect()
     }
 
+    /// Returns the values of a label, for the samples of a metric in which another label has the
+    /// given value.
+    pub(crate) fn labels_where(&self, name: &str, label: &str, other: (&str, &str)) -> Vec<&str> {
+        let samples = self.samples.iter().filter(|sample| sample.name == name);
+        let samples = samples.filter(|it| label_value(&it.labels, other.0) == Some(other.1));
+        samples.filter_map(|sample| label_value(&sample.labels, label)).collect()
+    }
+
     /// Returns whether the member runs pintle.
     pub fn is_pintle(&self) -> bool {
         self.samples.iter().any(|sample| sample.name.starts_with("pintle_"))

@@ -95,6 +95,29 @@ fn warns_of_a_disk_that_is_nearly_full() {
 }
 
 #[test]
+fn warns_once_of_a_member_with_another_peer_url_until_the_list_has_it() {
+    let mut endpoints = healthy();
+    for state in &mut endpoints[..2] {
+        state.metrics = Metrics::parse(
+            "pintle_peer_url_mismatch{member_id=\"3\",url=\"http://a:1\"} 1\n\
+             pintle_peer_url_mismatch{member_id=\"3\",url=\"http://b:1\"} 1\n",
+        );
+    }
+    let texts: Vec<_> = problems(endpoints.clone()).iter().map(ToString::to_string).collect();
+    assert_eq!(
+        texts,
+        ["warning: m3 advertises the peer URL http://a:1,http://b:1, but the cluster has \
+          http://10.0.0.3:2380 for it, so it cannot get a snapshot. Remedy: restart it with the \
+          peer URL http://10.0.0.3:2380, or if it has moved: etcdctl \
+          --endpoints=http://10.0.0.1:2379 member update 3 --peer-urls=http://a:1,http://b:1"]
+    );
+    for state in &mut endpoints {
+        state.members[2].peer_urls = vec!["http://B:1".to_owned()];
+    }
+    assert_eq!(problems(endpoints), []);
+}
+
+#[test]
 fn names_a_member_that_does_not_answer() {
     let mut endpoints = healthy();
     endpoints[1] = EndpointState {

@@ -278,6 +278,7 @@ fn attach_stream(
         return reject_request(shared, headers, Rejection::MemberId);
     }
     shared.rejections.clear(from);
+    peer.set_advertised_urls(headers::peer_urls(headers));
     tracing::info!(
         from = peer.local_id_text,
         to = peer.id_text,

@@ -29,7 +29,7 @@
 //! Files in reading order: `codec`, `headers`, `write_timeout`, `http_client`, `rejection`,
 //! `cluster_info`, `member_status`, `append_counter`, `stream_writer`, `remote_peer`,
 //! `stream_reader`, `pipeline`, `snapshot_sender`, `probe`, `lease_renewals`, `transport`,
-//! `authorizer`, `server`, `handlers`, `snapshot_receiver`.
+//! `url_mismatch`, `authorizer`, `server`, `handlers`, `snapshot_receiver`.
 
 mod append_counter;
 mod authorizer;
@@ -53,6 +53,7 @@ mod snapshot_sender;
 mod stream_reader;
 mod stream_writer;
 mod transport;
+mod url_mismatch;
 mod write_timeout;
 
 pub use authorizer::{AuthorizationFuture, Authorizer};

@@ -36,6 +36,7 @@ metrics! {
     active_peers: IntGaugeVec = gauges("etcd_network_active_peers", "The current number of active peer connections.", &["Local", "Remote"]);
     snapshots_sending: IntGaugeVec = gauges("etcd_network_snapshot_send_inflights_total", "Total number of inflight snapshot sends", &["To"]);
     snapshots_receiving: IntGaugeVec = gauges("etcd_network_snapshot_receive_inflights_total", "Total number of inflight snapshot receives", &["From"]);
+    url_mismatch: IntGaugeVec = gauges("pintle_peer_url_mismatch", "1 for each URL that a member advertises, if the cluster has other ones for it at which it is not reached.", &["member_id", "url"]);
 
     round_trip: HistogramVec = histograms("etcd_network_peer_round_trip_time_seconds", "Round-Trip-Time histogram between peers", "To", 0.0001, 16);
     snapshot_send_time: HistogramVec = histograms("etcd_network_snapshot_send_total_duration_seconds", "Total latency distributions of v3 snapshot sends", "To", 0.1, 10);

@@ -24,7 +24,10 @@ pub(crate) struct RemotePeer {
     pub(crate) id_text: String,
     /// The id of this member in hexadecimal.
     pub(crate) local_id_text: String,
+    /// The URLs in the member list.
     urls: Mutex<Vec<String>>,
+    /// The URLs that the member has named when it last requested a stream, until it is reached.
+    advertised_urls: Mutex<Vec<String>>,
     /// Index of the URL to try first, modulo the number of URLs.
     url_index: AtomicUsize,
     pub(crate) msgapp_writer: Arc<StreamWriter>,
@@ -68,6 +71,7 @@ impl RemotePeer {
             id,
             local_id_text: format!("{local_id:x}"),
             urls: Mutex::new(urls),
+            advertised_urls: Mutex::default(),
             url_index: AtomicUsize::new(0),
             msgapp_writer: new_writer(StreamType::MsgApp),
             message_writer: new_writer(StreamType::Message),
@@ -103,6 +107,24 @@ impl RemotePeer {
 
     pub(crate) fn urls(&self) -> Vec<String> {
         self.urls.lock().expect("no thread panics with this lock").clone()
+    }
+
+    pub(crate) fn set_advertised_urls(&self, urls: Vec<String>) {
+        *self.advertised_urls.lock().expect("no thread panics with this lock") = urls;
+    }
+
+    pub(crate) fn advertised_urls(&self) -> Vec<String> {
+        self.advertised_urls.lock().expect("no thread panics with this lock").clone()
+    }
+
+    /// Returns whether the other member has a connection to this one, for a stream.
+    pub(crate) fn reaches_this_member(&self) -> bool {
+        self.message_writer.is_attached()
+    }
+
+    /// Returns whether this member has a connection to the other one, for a stream.
+    pub(crate) fn is_reached(&self) -> bool {
+        self.active_streams().count > 0
     }
 
     pub(crate) fn writer(&self, stream_type: StreamType) -> &Arc<StreamWriter> {

@@ -84,6 +84,11 @@ impl StreamWriter {
         PushResult::Queued
     }
 
+    /// Returns whether a stream is connected.
+    pub(crate) fn is_attached(&self) -> bool {
+        self.state().current_stream_id != 0
+    }
+
     /// Wakes the stream if messages are queued.
     pub(crate) fn wake(&self) {
         let mut state = self.state();

@@ -29,7 +29,7 @@ use crate::metrics::Metrics;
 use crate::pipeline::{self, Pipeline, peer_request};
 use crate::rejection::{self, Rejections};
 use crate::remote_peer::RemotePeer;
-use crate::{headers, probe, snapshot_sender, stream_reader};
+use crate::{headers, probe, snapshot_sender, stream_reader, url_mismatch};
 
 /// Upper limit of remotes. Further unknown senders receive no messages.
 const MAX_REMOTES: usize = 16;
@@ -39,7 +39,7 @@ const MAX_REMOTES: usize = 16;
 const DISCONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// Longest time for which a stop waits for blocking threads. They may have files of the member
-/// open, but may also hang in a DNS lookup.
+/// open, but may also wait for a stalled disk.
 const BLOCKING_WORK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This member's identity towards other members, and the timeouts of its connections.
@@ -55,7 +55,7 @@ pub struct Identity {
     pub dial_timeout: Duration,
     /// Timeout of requests to another member.
     pub request_timeout: Duration,
-    /// TLS settings and local address of outgoing connections.
+    /// TLS settings, local address and proxies of outgoing connections.
     pub dialer: Dialer,
     /// Connections on which nothing arrives for this long are closed.
     pub read_timeout: Duration,
@@ -104,6 +104,7 @@ impl Transport {
             rejections: Rejections::default(),
             stop,
         });
+        runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
         let thread = std::thread::Builder::new().name("peer".to_owned()).spawn(move || {
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
             // Remaining tasks end with the runtime.
@@ -149,7 +150,7 @@ impl Shared {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
     }
 
-    fn all_peers(&self) -> Vec<Arc<RemotePeer>> {
+    pub(crate) fn all_peers(&self) -> Vec<Arc<RemotePeer>> {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 

@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use e2e::{Cluster, GrpcClient, Server};
-use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::{MemberUpdateRequest, PutRequest};
 use serde_json::Value;
 
 use super::FLAGS;
+use crate::verdicts;
 
 /// Time limit for a log message.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough time for many connection attempts, and for another health probe.
 const MANY_ATTEMPTS: Duration = Duration::from_secs(5);
+const OTHER_URLS: &str = "member advertises other peer URLs than the cluster has";
 const LEADERLESS: &str = "the cluster has no leader";
 
 /// Returns the log lines of a member with this message.
@@ -187,4 +189,55 @@ fn a_lost_quorum_is_logged_once_and_pending_proposals_are_counted() {
     }
     pending(0).expect("no put is pending");
     assert_eq!(lines(&cluster, 0, LEADERLESS).len(), times);
+}
+
+/// Restarts a member with a new peer port, and returns its URL.
+fn move_to_another_port(cluster: &mut Cluster, at: usize) -> String {
+    let url = format!("http://127.0.0.1:{}", e2e::free_port());
+    cluster.add_flag(at, &format!("--listen-peer-urls={url}"));
+    cluster.add_flag(at, &format!("--initial-advertise-peer-urls={url}"));
+    cluster.restart(at).unwrap();
+    url
+}
+
+#[test]
+fn a_member_that_restarts_with_another_peer_url_is_reported_until_it_is_updated() {
+    let mut cluster = Cluster::start("moved", &[&Server::pintle(); 3], &FLAGS).unwrap();
+    let (id, old) = (cluster.id(2).unwrap(), cluster.peer_url(2).to_owned());
+    // An outdated option does no harm while the member is reached at the URL in the list.
+    cluster.add_flag(1, "--initial-advertise-peer-urls=http://127.0.0.1:1");
+    cluster.restart(1).unwrap();
+    let new = move_to_another_port(&mut cluster, 2);
+    let command = format!("member update {id:x} --peer-urls={new}");
+    for at in 0..3 {
+        let line = &wait_for(&cluster, at, OTHER_URLS, 1)[0];
+        assert_warning(line, &[("peer-urls-in-cluster", &old), ("remedy", &command)]);
+    }
+    verdicts::assert_warning(cluster.member(0), &["m2 advertises", &old, &command]);
+
+    let update = MemberUpdateRequest { id, peer_urls: vec![new] };
+    cluster.call_until_ok(0, &update).unwrap();
+    let has_metric = |at| {
+        let (_, metrics) = cluster.member(at).get("/metrics").unwrap();
+        metrics.contains("pintle_peer_url_mismatch")
+    };
+    e2e::wait_until(TIMEOUT, || (!(0..3).any(has_metric)).then_some(())).unwrap();
+    assert!(!verdicts::diagnose(cluster.member(0), &[]).stdout.contains("advertises"));
+    for at in 0..3 {
+        assert_eq!(lines(&cluster, at, OTHER_URLS).len(), 1, "m{at}");
+    }
+}
+
+#[test]
+fn a_sole_member_is_reported_only_if_it_does_not_answer_at_its_listed_peer_url() {
+    let mut cluster = Cluster::start("moved-sole", &[&Server::pintle()], &FLAGS).unwrap();
+    let old = cluster.peer_url(0).to_owned();
+    let by_name = old.replace("127.0.0.1", "localhost");
+    cluster.add_flag(0, &format!("--initial-advertise-peer-urls={by_name}"));
+    cluster.restart(0).unwrap();
+    e2e::sleep(MANY_ATTEMPTS);
+    assert_eq!(lines(&cluster, 0, OTHER_URLS).len(), 0);
+    let new = move_to_another_port(&mut cluster, 0);
+    let line = &wait_for(&cluster, 0, OTHER_URLS, 1)[0];
+    assert_warning(line, &[("peer-urls-in-cluster", &old), ("advertised-peer-urls", &new)]);
 }
