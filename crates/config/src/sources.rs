@@ -86,7 +86,11 @@ impl Sources {
 }
 
 fn loggable<'a>(variable: &str, value: &'a str) -> &'a str {
-    if variable == "ETCD_BACKUP_URL" { member::loggable_backup_urls(value) } else { value }
+    match variable {
+        "ETCD_BACKUP_URL" => member::loggable_backup_urls(value),
+        "ETCD_DISCOVERY_PROXY" => net::loggable_proxy_url(value),
+        _ => value,
+    }
 }
 
 /// Returns the errors in the options of the member and of its log.

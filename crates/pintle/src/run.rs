@@ -85,16 +85,19 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
 /// Logs the version, and the arguments without secrets. Invalid UTF-8 is replaced.
 #[track_caller]
 pub(crate) fn log_command_line(logger: &Logger, arguments: &[OsString]) {
-    let is_backup_url = |flag: &str| flag.trim_start_matches('-') == "backup-url";
+    let loggable = |flag: &str, value: &str| match flag.trim_start_matches('-') {
+        "backup-url" => Some(config::loggable_backup_urls(value).to_owned()),
+        "discovery-proxy" => Some(net::loggable_proxy_url(value).to_owned()),
+        _ => None,
+    };
     let mut previous = String::new();
     let arguments = arguments.iter().map(|argument| {
         let text = argument.display().to_string();
-        let is_value = is_backup_url(&std::mem::replace(&mut previous, text.clone()));
-        match text.split_once('=').filter(|(flag, _)| is_backup_url(flag)) {
-            Some((flag, value)) => format!("{flag}={}", config::loggable_backup_urls(value)),
-            None if is_value => config::loggable_backup_urls(&text).to_owned(),
-            None => text,
-        }
+        let previous = std::mem::replace(&mut previous, text.clone());
+        let pair = text.split_once('=');
+        let pair =
+            pair.and_then(|(flag, value)| Some(format!("{flag}={}", loggable(flag, value)?)));
+        pair.or_else(|| loggable(&previous, &text)).unwrap_or(text)
     });
     logger.info("Running: ").list("args", arguments).send();
     let line = logger.info("this is pintle").text("pintle-version", version::PINTLE);

@@ -1,4 +1,5 @@
-//! Rules for single files: length, line width, trailing spaces, `todo!`, crate documentation.
+//! Rules for single files: length, line width, trailing spaces, `todo!`, crate documentation,
+//! outgoing connections.
 
 use std::ops::Range;
 
@@ -10,6 +11,19 @@ use super::mask::{is_word, mask};
 const FUNCTION_LINES: usize = 70;
 const FILE_LINES: usize = 800;
 const COLUMNS: usize = 100;
+
+/// The ways to connect a socket or to resolve a name. Clippy could not exempt the tests from them.
+const DIALING: [&str; 4] =
+    ["TcpStream::connect", "UnixStream::connect", "TcpSocket", "lookup_host"];
+/// The code that may use them: the dialer, its queries to name servers, and tools for development.
+const MAY_DIAL: [&str; 6] = [
+    "crates/net/src/dialer",
+    "crates/net/src/dns.rs",
+    "crates/bench/",
+    "crates/e2e/",
+    "crates/testkit/",
+    "xtask/",
+];
 
 pub(crate) fn check(file: &TextFile, exceptions: &mut Exceptions, findings: &mut Vec<Finding>) {
     let mut report = |line: usize, message: String| {
@@ -30,6 +44,14 @@ pub(crate) fn check(file: &TextFile, exceptions: &mut Exceptions, findings: &mut
         return;
     }
     let tests = test_lines(&code);
+    if !MAY_DIAL.iter().any(|start| file.path.starts_with(start)) {
+        for (at, name) in DIALING.iter().flat_map(|name| code.match_indices(*name)) {
+            let line = line_of(&code, at);
+            if !tests.iter().any(|range| range.contains(&line)) {
+                report(line, format!("`{name}` bypasses the dialer: use `net::Dialer`"));
+            }
+        }
+    }
     for function in functions(&code) {
         let in_test = tests.iter().any(|range| range.contains(&function.lines.start));
         let length = function.lines.len();
@@ -215,6 +237,17 @@ mod tests {
         assert!(findings("a/src/x.rs", in_module).is_empty());
         let not_a_test = format!("//! Doc.\n#[cfg(not(test))]\nmod real {{\n{long}}}\n");
         assert_eq!(findings("a/src/x.rs", not_a_test).len(), 2);
+    }
+
+    #[test]
+    fn only_the_dialer_and_tests_connect_sockets() {
+        let text = "fn f() {\n    TcpStream::connect(x);\n}\n".to_owned();
+        let message = "a/src/x.rs:2: `TcpStream::connect` bypasses the dialer: use `net::Dialer`";
+        assert_eq!(findings("a/src/x.rs", text.clone()), [message]);
+        assert!(findings("crates/net/src/dialer/race.rs", text.clone()).is_empty());
+        assert!(
+            findings("a/src/x.rs", format!("#[cfg(test)]\nmod tests {{\n{text}}}\n")).is_empty()
+        );
     }
 
     #[test]

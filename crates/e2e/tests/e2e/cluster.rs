@@ -25,6 +25,7 @@ mod membership;
 mod memory;
 mod mixed;
 mod no_leader;
+mod proxies;
 mod random_faults;
 mod recover;
 mod sick_disks;

@@ -107,15 +107,9 @@ impl ClientTls {
         }
     }
 
-    /// Connects to a URL with TLS.
+    /// Connects to a URL with TLS, without a proxy.
     pub async fn connect(&self, url: &Url) -> io::Result<Stream> {
-        self.connect_from(None, url).await
-    }
-
-    /// Connects like [`ClientTls::connect`], from the given local address if there is one.
-    pub async fn connect_from(&self, from: Option<IpAddr>, url: &Url) -> io::Result<Stream> {
-        let stream = Stream::connect_from(from, url).await?;
-        self.secure(stream, url.hostname()).await
+        self.secure(Stream::connect(url).await?, url.hostname()).await
     }
 
     /// Performs the TLS handshake with a host on an existing connection.

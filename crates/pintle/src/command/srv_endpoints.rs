@@ -6,7 +6,6 @@ use std::time::Duration;
 use cli::{Flags, os_error_text};
 use logging::{LogLine, Logger};
 use net::{DnsLookup, SrvRecord, host_port};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::CommandError;
@@ -100,8 +99,9 @@ async fn validate_endpoints(
             problems.push(format!("{url:?} is insecure"));
             continue;
         }
-        let address = host_port(&endpoint.record.target, endpoint.record.port);
-        match timeout(DIAL_TIMEOUT, TcpStream::connect(&address)).await {
+        let SrvRecord { target, port, .. } = &endpoint.record;
+        let address = host_port(target, port);
+        match timeout(DIAL_TIMEOUT, net::connect_tcp(None, target, *port)).await {
             Ok(Ok(_)) => valid.push(endpoint),
             Ok(Err(error)) => {
                 let reason = os_error_text(&error);
