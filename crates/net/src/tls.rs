@@ -11,15 +11,15 @@
 //! Changed files are reloaded without a restart. If a file is missing or incomplete, the error is
 //! logged once and the previous contents stay in use.
 //!
-//! A client that resumes a TLS session does not present its certificate again. So everything that
-//! may have changed since (revocation, expiry, allowed names) is checked after every handshake, and
-//! session tickets become invalid when the CAs change.
+//! No certificates are presented when a TLS session is resumed. So everything that may have changed
+//! since (revocation, expiry, allowed names) is checked again with those of the first handshake,
+//! and session tickets become invalid when the CAs change.
 //!
-//! Only `tls_info` names the cryptography provider.
+//! Only `tls_info` and `x509` name the cryptography provider.
 //!
-//! Files in reading order: `tls_info`, `reloading`, `files`, `certificate_info`, `verifier`,
-//! `x509_v1`, `client_check`, `handshake_error`, `server`, `handshake_limit`, `client`,
-//! `self_signed`, `validity`.
+//! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
+//! `verifier`, `client_check`, `handshake_error`, `server`, `handshake_limit`, `client`,
+//! `self_signed`, `validity`, `problems`.
 
 mod certificate_info;
 mod client;
@@ -27,6 +27,7 @@ mod client_check;
 mod files;
 mod handshake_error;
 mod handshake_limit;
+mod problems;
 mod reloading;
 mod self_signed;
 mod server;
@@ -35,18 +36,29 @@ mod tests;
 mod tls_info;
 mod validity;
 mod verifier;
-mod x509_v1;
+mod x509;
 
 pub use certificate_info::CertificateInfo;
 pub use client::ClientTls;
 pub(crate) use handshake_error::with_tls_error_text;
+pub use problems::{CertificateProblem, certificate_problems, presented_certificate_problems};
 pub use self_signed::{SelfSignedCertificate, self_signed_certificate};
 pub use server::{AcceptedStream, Endpoint, Security, ServerTls};
 pub use tls_info::{TlsError, TlsInfo, unsupported_cipher_suites};
 pub use validity::{CertificateFiles, Validity};
+pub use x509::{read_private_key, read_public_key};
 
 /// Returns the current time, which certificates are checked against.
 #[expect(clippy::disallowed_methods, reason = "dates are the machine's, as for rustls itself")]
 fn now() -> std::time::SystemTime {
-    std::time::SystemTime::now()
+    let now = std::time::SystemTime::now();
+    #[cfg(test)]
+    let now = now + tests::CLOCK_OFFSET.get();
+    now
+}
+
+/// Returns [`now`] in seconds since 1970.
+fn now_seconds() -> i64 {
+    let since_1970 = now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX)
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
+use rustls::client::ResolvesClientCert;
 use rustls::pki_types::ServerName;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, SignatureScheme};
@@ -17,7 +17,7 @@ use super::handshake_error;
 use super::reloading::Reloading;
 use super::server::{load_optional, load_pair};
 use super::tls_info::{TlsError, TlsInfo};
-use super::verifier::{AcceptAnyServer, ServerVerifier};
+use super::verifier::{AcceptAnyServer, Verifier};
 use crate::stream::Stream;
 use crate::url::Url;
 
@@ -34,7 +34,14 @@ pub struct ClientTls {
 struct CurrentConfig {
     pair: Option<Arc<CertificateAndKey>>,
     authorities: Option<Arc<Authorities>>,
-    connector: TlsConnector,
+    connector: Connector,
+}
+
+#[derive(Clone)]
+struct Connector {
+    tls: TlsConnector,
+    /// The verifier that `tls` uses, unless it accepts any server.
+    verifier: Option<Arc<Verifier>>,
 }
 
 impl fmt::Debug for ClientTls {
@@ -77,7 +84,7 @@ impl ClientTls {
         self.certificate().map(|cert_info| cert_info.common_name).unwrap_or_default()
     }
 
-    fn connector(&self) -> Result<TlsConnector, TlsError> {
+    fn connector(&self) -> Result<Connector, TlsError> {
         let pair = self.pair.as_ref().map(Reloading::current);
         if let Some(pair) = &pair {
             pair.warn_before_expiry();
@@ -93,7 +100,7 @@ impl ClientTls {
             return Ok(current.connector.clone());
         }
         let new_connector =
-            connector(&self.info, &self.protocols, pair.as_deref(), authorities.as_deref());
+            connector(&self.info, &self.protocols, pair.as_deref(), authorities.as_ref());
         match (new_connector, &*current) {
             (Ok(connector), _) => {
                 *current = Some(CurrentConfig { pair, authorities, connector: connector.clone() });
@@ -124,61 +131,53 @@ impl ClientTls {
             "" => host,
             name => name,
         };
-        let result = self.connector()?.connect(server_name(name)?, stream).await;
-        let stream = result.map_err(|error| {
+        let (connector, name) = (self.connector()?, server_name(name)?);
+        let with_text = |error: io::Error| {
             let text = handshake_error::describe(&error).unwrap_or_else(|| "EOF".to_owned());
             io::Error::new(error.kind(), text)
-        })?;
+        };
+        let stream = connector.tls.connect(name.clone(), stream).await.map_err(with_text)?;
+        if let Some(verifier) = &connector.verifier
+            && let Err(error) = verifier.verify_if_resumed(stream.get_ref().1, Some(&name))
+        {
+            // Forgets all sessions, since the server may have a new certificate by now.
+            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            return Err(with_text(error));
+        }
         Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
     }
 }
 
 /// Returns the name that the server's certificate must have. A unix socket has no host name;
 /// `localhost` stands for it.
-fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+pub(super) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     if let Ok(address) = bare.parse::<IpAddr>() {
         return Ok(ServerName::IpAddress(address.into()));
     }
     let host = if bare.is_empty() { "localhost" } else { bare };
-    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
+    ServerName::try_from(host.to_owned()).map_err(|_| {
+        io::Error::other(format!(
+            "the host name {host:?} cannot be used with TLS; use an address, or a name whose \
+             labels do not end with a hyphen and whose last label is not a number"
+        ))
+    })
 }
 
 fn connector(
     info: &TlsInfo,
     protocols: &[Vec<u8>],
     pair: Option<&CertificateAndKey>,
-    authorities: Option<&Authorities>,
-) -> Result<TlsConnector, TlsError> {
-    let provider = info.provider();
-    let algorithms = provider.signature_verification_algorithms;
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&info.versions())?;
-    let system_authorities;
-    let authorities = match authorities {
-        Some(authorities) => authorities,
-        None => {
-            system_authorities = Authorities::system();
-            &system_authorities
-        }
-    };
-    let roots = &authorities.roots;
-    let builder = if info.insecure_skip_verify || info.self_signed {
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AcceptAnyServer { algorithms }))
-    } else if roots.is_empty() {
-        // As in Go, connections fail later, because no server certificate can be verified.
-        builder.with_root_certificates(Arc::clone(roots))
-    } else {
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(&provider))
-                .build();
-        let webpki_verifier = verifier.map_err(|error| TlsError::File(error.to_string()))?;
-        let (authorities, info) = (Arc::clone(&authorities.certs), info.clone());
-        let verifier =
-            Arc::new(ServerVerifier { authorities, webpki_verifier, info, provider, algorithms });
-        builder.dangerous().with_custom_certificate_verifier(verifier)
+    authorities: Option<&Arc<Authorities>>,
+) -> Result<Connector, TlsError> {
+    let builder = ClientConfig::builder_with_provider(info.provider())
+        .with_protocol_versions(&info.versions())?
+        .dangerous();
+    let accepts_any_server = info.insecure_skip_verify || info.self_signed;
+    let verifier = (!accepts_any_server).then(|| Arc::new(Verifier::new(info, authorities)));
+    let builder = match verifier.clone() {
+        None => builder.with_custom_certificate_verifier(Arc::new(AcceptAnyServer)),
+        Some(verifier) => builder.with_custom_certificate_verifier(verifier),
     };
     let mut config = match pair {
         None => builder.with_no_client_auth(),
@@ -187,7 +186,7 @@ fn connector(
         }
     };
     config.alpn_protocols = protocols.to_vec();
-    Ok(TlsConnector::from(Arc::new(config)))
+    Ok(Connector { tls: TlsConnector::from(Arc::new(config)), verifier })
 }
 
 /// Presents the certificate even if the server does not list its CA, so that the server's log shows

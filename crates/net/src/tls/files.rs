@@ -1,24 +1,25 @@
 //! TLS files: certificate and key, certificate authorities, and revocation lists.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::sign::CertifiedKey;
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
-use super::x509_v1::short_rsa_key;
+use super::tls_info::TlsInfo;
+use super::x509::{Certificate, PemFile, PublicKey, read_private_key};
 
 /// Time before expiry at which a warning is logged; for short-lived certificates, a third of their
 /// lifetime.
 const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// Part of every PEM file with an encrypted private key.
-const ENCRYPTED_MARK: &[u8] = b"ENCRYPTED";
+/// The label of PEM blocks with a certificate.
+const CERTIFICATE: &str = "CERTIFICATE";
 /// Files in which Linux distributions keep the trusted CAs.
 const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
@@ -28,35 +29,46 @@ const SYSTEM_CA_FILES: &[&str] = &[
     "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+/// Directories with further trusted CAs, separated as in `SSL_CERT_DIR`.
+const SYSTEM_CA_DIRECTORIES: &str = "/etc/ssl/certs:/etc/pki/tls/certs";
 
 /// A certificate chain and its private key.
 pub(super) struct CertificateAndKey {
     pub(super) key: Arc<CertifiedKey>,
     file: PathBuf,
-    not_after: SystemTime,
+    pub(super) not_before: SystemTime,
+    pub(super) not_after: SystemTime,
     warn_from: SystemTime,
     is_warned: AtomicBool,
 }
 
 impl CertificateAndKey {
-    /// Parses the certificate and the key, which are in separate files.
+    /// Parses the certificate and the key, whose two files may be the same.
     pub(super) fn read(paths: &[PathBuf], files: &[Vec<u8>]) -> Result<CertificateAndKey, String> {
         let ([cert_path, key_path], [cert, key]) = (paths, files) else {
             return Err("a certificate and a key are needed".to_owned());
         };
-        let certs = certificates(cert_path, cert)?;
-        let (not_before, not_after) = certs.first().and_then(validity).ok_or_else(|| {
-            format!("{}: the first certificate cannot be read", cert_path.display())
+        let (leaf, certs) = read_chain(cert).map_err(|error| in_file(cert_path, error))?;
+        let key = read_private_key(key).map_err(|error| in_file(key_path, error))?;
+        let key = TlsInfo::default().provider().key_provider.load_private_key(key);
+        let key = key.map_err(|_| {
+            in_file(key_path, format!("the private key is damaged, or it is not {}", leaf.key))
         })?;
-        let key = certified_key(certs, private_key(key_path, key)?).map_err(|error| {
+        let public_key = key.public_key().and_then(|info| PublicKey::parse(&info).ok());
+        if public_key.as_ref() != Some(&leaf.key) {
             let (cert, key) = (cert_path.display(), key_path.display());
-            format!("certificate {cert} and key {key} do not go together: {error}")
-        })?;
+            return Err(format!(
+                "certificate {cert} and key {key} do not go together: the first certificate is \
+                 for another key"
+            ));
+        }
+        let (not_before, not_after) = validity(&leaf);
         let third = not_after.duration_since(not_before).unwrap_or_default() / 3;
         let warn_from = not_after.checked_sub(third.min(EXPIRY_WARNING)).unwrap_or(not_after);
         Ok(CertificateAndKey {
-            key: Arc::new(key),
+            key: Arc::new(CertifiedKey::new(certs, key)),
             file: cert_path.clone(),
+            not_before,
             not_after,
             warn_from,
             is_warned: AtomicBool::new(false),
@@ -79,87 +91,74 @@ impl CertificateAndKey {
     }
 }
 
-fn private_key(path: &Path, file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    // Either "BEGIN ENCRYPTED PRIVATE KEY" or the header "Proc-Type: 4,ENCRYPTED".
-    if file.windows(ENCRYPTED_MARK.len()).any(|part| part == ENCRYPTED_MARK) {
-        let path = path.display();
-        return Err(format!(
-            "{path}: the private key is encrypted; write a plain one with: openssl pkey -in {path} \
-             -out NEW_FILE"
-        ));
-    }
-    PrivateKeyDer::from_pem_slice(file)
-        .map_err(|error| format!("{}: no private key: {error}", path.display()))
+fn in_file(path: &Path, error: impl std::fmt::Display) -> String {
+    format!("{}: {error}", path.display())
 }
 
-/// Combines a certificate and its key. The function of `rustls` for this refuses certificates of
-/// X.509 version 1.
-fn certified_key(
-    certs: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<CertifiedKey, String> {
-    let first = certs.first().ok_or("there is no certificate")?;
-    if let Some(short) = short_rsa_key(first) {
-        return Err(short.to_string());
-    }
-    let (_, cert) = X509Certificate::from_der(first).map_err(|error| error.to_string())?;
-    let provider = super::tls_info::TlsInfo::default().provider();
-    let key = provider.key_provider.load_private_key(key).map_err(|error| error.to_string())?;
-    if key.public_key().is_some_and(|key| key.as_ref() != cert.public_key().raw) {
-        return Err("the certificate is for another key".to_owned());
-    }
-    Ok(CertifiedKey::new(certs, key))
+/// Returns the first certificate of a file, and all of them encoded. Other blocks are skipped.
+fn read_chain(file: &[u8]) -> Result<(Certificate, Vec<CertificateDer<'static>>), String> {
+    let pem = PemFile::parse(file);
+    let blocks = pem.blocks.iter().filter(|block| block.label == CERTIFICATE);
+    let certs: Vec<_> = blocks.map(|block| CertificateDer::from(block.der.clone())).collect();
+    let first = certs.first().ok_or_else(|| pem.lacks("certificate"))?;
+    let leaf = Certificate::parse(first).map_err(|refusal| refusal.to_string())?;
+    leaf.check_key().map_err(|refusal| refusal.to_string())?;
+    Ok((leaf, certs))
 }
 
 /// Returns the first and the last moment at which a certificate is valid.
-pub(super) fn validity(cert: &CertificateDer<'static>) -> Option<(SystemTime, SystemTime)> {
-    let (_, cert) = X509Certificate::from_der(cert).ok()?;
+pub(super) fn validity(cert: &Certificate) -> (SystemTime, SystemTime) {
+    // Years have four digits, so this cannot overflow.
     let time = |seconds: i64| {
-        let seconds = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-        SystemTime::UNIX_EPOCH.checked_add(seconds)
+        SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or_default())
     };
-    let validity = cert.validity();
-    Some((time(validity.not_before.timestamp())?, time(validity.not_after.timestamp())?))
+    (time(cert.not_before), time(cert.not_after))
 }
 
-/// Parses all certificates of a file. Fails if one is malformed or there is none.
-fn certificates(path: &Path, file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certs = CertificateDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>();
-    let certs = certs.map_err(|error| format!("{}: {error}", path.display()))?;
-    if certs.is_empty() {
-        return Err(format!("{}: no certificate in it", path.display()));
-    }
-    Ok(certs)
-}
-
-/// Trusted certificate authorities.
+/// Trusted certificates. They need not be self-signed, nor be authorities.
+#[derive(Debug)]
 pub(super) struct Authorities {
-    pub(super) roots: Arc<RootCertStore>,
-    pub(super) certs: Arc<HashSet<CertificateDer<'static>>>,
+    pub(super) certs: Vec<Certificate>,
 }
 
 impl Authorities {
+    /// Parses files. As in etcd, each block must be a certificate, whatever its label says.
     pub(super) fn read(paths: &[PathBuf], files: &[Vec<u8>]) -> Result<Authorities, String> {
-        let (mut roots, mut certs) = (RootCertStore::empty(), HashSet::new());
+        let (mut certs, mut seen) = (Vec::new(), HashSet::new());
         for (path, file) in paths.iter().zip(files) {
-            for cert in certificates(path, file)? {
-                certs.insert(cert.clone());
-                roots.add(cert).map_err(|error| format!("{}: {error}", path.display()))?;
+            let pem = PemFile::parse(file);
+            if pem.blocks.is_empty() {
+                return Err(in_file(path, pem.lacks("certificate")));
+            }
+            for (block, number) in pem.blocks.into_iter().zip(1..) {
+                let cert = Certificate::parse(&block.der).map_err(|refusal| {
+                    let label = &block.label;
+                    in_file(path, format!("{refusal}; remove PEM block {number} ({label})"))
+                })?;
+                certs.extend(seen.insert(block.der).then_some(cert));
             }
         }
-        Ok(Authorities { roots: Arc::new(roots), certs: Arc::new(certs) })
+        Ok(Authorities { certs })
     }
 
-    /// Returns the CAs that the system trusts. Malformed certificates are ignored.
+    /// Returns the CAs that the system trusts, from the places where Go looks. Malformed
+    /// certificates are ignored.
     pub(super) fn system() -> Authorities {
-        let mut roots = RootCertStore::empty();
-        let named = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-        let known = SYSTEM_CA_FILES.iter().map(PathBuf::from);
-        let file = named.into_iter().chain(known).find_map(|path| std::fs::read(path).ok());
-        let certs = file.iter().flat_map(|file| CertificateDer::pem_slice_iter(file));
-        let certs: HashSet<_> = certs.filter_map(Result::ok).collect();
-        roots.add_parsable_certificates(certs.iter().cloned());
-        Authorities { roots: Arc::new(roots), certs: Arc::new(certs) }
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let bundle = match variable("SSL_CERT_FILE") {
+            Some(path) => fs::read(path).ok(),
+            None => SYSTEM_CA_FILES.iter().find_map(|path| fs::read(path).ok()),
+        };
+        let directories = variable("SSL_CERT_DIR").unwrap_or_else(|| SYSTEM_CA_DIRECTORIES.into());
+        let entries = std::env::split_paths(&directories).flat_map(fs::read_dir).flatten();
+        // Most entries are links to others.
+        let paths = entries.flatten().flat_map(|entry| fs::canonicalize(entry.path()));
+        let paths: BTreeSet<_> = paths.filter(|path| path.is_file()).collect();
+        let files = bundle.into_iter().chain(paths.into_iter().flat_map(fs::read));
+        let blocks = files.flat_map(|file| PemFile::parse(&file).blocks);
+        let blocks = blocks.filter(|block| block.label == CERTIFICATE && !block.has_headers);
+        let encoded: BTreeSet<_> = blocks.map(|block| block.der).collect();
+        Authorities { certs: encoded.iter().flat_map(|der| Certificate::parse(der)).collect() }
     }
 }
 

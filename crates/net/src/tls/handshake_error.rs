@@ -5,6 +5,7 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 use super::client_check::NOT_ALLOWED;
+use super::x509::Refusal;
 
 /// Returns the error text, or `None` if the other side has just closed the connection.
 pub(super) fn describe(error: &io::Error) -> Option<String> {
@@ -44,18 +45,15 @@ fn rustls_error(error: &io::Error) -> Option<&Error> {
 
 fn certificate_error_text(error: &CertificateError) -> String {
     match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "x509: certificate signed by unknown authority".to_owned()
-        }
+        CertificateError::UnknownIssuer => Refusal::UnknownAuthority.to_string(),
+        CertificateError::BadSignature => "the handshake is not signed with its key".to_owned(),
         CertificateError::Expired
         | CertificateError::ExpiredContext { .. }
         | CertificateError::NotValidYet
         | CertificateError::NotValidYetContext { .. } => {
             format!("x509: certificate has expired or is not yet valid: {error}")
         }
-        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "x509: certificate specifies an incompatible key usage".to_owned()
-        }
+        CertificateError::Other(refusal) => refusal.to_string(),
         other => format!("x509: {other}"),
     }
 }

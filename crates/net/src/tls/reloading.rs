@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use super::x509::ends_within_block;
+
 /// A file changed within this time may change again without a new time stamp.
 const RECENT_CHANGE: Duration = Duration::from_millis(100);
 
@@ -60,6 +62,17 @@ impl<T> Reloading<T> {
         state.logged_error.clone().map_or_else(|| Ok(Arc::clone(&state.value)), Err)
     }
 
+    /// Parses changed files. One that ends within a PEM block is probably still being written,
+    /// unless it did so before.
+    fn read_again(&self, before: &[Vec<u8>], now: &[Vec<u8>]) -> Result<T, String> {
+        for (path, (before, now)) in self.paths.iter().zip(before.iter().zip(now)) {
+            if ends_within_block(now) && !ends_within_block(before) {
+                return Err(format!("{}: the last PEM block is incomplete", path.display()));
+            }
+        }
+        (self.read)(&self.paths, now)
+    }
+
     /// Reads changed files. `consequence` is logged if they cannot be used.
     fn reload(&self, consequence: &str) -> MutexGuard<'_, State<T>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +83,7 @@ impl<T> Reloading<T> {
         state.stamps = unless_recent(stamps);
         match read_files(&self.paths) {
             Ok(bytes) if bytes == state.bytes => state.logged_error = None,
-            Ok(bytes) => match (self.read)(&self.paths, &bytes) {
+            Ok(bytes) => match self.read_again(&state.bytes, &bytes) {
                 Ok(value) => {
                     let files = &self.paths;
                     tracing::info!(files = ?files, "TLS files have changed and are used now");

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsStream, server};
@@ -20,7 +20,7 @@ use super::handshake_error;
 use super::handshake_limit::HandshakeLimit;
 use super::reloading::Reloading;
 use super::tls_info::{TlsError, TlsInfo, ticketer};
-use super::verifier::ClientVerifier;
+use super::verifier::Verifier;
 use crate::connection_limit::{RESERVED_DESCRIPTORS, descriptor_limit};
 use crate::stream::Stream;
 
@@ -132,7 +132,14 @@ pub struct ServerTls {
 struct CurrentConfig {
     pair: Arc<CertificateAndKey>,
     authorities: Option<Arc<Authorities>>,
-    acceptor: TlsAcceptor,
+    acceptor: Acceptor,
+}
+
+#[derive(Clone)]
+struct Acceptor {
+    tls: TlsAcceptor,
+    /// The verifier that `tls` uses, if it asks for client certificates.
+    verifier: Option<Arc<Verifier>>,
 }
 
 impl fmt::Debug for ServerTls {
@@ -154,7 +161,7 @@ impl ServerTls {
         let loaded = pair.current();
         loaded.warn_before_expiry();
         let current_authorities = authorities.as_ref().map(Reloading::current);
-        let acceptor = acceptor(info, endpoint, &loaded, current_authorities.as_deref())?;
+        let acceptor = acceptor(info, endpoint, &loaded, current_authorities.as_ref())?;
         let current =
             Mutex::new(CurrentConfig { pair: loaded, authorities: current_authorities, acceptor });
         let max_handshakes = descriptor_limit().map_or(MAX_HANDSHAKES, |limit| {
@@ -168,7 +175,7 @@ impl ServerTls {
     }
 
     /// Returns an acceptor with the current contents of the files.
-    fn acceptor(&self) -> TlsAcceptor {
+    fn acceptor(&self) -> Acceptor {
         let pair = self.pair.current();
         pair.warn_before_expiry();
         let authorities = self.authorities.as_ref().map(Reloading::current);
@@ -180,7 +187,7 @@ impl ServerTls {
                 _ => false,
             };
         if !is_unchanged {
-            match acceptor(&self.info, self.endpoint, &pair, authorities.as_deref()) {
+            match acceptor(&self.info, self.endpoint, &pair, authorities.as_ref()) {
                 Ok(acceptor) => *current = CurrentConfig { pair, authorities, acceptor },
                 Err(error) => tracing::warn!(%error, "changed TLS files cannot be used"),
             }
@@ -234,7 +241,8 @@ impl ServerTls {
             // As in Go, no TLS alert is sent: some clients would take it for a response.
             return Err(Some("tls: first record does not look like a TLS handshake".to_owned()));
         }
-        let result = self.acceptor().accept(stream).await;
+        let acceptor = self.acceptor();
+        let result = acceptor.tls.accept(stream).await;
         let stream = result.map_err(|error| handshake_error::describe(&error))?;
         let (_, session) = stream.get_ref();
         handshake_info.server_name = session.server_name().unwrap_or_default().to_owned();
@@ -246,6 +254,10 @@ impl ServerTls {
             let cert_info =
                 cert_info.ok_or("tls: failed to parse certificate from client".to_owned())?;
             let cert_info = handshake_info.cert_info.insert(cert_info);
+            if let Some(verifier) = &acceptor.verifier {
+                let verified = verifier.verify_if_resumed(session, None);
+                verified.map_err(|error| handshake_error::describe(&error))?;
+            }
             let revoked = self.revoked.as_ref().map(Reloading::try_current).transpose()?;
             check_client_certificate(&self.info, certs, cert_info, revoked.as_deref())?;
             if self.endpoint.checks_address()
@@ -350,32 +362,15 @@ fn acceptor(
     info: &TlsInfo,
     endpoint: Endpoint,
     pair: &CertificateAndKey,
-    authorities: Option<&Authorities>,
-) -> Result<TlsAcceptor, TlsError> {
-    let provider = info.provider();
-    let algorithms = provider.signature_verification_algorithms;
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    authorities: Option<&Arc<Authorities>>,
+) -> Result<Acceptor, TlsError> {
+    let builder = ServerConfig::builder_with_provider(info.provider())
         .with_protocol_versions(&info.versions())?;
-    let system_authorities;
-    let authorities = match authorities {
-        None if info.client_cert_auth => {
-            system_authorities = Authorities::system();
-            Some(&system_authorities)
-        }
-        given => given,
-    };
-    let builder = match authorities {
+    let verifies_clients = authorities.is_some() || info.client_cert_auth;
+    let verifier = verifies_clients.then(|| Arc::new(Verifier::new(info, authorities)));
+    let builder = match verifier.clone() {
         None => builder.with_no_client_auth(),
-        Some(authorities) => {
-            let roots = Arc::clone(&authorities.roots);
-            let verifier =
-                WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
-            let webpki_verifier = verifier.map_err(|error| TlsError::File(error.to_string()))?;
-            let (authorities, info) = (Arc::clone(&authorities.certs), info.clone());
-            let verifier =
-                ClientVerifier { authorities, webpki_verifier, info, provider, algorithms };
-            builder.with_client_cert_verifier(Arc::new(verifier))
-        }
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
     };
     let mut config =
         builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&pair.key))));
@@ -384,7 +379,7 @@ fn acceptor(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.ticketer = ticketer()?;
     config.send_tls13_tickets = 1;
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    Ok(Acceptor { tls: TlsAcceptor::from(Arc::new(config)), verifier })
 }
 
 impl From<TlsError> for io::Error {

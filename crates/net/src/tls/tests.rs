@@ -1,5 +1,9 @@
 //! Handshakes between client and server, with certificates generated for each test.
 
+mod problems;
+mod resumption;
+
+use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::net::SocketAddr;
@@ -16,6 +20,7 @@ use rcgen::{
 };
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -27,6 +32,11 @@ use super::{
 use crate::stream::Stream;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+thread_local! {
+    /// The time by which a test has advanced the clock of certificates.
+    pub(super) static CLOCK_OFFSET: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
 
 /// A temporary directory that is removed when this is dropped.
 struct TempDir(PathBuf);
@@ -275,7 +285,7 @@ fn names_the_key_that_cannot_be_used() {
         "{text}"
     );
     let text = handshake_error(fixture("short-rsa.pem"), fixture("short-rsa.key"));
-    assert!(text.ends_with("RSA key of 1024 bits: at least 2048 are needed"), "{text}");
+    assert!(text.contains("has an RSA key of 1024 bits, which pintle does not support"), "{text}");
 }
 
 #[tokio::test]
@@ -290,8 +300,7 @@ async fn sends_no_alert_to_plain_text_clients() {
     assert_eq!(received, b"");
 }
 
-/// Returns a certificate with the name `localhost` and a second, truncated name. webpki stops at
-/// the first name that matches.
+/// Returns a certificate with the name `localhost` and a second, truncated name.
 fn params_with_truncated_name(common_name: &str) -> CertificateParams {
     const SUBJECT_ALTERNATIVE_NAME: [u64; 4] = [2, 5, 29, 17];
     let names = b"\x30\x0d\x82\x09localhost\x82\x7f".to_vec();
@@ -303,7 +312,7 @@ fn params_with_truncated_name(common_name: &str) -> CertificateParams {
 }
 
 #[tokio::test]
-async fn parses_server_certificates_only_to_check_names() {
+async fn refuses_a_malformed_server_certificate() {
     let files = TestFiles::new();
     let key = KeyPair::generate().expect("a key can be generated");
     let cert = params_with_truncated_name("half")
@@ -313,21 +322,21 @@ async fn parses_server_certificates_only_to_check_names() {
     assert_eq!(CertificateInfo::parse(&cert), None);
 
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a valid key");
-    let config = ServerConfig::builder_with_provider(files.info("client").provider())
+    let provider = files.info("client").provider();
+    let key = provider.key_provider.load_private_key(key).expect("a valid key");
+    let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&files.info("client").versions())
         .expect("the configuration is valid")
         .with_no_client_auth()
-        .with_single_cert(vec![cert], key)
-        .expect("the configuration is valid");
-    let server = TlsAcceptor::from(Arc::new(config));
-    let restricted = TlsInfo { allowed_cns: vec!["half".to_owned()], ..files.info("client") };
-    for (info, is_accepted) in [(files.info("client"), true), (restricted, false)] {
-        let (client_side, server_side, _) = pair().await;
-        let dialer = client(&info);
-        let (_, result) =
-            tokio::join!(server.accept(server_side), dialer.secure(client_side, "localhost"));
-        assert_eq!(result.is_ok(), is_accepted, "{:?}", result.err());
-    }
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![cert], key))));
+    let (client_side, server_side, _) = pair().await;
+    let (server, dialer) = (TlsAcceptor::from(Arc::new(config)), client(&files.info("client")));
+    let (_, result) =
+        tokio::join!(server.accept(server_side), dialer.secure(client_side, "localhost"));
+    assert_eq!(
+        result.expect_err("the second name is truncated").to_string(),
+        "tls: failed to verify certificate: x509: extension 2.5.29.17 is malformed"
+    );
 }
 
 /// Writes a self-signed CA certificate for this host with these purposes.
@@ -675,5 +684,5 @@ fn refuses_missing_and_invalid_files() {
     assert!(error(&wrong).contains("do not go together"), "{}", error(&wrong));
     let no_authority =
         TlsInfo { trusted_ca_file: trusted_server.key_file.clone(), ..trusted_server };
-    assert!(error(&no_authority).ends_with("no certificate in it"));
+    assert!(error(&no_authority).contains("no certificate in it"));
 }

@@ -53,11 +53,6 @@ impl TlsInfo {
         self.cert_file.is_empty() && self.key_file.is_empty()
     }
 
-    /// Returns whether the names of the other side are not restricted.
-    pub(super) fn allows_any_name(&self) -> bool {
-        self.allowed_cns.is_empty() && self.allowed_hostnames.is_empty()
-    }
-
     pub(super) fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
         let mut versions = Vec::new();
         if !self.without_tls13 {

@@ -45,18 +45,16 @@ impl CertificateFiles {
     /// Returns the dates of each file: those of its first certificate, or of the authority that is
     /// valid the longest. The other authorities may be left from a rotation.
     pub fn validities(&self) -> Vec<Validity> {
-        let pairs = self
-            .pairs
-            .iter()
-            .map(|(file, pair)| (file, pair.current().key.cert.first().and_then(validity)));
-        let authorities = self.authorities.iter().map(|(file, authorities)| {
-            let authorities = authorities.current();
-            (file, authorities.certs.iter().filter_map(validity).max_by_key(|(_, end)| *end))
+        let pairs = self.pairs.iter().map(|(file, pair)| {
+            let pair = pair.current();
+            Validity { file: file.clone(), not_before: pair.not_before, not_after: pair.not_after }
         });
-        let all = pairs.chain(authorities).filter_map(|(file, dates)| {
-            let (not_before, not_after) = dates?;
+        let authorities = self.authorities.iter().filter_map(|(file, authorities)| {
+            let authorities = authorities.current();
+            let longest = authorities.certs.iter().max_by_key(|cert| cert.not_after)?;
+            let (not_before, not_after) = validity(longest);
             Some(Validity { file: file.clone(), not_before, not_after })
         });
-        all.collect()
+        pairs.chain(authorities).collect()
     }
 }

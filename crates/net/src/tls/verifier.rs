@@ -1,61 +1,129 @@
-//! Certificate verification during TLS handshakes.
-//!
-//! As in Go, a certificate that is itself in the list of trusted CAs needs no issuer. `webpki`
-//! refuses a CA certificate as the certificate of a server or client, but many self-signed
-//! certificates are both.
+//! Certificate verification during TLS handshakes: the rules of `x509`, in the form that `rustls`
+//! asks for.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
+    CertificateError, CommonState, DigitallySignedStruct, DistinguishedName, Error, HandshakeKind,
+    OtherError, SignatureScheme,
 };
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::certificate_info::{CertificateInfo, check_validity};
+use super::certificate_info::CertificateInfo;
 use super::client_check::has_allowed_name;
+use super::files::Authorities;
 use super::tls_info::TlsInfo;
-use super::x509_v1::{X509V1Certificate, short_rsa_key};
+use super::x509::{Certificate, Chain, HANDSHAKE_SCHEMES, Refusal, Usage, verify_handshake};
 
-/// Verifies client certificates. `webpki_verifier` verifies those that are not themselves trusted
-/// CAs.
-#[derive(Debug)]
-pub(super) struct ClientVerifier {
-    pub(super) authorities: Arc<HashSet<CertificateDer<'static>>>,
-    pub(super) webpki_verifier: Arc<dyn ClientCertVerifier>,
-    /// The allowed names of clients.
-    pub(super) info: TlsInfo,
-    pub(super) provider: Arc<CryptoProvider>,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
-}
+/// The most bytes for the names of the authorities in a request for a client certificate. The whole
+/// message must stay below 64 KiB.
+const MAX_HINT_BYTES: usize = 60_000;
 
-/// Verifies server certificates, in the same way.
+/// Verifies the certificates of clients or of servers.
 #[derive(Debug)]
-pub(super) struct ServerVerifier {
-    pub(super) authorities: Arc<HashSet<CertificateDer<'static>>>,
-    pub(super) webpki_verifier: Arc<dyn ServerCertVerifier>,
+pub(super) struct Verifier {
+    authorities: Arc<Authorities>,
+    /// The names of the authorities, by which clients choose their certificate.
+    hints: Vec<DistinguishedName>,
     /// The allowed names. As in etcd, they apply to servers, too.
-    pub(super) info: TlsInfo,
-    pub(super) provider: Arc<CryptoProvider>,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
+    info: TlsInfo,
 }
 
 /// Accepts any server certificate, but still checks that the server has its private key.
 #[derive(Debug)]
-pub(super) struct AcceptAnyServer {
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
+pub(super) struct AcceptAnyServer;
+
+/// Keeps the certificates of a server, and ends the handshake.
+#[derive(Debug, Default)]
+pub(super) struct RecordCertificates(pub(super) OnceLock<Vec<CertificateDer<'static>>>);
+
+impl Verifier {
+    /// Returns a verifier that trusts these authorities, or those of the system.
+    pub(super) fn new(info: &TlsInfo, authorities: Option<&Arc<Authorities>>) -> Verifier {
+        let subjects = authorities.iter().flat_map(|it| &it.certs).map(|cert| &cert.subject);
+        let fits = subjects.clone().map(|name| name.len() + 2).sum::<usize>() <= MAX_HINT_BYTES;
+        Verifier {
+            hints: subjects.filter(|_| fits).map(|name| name.clone().into()).collect(),
+            authorities: authorities.cloned().unwrap_or_else(|| Arc::new(Authorities::system())),
+            info: info.clone(),
+        }
+    }
+
+    /// Verifies the certificates of a resumed session again, since one may have expired. `server`
+    /// is the name of the other side if that is a server.
+    pub(super) fn verify_if_resumed(
+        &self,
+        session: &CommonState,
+        server: Option<&ServerName<'_>>,
+    ) -> io::Result<()> {
+        if session.handshake_kind() != Some(HandshakeKind::Resumed) {
+            return Ok(());
+        }
+        let result = match session.peer_certificates() {
+            Some([leaf, others @ ..]) => self.verify(leaf, others, server),
+            _ => Err(Error::NoCertificatesPresented),
+        };
+        result.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        server: Option<&ServerName<'_>>,
+    ) -> Result<(), Error> {
+        let chain = Chain::parse(leaf, others)?;
+        let usage = if server.is_some() { Usage::Server } else { Usage::Client };
+        chain.verify(&self.authorities.certs, usage, super::now_seconds())?;
+        if let Some(name) = server {
+            chain.check_host(&name.to_str())?;
+        }
+        if !has_allowed_name(&self.info, &CertificateInfo::of(&chain.leaf)) {
+            return Err(CertificateError::NotValidForName.into());
+        }
+        Ok(())
+    }
 }
 
-/// Implements the methods that check whether the other side has its certificate's private key.
+/// The variant of the error decides which alert the other side gets.
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Error {
+        let unix_time = |seconds: i64| {
+            UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+        };
+        let time = unix_time(super::now_seconds());
+        Error::InvalidCertificate(match refusal {
+            Refusal::UnknownAuthority => CertificateError::UnknownIssuer,
+            Refusal::Expired(end) => {
+                CertificateError::ExpiredContext { time, not_after: unix_time(end) }
+            }
+            Refusal::NotYetValid(start) => {
+                CertificateError::NotValidYetContext { time, not_before: unix_time(start) }
+            }
+            other => CertificateError::Other(OtherError(Arc::new(other))),
+        })
+    }
+}
+
+/// Checks that the other side has its certificate's private key.
+fn verify_signature(
+    message: &[u8],
+    cert: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+    is_tls13: bool,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = Certificate::parse(cert)?.key;
+    match verify_handshake(&key, signed.scheme, is_tls13, message, signed.signature()) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(CertificateError::BadSignature.into()),
+    }
+}
+
+/// Implements the methods that all verifiers share.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -64,10 +132,7 @@ macro_rules! verify_signatures {
             cert: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            match X509V1Certificate::read(cert) {
-                None => verify_tls12_signature(message, cert, signed, &self.algorithms),
-                Some(cert) => cert.verify_tls12_signature(message, signed, self.algorithms),
-            }
+            verify_signature(message, cert, signed, false)
         }
 
         fn verify_tls13_signature(
@@ -76,108 +141,42 @@ macro_rules! verify_signatures {
             cert: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            match X509V1Certificate::read(cert) {
-                None => verify_tls13_signature(message, cert, signed, &self.algorithms),
-                Some(cert) => cert.verify_tls13_signature(message, signed, self.algorithms),
-            }
+            verify_signature(message, cert, signed, true)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.algorithms.supported_schemes()
+            HANDSHAKE_SCHEMES.to_vec()
         }
     };
 }
 
-impl ClientCertVerifier for ClientVerifier {
+impl ClientCertVerifier for Verifier {
     fn verify_client_cert(
         &self,
-        cert: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.authorities.contains(cert) {
-            if !parse_valid_certificate(cert, now)?.for_clients {
-                return Err(CertificateError::InvalidPurpose.into());
-            }
-        } else {
-            self.verify_issuer(cert, intermediates, now)?;
-        }
-        // Also checked after each handshake; a failure here is reported to the client.
-        check_allowed_name(&self.info, cert)?;
-        Ok(ClientCertVerified::assertion())
+        self.verify(leaf, others, None).map(|()| ClientCertVerified::assertion())
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.webpki_verifier.root_hint_subjects()
-    }
-
-    fn offer_client_auth(&self) -> bool {
-        self.webpki_verifier.offer_client_auth()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.webpki_verifier.client_auth_mandatory()
+        &self.hints
     }
 
     verify_signatures!();
 }
 
-impl ClientVerifier {
-    fn verify_issuer(
-        &self,
-        cert: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        if let Some(cert) = X509V1Certificate::read(cert) {
-            return cert.verify(&self.authorities, self.algorithms, now);
-        }
-        let verifier = match valid_roots(&self.authorities, now) {
-            None => Arc::clone(&self.webpki_verifier),
-            Some(roots) => {
-                let provider = Arc::clone(&self.provider);
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider);
-                verifier.build().map_err(|_| CertificateError::Expired)?
-            }
-        };
-        let verified = verifier.verify_client_cert(cert, intermediates, now);
-        verified.map(drop).map_err(|error| map_verify_error(cert, error))
-    }
-}
-
-impl ServerCertVerifier for ServerVerifier {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        cert: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
+        _: &[u8],
+        _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.authorities.contains(cert) {
-            let cert_info = parse_valid_certificate(cert, now)?;
-            if !cert_info.for_servers {
-                return Err(CertificateError::InvalidPurpose.into());
-            }
-            if !cert_info.is_valid_for(&name.to_str()) {
-                let (expected, presented) = (name.to_owned(), cert_info.dns_names);
-                let error = CertificateError::NotValidForNameContext { expected, presented };
-                return Err(error.into());
-            }
-        } else {
-            let verifier = match valid_roots(&self.authorities, now) {
-                None => Arc::clone(&self.webpki_verifier),
-                Some(roots) => {
-                    let provider = Arc::clone(&self.provider);
-                    let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider);
-                    verifier.build().map_err(|_| CertificateError::Expired)?
-                }
-            };
-            let verified = verifier.verify_server_cert(cert, intermediates, name, ocsp, now);
-            verified.map_err(|error| map_verify_error(cert, error))?;
-        }
-        check_allowed_name(&self.info, cert)?;
-        Ok(ServerCertVerified::assertion())
+        self.verify(leaf, others, Some(name)).map(|()| ServerCertVerified::assertion())
     }
 
     verify_signatures!();
@@ -186,69 +185,32 @@ impl ServerCertVerifier for ServerVerifier {
 impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        Chain::parse(leaf, others)?;
         Ok(ServerCertVerified::assertion())
     }
 
     verify_signatures!();
 }
 
-/// Returns the authorities that have not expired, or `None` if this applies to all. `webpki` does
-/// not check the dates of authorities.
-fn valid_roots(
-    authorities: &HashSet<CertificateDer<'static>>,
-    now: UnixTime,
-) -> Option<Arc<RootCertStore>> {
-    let holds = |cert: &&CertificateDer<'_>| match X509Certificate::from_der(cert) {
-        Ok((_, cert)) => check_validity(&cert, now).is_ok(),
-        Err(_) => true,
-    };
-    if authorities.iter().all(|cert| holds(&cert)) {
-        return None;
+impl ServerCertVerifier for RecordCertificates {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let certs = std::iter::once(leaf).chain(others);
+        self.0.get_or_init(|| certs.map(|cert| cert.clone().into_owned()).collect());
+        Err(CertificateError::ApplicationVerificationFailure.into())
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(authorities.iter().filter(holds).cloned());
-    Some(Arc::new(roots))
-}
 
-/// Maps a wrong signature to an unknown issuer: the certificate was issued by another CA with the
-/// same name as a trusted one.
-fn map_verify_error(cert: &CertificateDer<'_>, error: Error) -> Error {
-    if let Some(short) = short_rsa_key(cert) {
-        return short.into();
-    }
-    match error {
-        Error::InvalidCertificate(CertificateError::BadSignature) => {
-            CertificateError::UnknownIssuer.into()
-        }
-        error => error,
-    }
-}
-
-/// Parses a certificate.
-fn parse_certificate(cert: &CertificateDer<'_>) -> Result<CertificateInfo, Error> {
-    Ok(CertificateInfo::parse(cert).ok_or(CertificateError::BadEncoding)?)
-}
-
-/// Parses a certificate and checks its validity period.
-fn parse_valid_certificate(
-    cert: &CertificateDer<'_>,
-    now: UnixTime,
-) -> Result<CertificateInfo, Error> {
-    let (_, parsed) = X509Certificate::from_der(cert).map_err(|_| CertificateError::BadEncoding)?;
-    check_validity(&parsed, now)?;
-    parse_certificate(cert)
-}
-
-/// Checks the allowed names. Parses the certificate only if names are restricted.
-fn check_allowed_name(info: &TlsInfo, cert: &CertificateDer<'_>) -> Result<(), Error> {
-    if !info.allows_any_name() && !has_allowed_name(info, &parse_certificate(cert)?) {
-        return Err(CertificateError::NotValidForName.into());
-    }
-    Ok(())
+    verify_signatures!();
 }
