@@ -8,6 +8,8 @@ const EC: &str = include_str!("fixtures/ec.pem");
 const EC_SEC1: &str = include_str!("fixtures/ec.sec1.pem");
 const EC_PUBLIC: &str = include_str!("fixtures/ec.pub.pem");
 const EC384_SEC1: &str = include_str!("fixtures/ec384.sec1.pem");
+const EC521_SEC1: &str = include_str!("fixtures/ec521.sec1.pem");
+const EC521_CERTIFICATE: &str = include_str!("fixtures/ec521.crt");
 const ED25519: &str = include_str!("fixtures/ed.pem");
 const ED25519_PUBLIC: &str = include_str!("fixtures/ed.pub.pem");
 const OTHER_ED25519_PUBLIC: &str = include_str!("fixtures/ed.other.pub.pem");
@@ -41,6 +43,7 @@ fn every_method_verifies_what_it_signs() {
         ("ES256", EC_SEC1, EC_PUBLIC),
         ("ES256", EC_SEC1, ""),
         ("ES384", EC384_SEC1, ""),
+        ("ES512", EC521_SEC1, EC521_CERTIFICATE),
         ("EdDSA", ED25519, ED25519_PUBLIC),
         ("EdDSA", ED25519, ""),
     ] {
@@ -70,7 +73,7 @@ fn a_public_key_alone_verifies_and_does_not_sign() {
 
 #[test]
 fn invalid_options_are_refused() {
-    for method in ["", "HS1", "ES512", "none", "hs256"] {
+    for method in ["", "HS1", "none", "hs256"] {
         assert_eq!(jwt(method, "secret", "").err(), Some(AuthError::Options), "{method}");
     }
     for method in ["HS256", "RS256", "ES256", "EdDSA"] {
@@ -86,17 +89,16 @@ fn invalid_options_are_refused() {
 
 #[test]
 fn a_token_with_another_method_or_bad_claims_is_refused() {
-    let key = EncodingKey::from_secret(b"secret").expect("any secret is valid");
     let jwt_under_test = jwt("HS256", "secret", "").expect("the key is valid");
     let verify = |algorithm, claims: Value| {
-        let token = jsonwebtoken::encode(&Header::new(algorithm), &claims, &key);
+        let token = jwt_under_test.encode(algorithm, &claims);
         jwt_under_test.verify(&token.expect("the claims can be signed"), NOW)
     };
     let now = NOW.as_secs();
     let verify_without_expiry =
         |algorithm| verify(algorithm, json!({ "username": "u", "revision": 7 }));
-    assert_eq!(verify_without_expiry(Algorithm::HS256), user(7), "the expiry is optional");
-    assert_eq!(verify_without_expiry(Algorithm::HS512), None);
+    assert_eq!(verify_without_expiry("HS256"), user(7), "the expiry is optional");
+    assert_eq!(verify_without_expiry("HS512"), None);
     for claims in [
         json!({ "username": "u" }),
         json!({ "revision": 7 }),
@@ -107,8 +109,25 @@ fn a_token_with_another_method_or_bad_claims_is_refused() {
         json!({ "username": "u", "revision": 7, "nbf": now + 1 }),
         json!(7),
     ] {
-        assert_eq!(verify(Algorithm::HS256, claims.clone()), None, "{claims}");
+        assert_eq!(verify("HS256", claims.clone()), None, "{claims}");
     }
     let valid = json!({ "username": "u", "revision": 7, "nbf": now, "aud": "x" });
-    assert_eq!(verify(Algorithm::HS256, valid), user(7));
+    assert_eq!(verify("HS256", valid), user(7));
+}
+
+#[test]
+fn a_token_with_another_key_or_other_claims_is_refused() {
+    for (method, private, other) in [("HS256", "secret", "other"), ("ES256", EC, EC_PUBLIC)] {
+        let own = jwt(method, private, "").expect("the key is valid");
+        let token = own.sign("u", 7, NOW).expect("there is a private key");
+        let (_, signature) = token.rsplit_once('.').expect("a token has three parts");
+        let root = own.sign("root", 7, NOW).expect("there is a private key");
+        let (signed, _) = root.rsplit_once('.').expect("a token has three parts");
+        for signature in [signature, ""] {
+            assert_eq!(own.verify(&format!("{signed}.{signature}"), NOW), None, "{method}");
+        }
+        // A public key must not serve as a secret.
+        let forger = jwt("HS256", other, "").expect("any secret is valid");
+        assert_eq!(own.verify(&forger.sign("u", 7, NOW).expect("a secret signs"), NOW), None);
+    }
 }
