@@ -10,7 +10,9 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
 use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
-use server::program::{check_backups, check_certificates, check_healing_files};
+use server::program::{
+    certificate_problems, check_backups, check_certificates, check_healing_files,
+};
 
 use crate::run::print;
 
@@ -24,7 +26,18 @@ pub(crate) fn run(
         OPTIONS.iter().filter(|row| flags.source(row.name) == Source::Flag).collect();
     let old_flags: Vec<_> = flags.old.iter().map(|old| old.name.clone()).collect();
     let sources = Sources::read(flags, variables);
-    let problems = problems(&sources, arguments);
+    let mut problems = problems(&sources, arguments);
+    let mut certificate_warnings = Vec::new();
+    // A start goes on in spite of these problems.
+    if let (true, Ok(config)) = (problems.is_empty(), MemberConfig::new(&sources.settings, None)) {
+        problems.extend(check_healing_files(&config).into_iter().map(Finding::new));
+        for problem in certificate_problems(&config) {
+            match problem.is_error {
+                true => problems.push(Finding::new(problem.text)),
+                false => certificate_warnings.push(problem.text),
+            }
+        }
+    }
     let mut text = String::new();
     if problems.is_empty() {
         let rows = OPTIONS.iter().filter(|row| row.group != Group::Hidden);
@@ -51,7 +64,8 @@ pub(crate) fn run(
         Notice::QuotedValue { name, value } => Some(format!("{QUOTED_VALUE}: {name}={value:?}")),
         _ => None,
     });
-    push_section(&mut text, "Warnings", quoted_values.chain(warnings).collect());
+    let warnings = quoted_values.chain(warnings).chain(certificate_warnings);
+    push_section(&mut text, "Warnings", warnings.collect());
     print(&text);
     for problem in &problems {
         eprintln!("{problem}");
@@ -114,10 +128,6 @@ fn problems(sources: &Sources, arguments: &[OsString]) -> Vec<Finding> {
     }));
     problems.extend(log_options::read(settings).err());
     problems.extend(startup_problems(settings));
-    // A start goes on without some of these files, and logs that.
-    if let (true, Ok(config)) = (problems.is_empty(), MemberConfig::new(settings, None)) {
-        problems.extend(check_healing_files(&config).into_iter().map(Finding::new));
-    }
     problems
 }
 
@@ -133,7 +143,7 @@ pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
     };
     let errors = [
         config.listen.check(&config.tls).err(),
-        config.auth.token_options().err().map(|error| error.to_string()),
+        config.auth.token_options().and_then(|it| it.check()).err().map(|it| it.to_string()),
         check_certificates(&config).err().map(|error| error.to_string()),
         check_backups(&config).err(),
     ];

@@ -3,7 +3,7 @@
 
 use config::MemberConfig;
 use logging::{Level, Logger};
-use net::{SelfSignedCertificate, TlsInfo, Url};
+use net::{CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,24 @@ pub(crate) fn listener_tls_info(
         }
     }
     Ok(info)
+}
+
+/// Returns what is wrong with the configured certificates, although a member starts with them.
+pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
+    let (tls, listen, advertise) = (&config.tls, &config.listen, &config.advertise);
+    let uses_tls = |urls: &[Url]| urls.iter().any(|url| url.scheme().is_secure());
+    let mut problems = Vec::new();
+    if uses_tls(&listen.peer) {
+        problems.extend(net::certificate_problems(&tls.peer, Endpoint::Peer, &advertise.peer));
+    }
+    if uses_tls(&listen.client) || uses_tls(&listen.client_http) || uses_tls(&listen.metrics) {
+        let found = net::certificate_problems(&tls.client, Endpoint::Client, &advertise.client);
+        problems.extend(found);
+    }
+    // Both sides often use the same files.
+    problems.sort();
+    problems.dedup();
+    problems
 }
 
 fn hostname(url: &Url) -> String {

@@ -1,6 +1,7 @@
 //! `takeover check`: examines a cluster or a data directory of etcd before pintle takes it over, or
 //! before an upgrade.
 
+mod certificates;
 mod options;
 
 use std::path::Path;
@@ -65,6 +66,7 @@ async fn check(context: &mut Context) -> Result<(), Error> {
         findings.extend(utl::check_takeover(data_dir, wal_dir));
     } else {
         let cluster = examine(context, Checks::default()).await?;
+        findings.extend(certificates::check(context, &cluster).await);
         findings.extend(diagnose::findings(&cluster));
         findings.extend(version_findings(&cluster));
         findings.extend(v2_findings(&cluster, read_v2_root(context).await?.as_ref()));
