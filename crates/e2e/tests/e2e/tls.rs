@@ -1,6 +1,7 @@
 //! TLS for clients and between members, and the reload of certificates.
 
 mod clients;
+mod kinds;
 mod peers;
 mod reload;
 
