@@ -100,7 +100,7 @@ impl Cluster {
     }
 
     /// Returns the members, as the one knows them that has applied most.
-    fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[Member] {
         newest_members(&self.endpoints)
     }
 

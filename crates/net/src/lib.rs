@@ -50,8 +50,9 @@ pub use listener::{
 pub use local_dialer::LocalDialer;
 pub use stream::Stream;
 pub use tls::{
-    AcceptedStream, CertificateFiles, CertificateInfo, ClientTls, Endpoint, Security,
-    SelfSignedCertificate, ServerTls, TlsError, TlsInfo, Validity, self_signed_certificate,
+    AcceptedStream, CertificateFiles, CertificateInfo, CertificateProblem, ClientTls, Endpoint,
+    Security, SelfSignedCertificate, ServerTls, TlsError, TlsInfo, Validity, certificate_problems,
+    presented_certificate_problems, read_private_key, read_public_key, self_signed_certificate,
     unsupported_cipher_suites,
 };
 pub use url::{Scheme, Url, UrlError, host_port, parse_urls};

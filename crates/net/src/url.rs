@@ -172,6 +172,11 @@ pub(crate) fn split_host_port(text: &str) -> Option<(&str, &str)> {
     (has_no_brackets(host) && has_no_brackets(port)).then_some((host, port))
 }
 
+/// Returns the host of any URI, with its port; empty if it has none. `None` if Go cannot parse it.
+pub(crate) fn host_of_uri(uri: &str) -> Option<String> {
+    Parts::split(uri).ok().map(|parts| parts.host)
+}
+
 /// The parts of a URL before further checks.
 #[derive(Default)]
 struct Parts {

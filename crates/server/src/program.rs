@@ -5,6 +5,7 @@ use config::MemberConfig;
 use config::options::Settings;
 use logging::Logger;
 
+pub use crate::certificates::certificate_problems;
 pub use crate::certificates::log_generated;
 use crate::failure_log::log_start_failure;
 pub use crate::healing::check_healing_files;

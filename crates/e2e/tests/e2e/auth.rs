@@ -303,6 +303,7 @@ fn jwts_survive_a_restart_but_no_change_of_the_auth_revision() {
         ("ES256", "ec.sec1.pem", Some("ec.pub.pem")),
         ("ES384", "ec384.sec1.pem", None),
         ("EdDSA", "ed.pem", Some("ed.pub.pem")),
+        ("ES512", "ec521.sec1.pem", Some("ec521.crt")),
     ]
     .into_iter()
     .enumerate()
