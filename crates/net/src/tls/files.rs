@@ -122,15 +122,18 @@ pub(super) struct Authorities {
 }
 
 impl Authorities {
-    /// Parses files. As in etcd, each block must be a certificate, whatever its label says.
+    /// Parses files. As in etcd, a certificate may have any label. Keys and revocation lists are
+    /// skipped.
     pub(super) fn read(paths: &[PathBuf], files: &[Vec<u8>]) -> Result<Authorities, String> {
         let (mut certs, mut seen) = (Vec::new(), HashSet::new());
         for (path, file) in paths.iter().zip(files) {
             let pem = PemFile::parse(file);
-            if pem.blocks.is_empty() {
+            let is_skipped = |label: &str| label.ends_with("PRIVATE KEY") || label == "X509 CRL";
+            if pem.blocks.iter().all(|block| is_skipped(&block.label)) {
                 return Err(in_file(path, pem.lacks("certificate")));
             }
-            for (block, number) in pem.blocks.into_iter().zip(1..) {
+            let blocks = pem.blocks.into_iter().zip(1..);
+            for (block, number) in blocks.filter(|(block, _)| !is_skipped(&block.label)) {
                 let cert = Certificate::parse(&block.der).map_err(|refusal| {
                     let label = &block.label;
                     in_file(path, format!("{refusal}; remove PEM block {number} ({label})"))
@@ -142,15 +145,17 @@ impl Authorities {
     }
 
     /// Returns the CAs that the system trusts, from the places where Go looks. Malformed
-    /// certificates are ignored.
+    /// certificates are ignored. Unlike in Go, `SSL_CERT_FILE` replaces the default directories too.
     pub(super) fn system() -> Authorities {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let bundle = match variable("SSL_CERT_FILE") {
             Some(path) => fs::read(path).ok(),
             None => SYSTEM_CA_FILES.iter().find_map(|path| fs::read(path).ok()),
         };
-        let directories = variable("SSL_CERT_DIR").unwrap_or_else(|| SYSTEM_CA_DIRECTORIES.into());
-        let entries = std::env::split_paths(&directories).flat_map(fs::read_dir).flatten();
+        let default = variable("SSL_CERT_FILE").is_none().then(|| SYSTEM_CA_DIRECTORIES.into());
+        let directories = variable("SSL_CERT_DIR").or(default);
+        let directories = directories.iter().flat_map(std::env::split_paths);
+        let entries = directories.flat_map(fs::read_dir).flatten();
         // Most entries are links to others.
         let paths = entries.flatten().flat_map(|entry| fs::canonicalize(entry.path()));
         let paths: BTreeSet<_> = paths.filter(|path| path.is_file()).collect();

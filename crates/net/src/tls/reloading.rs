@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use super::x509::ends_within_block;
+use super::x509::{PemFile, ends_within_block};
 
 /// A file changed within this time may change again without a new time stamp.
 const RECENT_CHANGE: Duration = Duration::from_millis(100);
@@ -63,11 +63,16 @@ impl<T> Reloading<T> {
     }
 
     /// Parses changed files. One that ends within a PEM block is probably still being written,
-    /// unless it did so before.
+    /// and a damaged block may be an authority that is still needed, unless the file had it before.
     fn read_again(&self, before: &[Vec<u8>], now: &[Vec<u8>]) -> Result<T, String> {
         for (path, (before, now)) in self.paths.iter().zip(before.iter().zip(now)) {
             if ends_within_block(now) && !ends_within_block(before) {
                 return Err(format!("{}: the last PEM block is incomplete", path.display()));
+            }
+            if let (None, Some(damage)) =
+                (PemFile::parse(before).damage(), PemFile::parse(now).damage())
+            {
+                return Err(format!("{}: {damage}", path.display()));
             }
         }
         (self.read)(&self.paths, now)
@@ -153,6 +158,18 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
 #[cfg(test)]
 mod tests {
     use super::Reloading;
+
+    #[test]
+    fn a_file_with_a_newly_damaged_block_is_not_used() {
+        let block = "-----BEGIN A-----\nYWJj\n-----END A-----\n";
+        let path = std::env::temp_dir().join(format!("pintle-damaged-{}", std::process::id()));
+        std::fs::write(&path, block.repeat(2)).expect("the write succeeds");
+        let file = Reloading::new(vec![path.clone()], |_, _| Ok(())).expect("the file is valid");
+        std::fs::write(&path, block.replace('Y', "?") + block).expect("the write succeeds");
+        let reloaded = file.try_current();
+        std::fs::remove_file(path).expect("the file exists");
+        assert!(reloaded.is_err_and(|error| error.contains("line 1 is damaged")));
+    }
 
     #[test]
     fn a_failed_read_is_repeated_without_a_change_of_the_file() {

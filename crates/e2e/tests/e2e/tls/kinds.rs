@@ -1,4 +1,5 @@
-//! pintle accepts the kinds of certificates and files that etcd accepts, and no others.
+//! pintle accepts the kinds of certificates that etcd accepts, and no others. It also reads some
+//! carelessly saved files at which etcd does not start.
 //!
 //! The tables are the text files in `kinds/`. OpenSSL creates the certificates and is the other
 //! side of each handshake, since it presents anything that it is given.
@@ -48,6 +49,7 @@ impl Kind {
             "clients only" => [side == "client"; 2],
             "servers only" => [side == "server"; 2],
             "etcd only" => [true, false],
+            "pintle only" => [false, true],
             other => panic!("unknown verdict {other:?}"),
         };
         let Self { verdict, name, .. } = self;

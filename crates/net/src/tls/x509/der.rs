@@ -204,13 +204,15 @@ fn oid_numbers(oid: &[u8]) -> impl Iterator<Item = &[u8]> {
     oid.split_inclusive(|byte| *byte < 0x80)
 }
 
-/// Formats an object identifier from [`Der::oid`] as in `2.5.29.17`.
+/// Formats an object identifier from [`Der::oid`] as in `2.5.29.17`, for messages.
 pub(super) fn oid_text(oid: &[u8]) -> String {
+    // Anybody can send an identifier of many kilobytes.
+    const MAX_NUMBERS: usize = 32;
     let value = |bytes: &[u8]| bytes.iter().fold(0, |sum, it| (sum << 7) | u64::from(it & 0x7f));
     let mut numbers = oid_numbers(oid).map(value);
     let first_two = numbers.next().unwrap_or_default();
     let first = (first_two / 40).min(2);
-    let all = [first, first_two - first * 40].into_iter().chain(numbers);
+    let all = [first, first_two - first * 40].into_iter().chain(numbers).take(MAX_NUMBERS);
     all.map(|number| number.to_string()).collect::<Vec<_>>().join(".")
 }
 

@@ -1,5 +1,6 @@
 //! PEM files, read as Go's `encoding/pem` does: text around the blocks is ignored, and so are
-//! blocks that are damaged.
+//! blocks that are damaged. A file in which Go finds no block at all is read again, without the marks
+//! that editors leave.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
@@ -29,6 +30,16 @@ pub(in crate::tls) struct Block {
 
 impl PemFile {
     pub(in crate::tls) fn parse(file: &[u8]) -> PemFile {
+        let pem = Self::parse_as_go(file);
+        if !pem.blocks.is_empty() {
+            return pem;
+        }
+        Some(Self::parse_as_go(tidy(file).as_bytes()))
+            .filter(|it| !it.blocks.is_empty())
+            .unwrap_or(pem)
+    }
+
+    fn parse_as_go(file: &[u8]) -> PemFile {
         let lines: Vec<&[u8]> = file.split_inclusive(|byte| *byte == b'\n').map(trim_end).collect();
         let mut pem = PemFile { blocks: Vec::new(), damaged_line: None };
         for (at, _) in lines.iter().enumerate().filter(|(_, line)| contains(line, BEGIN)) {
@@ -58,6 +69,13 @@ impl PemFile {
         });
         format!("no {content} in it: {reason}")
     }
+}
+
+/// Removes a byte order mark and indentation, and adds the line breaks that Go misses.
+fn tidy(file: &[u8]) -> String {
+    let text = String::from_utf8_lossy(file).replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Returns whether the last block of a file has no end, as while the file is being written.
@@ -107,6 +125,8 @@ mod tests {
             BLOCK.replace('\n', " \t\r\n"),
             BLOCK.replace("YWJj\n", "Comment: a\n\n  YW Jj"),
             BLOCK.trim_end().to_owned(),
+            BLOCK.replace('\n', "\r"),
+            format!("\u{feff}  {BLOCK}"),
         ] {
             let pem = PemFile::parse(text.as_bytes());
             let blocks: Vec<_> = pem.blocks.iter().map(|it| (&*it.label, &*it.der)).collect();
