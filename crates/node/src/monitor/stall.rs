@@ -8,10 +8,12 @@ use std::time::Duration;
 use state::MemberId;
 
 use super::{POLL_INTERVAL, probe_other_voters};
+use crate::Error;
 use crate::context::member_status::DiskState;
 use crate::driver::Driver;
 use crate::membership::Membership;
 use crate::quorum::quorum;
+use crate::raft_loop::RaftLoop;
 use crate::status::Status;
 
 /// The time for which a disk counts as slow after an operation has taken a quarter of the timeout.
@@ -92,7 +94,7 @@ pub(crate) async fn transfer_during_stalls(driver: &Driver) {
     let (context, status) = (&driver.context, Status::new(driver));
     loop {
         status.disk_stall().await;
-        if status.is_leader() {
+        if status.is_leader() && others_sync_a_new_entry(driver).await == Ok(true) {
             let probes = probe_other_voters(driver).join_all().await;
             let needed = quorum(probes.len() + 1);
             let healthy = probes.iter().flatten().filter(|(_, health)| !health.has_slow_disk);
@@ -111,6 +113,25 @@ pub(crate) async fn transfer_during_stalls(driver: &Driver) {
         }
         tokio::time::sleep(context.limits.election_timeout).await;
     }
+}
+
+/// Returns whether a quorum of the others syncs a new entry within an election timeout. An idle
+/// member does not notice that its disk has stalled, but could not store its vote.
+async fn others_sync_a_new_entry(driver: &Driver) -> Result<bool, Error> {
+    let propose = |raft_loop: &mut RaftLoop| {
+        let index = raft_loop.status().last_index.0 + 1;
+        raft_loop.propose_no_op();
+        index
+    };
+    let index = driver.with_raft_loop(propose).await?;
+    let deadline = driver.context.now() + driver.context.limits.election_timeout;
+    while driver.context.now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if driver.with_raft_loop(|raft_loop| raft_loop.synced_by_others()).await? >= Some(index) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]

@@ -241,7 +241,7 @@ impl RaftLoop {
     }
 
     /// Proposes a request that every version of etcd applies without an effect. Returns its id.
-    pub(super) fn propose_no_op(&mut self) -> u64 {
+    pub(crate) fn propose_no_op(&mut self) -> u64 {
         let list_alarms = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
         self.propose_own(InternalRaftRequest { alarm: Some(list_alarms), ..Default::default() })
     }

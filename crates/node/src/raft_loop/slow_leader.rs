@@ -122,6 +122,11 @@ impl SyncComparison {
 }
 
 impl RaftLoop {
+    /// Returns the highest index that a quorum has acknowledged to this leader without it.
+    pub(crate) fn synced_by_others(&self) -> Option<u64> {
+        most_advanced(&self.parts.raft.status()).map(|(_, index)| index)
+    }
+
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
     /// has given raft any work.
     pub(super) fn transfer_if_slow(&mut self) -> bool {
@@ -131,8 +136,7 @@ impl RaftLoop {
             return false;
         }
         let own = status.progress.iter().find(|(id, _)| *id == status.id);
-        let others = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
-        let (Some((_, own)), Some((to, acknowledged))) = (own, most_advanced(&others)) else {
+        let (Some((_, own)), Some((to, acknowledged))) = (own, most_advanced(&status)) else {
             return false;
         };
         let log =
@@ -161,9 +165,8 @@ impl RaftLoop {
 
 /// Returns the other voter with the longest log, and the highest index that a quorum of all voters
 /// has without the leader. `None` if the others are too few for a quorum.
-fn most_advanced<'a>(
-    others: &(impl Iterator<Item = &'a (NodeId, Progress)> + Clone),
-) -> Option<(NodeId, u64)> {
+fn most_advanced(status: &raft::Status<'_>) -> Option<(NodeId, u64)> {
+    let others = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
     let needed = quorum(others.clone().count() + 1);
     let (longest, progress) = others.clone().max_by_key(|(_, progress)| progress.matched())?;
     // A member that waits for a snapshot would get it from the next leader.

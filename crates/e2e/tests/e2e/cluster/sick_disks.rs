@@ -175,6 +175,18 @@ fn leases_are_renewed_while_all_disks_stall() {
 }
 
 #[test]
+fn a_stalled_leader_stays_if_the_idle_disks_of_the_others_have_stalled_too() {
+    let cluster = start("idle-stall", &Server::pintle(), &["--disk-stall-timeout=8s"]);
+    // A put that the others have synced gives the db file of the leader something to commit.
+    cluster.stall_syncs(0, Files::Db);
+    cluster.call_until_ok(0, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
+    (1..3).for_each(|at| cluster.stall_syncs(at, Files::Log));
+    wait_for_metric(&cluster, 0, STALLED, 1);
+    e2e::sleep(QUIET_TIME);
+    assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
+}
+
+#[test]
 fn by_default_a_client_is_served_through_a_stall_and_a_slow_disk() {
     let cluster = start("only-endpoint", &Server::pintle(), &[]);
     cluster.move_leader(1).unwrap();
