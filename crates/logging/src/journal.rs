@@ -1,6 +1,6 @@
 //! The systemd journal as a log output: one datagram per line, in the journal's native protocol.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
@@ -10,8 +10,7 @@ use serde_json::Value;
 /// The journal's socket.
 pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
 
-/// A connection to the journal. Lines that it does not accept (too large, or the journal is
-/// restarting) go to standard error.
+/// A connection to the journal.
 #[derive(Debug)]
 pub(crate) struct Journal {
     socket: UnixDatagram,
@@ -35,10 +34,7 @@ impl Journal {
     }
 
     pub(crate) fn write(&self, line: &[u8]) -> io::Result<()> {
-        match self.socket.send(&journal_entry(line, &self.identifier)) {
-            Ok(_) => Ok(()),
-            Err(_) => io::stderr().lock().write_all(line),
-        }
+        self.socket.send(&journal_entry(line, &self.identifier)).map(drop)
     }
 }
 

@@ -9,6 +9,9 @@
 //!  Logger::line()  --------'
 //! ```
 //!
+//! A process that serves clients calls [`Logger::start_queues`], so that none of its threads waits
+//! for an output, and [`Logger::flush`] before it exits. Tools write their lines directly.
+//!
 //! Other crates log with `tracing`. The layer formats these fields like etcd:
 //! - `error = %error` for errors, and etcd's keys: `"local-member-id" = %id`;
 //! - `took = ?duration` becomes a duration in Go's format;
@@ -16,7 +19,7 @@
 //! - `target: "raft"` is the name of the logger.
 //!
 //! Files in reading order: `lib`, `level`, `line`, `layer`, `sampling`, `config`, `output`,
-//! `rotation`, `journal`.
+//! `queue`, `rotation`, `journal`.
 
 mod config;
 mod journal;
@@ -24,10 +27,12 @@ mod layer;
 mod level;
 mod line;
 mod output;
+mod queue;
 mod rotation;
 mod sampling;
 
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use env::Clock;
 
@@ -35,10 +40,12 @@ pub use config::{JOURNAL, LogConfig};
 pub use level::Level;
 pub use line::{Format, LogLine};
 pub use output::check_writable;
+pub use queue::dropped_lines;
 pub use rotation::{RotatingFile, Rotation};
 
 use line::LineHeader;
 use output::Outputs;
+use queue::RenderedLine;
 use sampling::Sampler;
 
 /// Exit code of a Go program after a panic.
@@ -60,6 +67,12 @@ struct Sink {
     zone: jiff::tz::TimeZone,
     sampler: Sampler,
     outputs: Outputs,
+}
+
+impl Sink {
+    fn rendered(&self, text: String, unix: Duration) -> Arc<RenderedLine> {
+        Arc::new(RenderedLine { text, unix, format: self.format, zone: self.zone.clone() })
+    }
 }
 
 impl Logger {
@@ -122,12 +135,37 @@ impl Logger {
             .location()
             .map_or_else(|| "undefined".to_owned(), |at| layer::caller(at.file(), at.line()));
         LogLine::new(self, Level::Panic, message, caller).send();
+        self.flush();
         std::process::exit(PANIC_EXIT_CODE);
+    }
+
+    /// Gives each output a bounded queue and a thread from now on. Call it before
+    /// [`configure`](Self::configure).
+    pub fn start_queues(&self) {
+        match Outputs::queued_stderr() {
+            Ok(all) => self.sink.write().unwrap_or_else(PoisonError::into_inner).outputs = all,
+            Err(error) => self.warn("failed to start the thread of the log").error(error).send(),
+        }
+    }
+
+    /// Waits until all lines so far are written, for at most 5 s.
+    pub fn flush(&self) {
+        self.outputs().flush();
+    }
+
+    /// Writes plain text to standard error, after the lines so far.
+    pub fn print_to_stderr(&self, text: String) {
+        let sink = self.sink.read().unwrap_or_else(PoisonError::into_inner);
+        sink.outputs.write_to_stderr(&sink.rendered(text, self.clock.unix()));
+    }
+
+    fn outputs(&self) -> Outputs {
+        self.sink.read().unwrap_or_else(PoisonError::into_inner).outputs.clone()
     }
 
     /// Replaces level, format and outputs.
     pub fn configure(&self, config: &LogConfig) -> Result<(), String> {
-        let outputs = Outputs::open(config, &self.clock)?;
+        let outputs = self.outputs().open(config, &self.clock)?;
         let mut sink = self.sink.write().unwrap_or_else(PoisonError::into_inner);
         sink.level = config.level;
         sink.format = config.format;
@@ -176,7 +214,8 @@ impl Logger {
             return;
         }
         let header = LineHeader { level, unix, logger, caller, message };
-        sink.outputs.write(line::render(sink.format, &header, &sink.zone, fields).as_bytes());
+        let text = line::render(sink.format, &header, &sink.zone, fields);
+        sink.outputs.write(&sink.rendered(text, unix));
     }
 }
 

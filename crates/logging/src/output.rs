@@ -3,46 +3,79 @@
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use cli::{os_error_text, quoted};
-use env::Clock;
+use env::{Clock, RealClock};
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use crate::LogConfig;
 use crate::config::JOURNAL;
 use crate::journal::{self, Journal};
+use crate::queue::{Queue, RenderedLine};
 use crate::rotation::RotatingFile;
+
+/// The time that an exit waits for all queued lines, and then again for the last ones.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The time between writes to a full pipe that does not block.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// All outputs. Each line is a single write, so that lines of several processes in one file are not
 /// mixed.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Outputs {
-    all: Vec<Output>,
+    all: Vec<Arc<Output>>,
+    /// Kept when the outputs are replaced, so that earlier lines stay before later ones.
+    stderr: Arc<Output>,
 }
 
 #[derive(Debug)]
 enum Output {
+    /// The thread that logs writes the line.
+    Direct(Mutex<Target>),
+    Queued(Queue),
+}
+
+#[derive(Debug)]
+enum Target {
     Stderr,
     Stdout,
-    File(Mutex<File>),
-    Rotating(Mutex<RotatingFile>),
-    Journal(Journal),
+    File(File),
+    Rotating(RotatingFile),
+    /// With standard error, for lines that the journal refuses: they are too large, or it restarts.
+    Journal(Journal, Arc<Output>),
     Memory(Arc<Mutex<Vec<u8>>>),
 }
 
 impl Outputs {
     pub(crate) fn stderr() -> Outputs {
-        Outputs { all: vec![Output::Stderr] }
+        Outputs::only(Output::Direct(Mutex::new(Target::Stderr)))
+    }
+
+    pub(crate) fn queued_stderr() -> io::Result<Outputs> {
+        Output::queued(Target::Stderr).map(Outputs::only)
     }
 
     pub(crate) fn memory(bytes: Arc<Mutex<Vec<u8>>>) -> Outputs {
-        Outputs { all: vec![Output::Memory(bytes)] }
+        Outputs::only(Output::Direct(Mutex::new(Target::Memory(bytes))))
     }
 
-    pub(crate) fn open(config: &LogConfig, clock: &Arc<dyn Clock>) -> Result<Outputs, String> {
+    fn only(output: Output) -> Outputs {
+        let stderr = Arc::new(output);
+        Outputs { all: vec![Arc::clone(&stderr)], stderr }
+    }
+
+    /// Opens the outputs that replace these. They have queues if these have.
+    pub(crate) fn open(
+        &self,
+        config: &LogConfig,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Outputs, String> {
         // As in etcd, "default" is standard error, and repeated outputs are written once.
         let mut names: Vec<&OsStr> = config.outputs.iter().map(OsString::as_os_str).collect();
         for name in &mut names {
@@ -55,44 +88,109 @@ impl Outputs {
         if names.contains(&OsStr::new("/dev/null")) {
             names = vec!["/dev/null".as_ref()];
         }
-        let all = names.into_iter().map(|name| match name.to_str() {
-            Some("stderr") => Ok(Output::Stderr),
-            Some("stdout") => Ok(Output::Stdout),
-            Some(JOURNAL) => Journal::open(journal::SOCKET).map(Output::Journal),
-            _ => match &config.rotation {
-                Some(rotation) => {
-                    let file = RotatingFile::new(name, rotation.clone(), Arc::clone(clock));
-                    Ok(Output::Rotating(Mutex::new(file)))
+        let all = names.into_iter().map(|name| {
+            let target = match (name.to_str(), &config.rotation) {
+                (Some("stderr"), _) => return Ok(Arc::clone(&self.stderr)),
+                (Some("stdout"), _) => Target::Stdout,
+                (Some(JOURNAL), _) => {
+                    Target::Journal(Journal::open(journal::SOCKET)?, Arc::clone(&self.stderr))
                 }
-                None => open_file(name).map(|file| Output::File(Mutex::new(file))),
-            },
+                (_, Some(rotation)) => {
+                    Target::Rotating(RotatingFile::new(name, rotation.clone(), Arc::clone(clock)))
+                }
+                (_, None) => Target::File(open_file(name)?),
+            };
+            let output = match *self.stderr {
+                Output::Direct(_) => Ok(Output::Direct(Mutex::new(target))),
+                Output::Queued(_) => Output::queued(target),
+            };
+            let failure = |error| format!("cannot start the thread for {}: {error}", quoted(name));
+            output.map(Arc::new).map_err(failure)
         });
-        Ok(Outputs { all: all.collect::<Result<_, String>>()? })
+        Ok(Outputs { all: all.collect::<Result<_, String>>()?, stderr: Arc::clone(&self.stderr) })
     }
 
-    /// Writes a line to all outputs. Errors are ignored: there is nowhere to report them.
-    pub(crate) fn write(&self, line: &[u8]) {
-        for output in &self.all {
-            let _ = output.write(line);
-        }
+    /// Writes a line to all outputs.
+    pub(crate) fn write(&self, line: &Arc<RenderedLine>) {
+        self.all.iter().for_each(|output| output.write(line));
+    }
+
+    pub(crate) fn write_to_stderr(&self, line: &Arc<RenderedLine>) {
+        self.stderr.write(line);
+    }
+
+    /// Waits until the queued lines are written. A slow output gets only the last ones, and a stuck
+    /// one is given up.
+    pub(crate) fn flush(&self) {
+        // Standard error is the last, because the journal passes lines on to it.
+        let queues = || self.all.iter().chain([&self.stderr]).filter_map(|output| output.queue());
+        let wait = || {
+            let clock = RealClock::new();
+            let deadline = clock.now() + FLUSH_TIMEOUT;
+            for queue in queues() {
+                queue.wait_until_written(deadline.saturating_sub(clock.now()));
+            }
+        };
+        wait();
+        queues().for_each(Queue::skip_to_last_lines);
+        wait();
     }
 }
 
 impl Output {
-    fn write(&self, line: &[u8]) -> io::Result<()> {
+    fn queued(mut target: Target) -> io::Result<Output> {
+        Queue::start(move |line| target.write(line)).map(Output::Queued)
+    }
+
+    fn queue(&self) -> Option<&Queue> {
         match self {
-            Output::Stderr => io::stderr().lock().write_all(line),
-            Output::Stdout => {
-                let mut stdout = io::stdout().lock();
-                stdout.write_all(line)?;
-                stdout.flush()
-            }
-            Output::File(file) => lock(file).write_all(line),
-            Output::Rotating(file) => lock(file).write(line),
-            Output::Journal(journal) => journal.write(line),
-            Output::Memory(bytes) => lock(bytes).write_all(line),
+            Output::Direct(_) => None,
+            Output::Queued(queue) => Some(queue),
         }
     }
+
+    fn write(&self, line: &Arc<RenderedLine>) {
+        match self {
+            // There is nowhere to report an error.
+            Output::Direct(target) => _ = lock(target).write(line),
+            Output::Queued(queue) => queue.push(line),
+        }
+    }
+}
+
+impl Target {
+    fn write(&mut self, line: &Arc<RenderedLine>) -> io::Result<()> {
+        let bytes = line.text.as_bytes();
+        match self {
+            Target::Stderr => write_inherited(io::stderr().as_fd(), bytes),
+            Target::Stdout => write_inherited(io::stdout().as_fd(), bytes),
+            Target::File(file) => file.write_all(bytes),
+            Target::Rotating(file) => file.write(bytes),
+            Target::Journal(journal, stderr) => {
+                if journal.write(bytes).is_err() {
+                    stderr.write(line);
+                }
+                Ok(())
+            }
+            Target::Memory(memory) => lock(memory).write_all(bytes),
+        }
+    }
+}
+
+/// Writes to standard output or error, which the parent may have made non-blocking. It does not
+/// take the lock of `std`, for which other threads would wait if the output is stuck.
+#[expect(clippy::disallowed_methods, reason = "the reader is another process")]
+fn write_inherited(descriptor: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match rustix::io::write(descriptor, bytes) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => bytes = &bytes[written..],
+            Err(Errno::INTR) => {}
+            Err(Errno::AGAIN) => std::thread::sleep(RETRY_INTERVAL),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

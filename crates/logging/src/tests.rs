@@ -309,3 +309,23 @@ fn compresses_old_files_and_counts_them_as_backups() {
     assert_eq!(plain, half);
     std::fs::remove_dir_all(directory).expect("the file can be removed");
 }
+
+#[test]
+fn a_panic_writes_the_queued_lines_before_the_exit() {
+    const IS_CHILD: &str = "PINTLE_TEST_PANIC";
+    const LINES: usize = 300;
+    if std::env::var_os(IS_CHILD).is_some() {
+        let logger = Logger::startup(Arc::new(ManualClock::default()));
+        logger.start_queues();
+        logger.install();
+        (0..LINES).for_each(|number| logger.info(&number.to_string()).send());
+        panic!("the end");
+    }
+    let mut child = std::process::Command::new(std::env::current_exe().expect("it exists"));
+    child.arg("a_panic_writes_the_queued_lines_before_the_exit").env(IS_CHILD, "1");
+    let output = child.output().expect("the process starts");
+    assert_eq!(output.status.code(), Some(2));
+    let text = String::from_utf8(output.stderr).expect("valid UTF-8");
+    assert_eq!(text.lines().count(), LINES + 1);
+    assert!(text.ends_with("\"msg\":\"the end\"}\n"), "{text}");
+}

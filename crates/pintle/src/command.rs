@@ -6,6 +6,8 @@ mod srv_endpoints;
 
 use std::process::ExitCode;
 
+use logging::Logger;
+
 pub(crate) use srv_endpoints::srv_endpoints;
 
 use crate::run::print;
@@ -23,11 +25,14 @@ impl CommandError {
         Self::Stderr(format!("{}\n", error.to_string()))
     }
 
-    /// Prints the error and returns the exit code.
-    pub(crate) fn report(self) -> ExitCode {
+    /// Prints the error after the lines of the log, and returns the exit code.
+    pub(crate) fn report(self, logger: &Logger) -> ExitCode {
         match self {
-            Self::Stdout(text) => print(&text),
-            Self::Stderr(text) => eprint!("{text}"),
+            Self::Stdout(text) => {
+                logger.flush();
+                print(&text);
+            }
+            Self::Stderr(text) => logger.print_to_stderr(text),
         }
         ExitCode::FAILURE
     }

@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 
 use crate::command::CommandError;
 use crate::run::log_command_line;
+use crate::signals::{Signals, Termination, exit_by_signal};
 use crate::systemd;
 use endpoints::split_address;
 pub(crate) use flags::COMMAND;
@@ -29,15 +30,26 @@ pub(crate) fn run(logger: &Logger, command_line: &[OsString], arguments: &[OsStr
         Ok(flags) => flags,
         Err(code) => return code,
     };
+    logger.start_queues();
+    logger.install();
     log_command_line(logger, command_line);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return CommandError::stderr(error).report(),
+        Err(error) => return CommandError::stderr(error).report(logger),
     };
-    match runtime.block_on(start(logger, &flags, &SystemDns)) {
-        Ok(infallible) => match infallible {},
-        Err(error) => error.report(),
+    match runtime.block_on(serve(logger, &flags)) {
+        Ok(signal) => exit_by_signal(logger, signal),
+        Err(error) => error.report(logger),
+    }
+}
+
+/// Serves until a signal. Its default action would end the process before the log is written.
+async fn serve(logger: &Logger, flags: &Flags) -> Result<Termination, CommandError> {
+    let mut signals = Signals::listen().map_err(CommandError::stderr)?;
+    tokio::select! {
+        signal = signals.wait(logger) => Ok(signal),
+        ended = start(logger, flags, &SystemDns) => match ended? {},
     }
 }
 

@@ -35,10 +35,11 @@ pub(crate) fn run(logger: &Logger, arguments: &[OsString]) -> ExitCode {
         Ok(flags) => flags,
         Err(code) => return code,
     };
+    logger.start_queues();
     logger.install();
     match start(logger, &flags) {
-        Ok(signal) => exit_by_signal(signal),
-        Err(error) => error.report(),
+        Ok(signal) => exit_by_signal(logger, signal),
+        Err(error) => error.report(logger),
     }
 }
 

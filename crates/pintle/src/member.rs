@@ -30,10 +30,10 @@ async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> 
         reason = notify_and_wait(logger, &member, may_wait) => reason,
         signal = signals.wait(logger) => {
             if program::is_opening(&member) {
-                exit_by_signal(signal);
+                exit_by_signal(logger, signal);
             }
             match member.stop().await {
-                StopReason::Requested => exit_by_signal(signal),
+                StopReason::Requested => exit_by_signal(logger, signal),
                 reason => reason,
             }
         }

@@ -31,6 +31,12 @@ const USAGE_ERROR: u8 = 2;
 /// Runs the program.
 pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     let logger = Logger::startup(Arc::new(RealClock::new()));
+    let exit_code = run_with_logger(&logger, invocation);
+    logger.flush();
+    exit_code
+}
+
+fn run_with_logger(logger: &Logger, invocation: &Invocation) -> ExitCode {
     if !version::is_supported_arch(version::ARCH, &invocation.variables) {
         let message = "Refusing to run etcd on unsupported architecture since \
                        ETCD_UNSUPPORTED_ARCH is not set";
@@ -45,8 +51,8 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     }
     let arguments = invocation.arguments.get(1..).unwrap_or_default();
     match arguments.first().and_then(|first| first.to_str()) {
-        Some("gateway") => return gateway::run(&logger, &invocation.arguments, &arguments[1..]),
-        Some("grpc-proxy") => return grpc_proxy::run(&logger, &arguments[1..]),
+        Some("gateway") => return gateway::run(logger, &invocation.arguments, &arguments[1..]),
+        Some("grpc-proxy") => return grpc_proxy::run(logger, &arguments[1..]),
         Some("v2-migration") => return ctl::start_v2_migration(&arguments[1..]),
         _ => {}
     }
@@ -73,9 +79,10 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
                 print(&version::text());
                 return ExitCode::SUCCESS;
             }
+            logger.start_queues();
             logger.install();
-            match read_settings(&logger, invocation, *settings, &rest) {
-                Some(settings) => member::run(&logger, settings),
+            match read_settings(logger, invocation, *settings, &rest) {
+                Some(settings) => member::run(logger, settings),
                 None => FAILURE.into(),
             }
         }

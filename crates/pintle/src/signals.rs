@@ -63,7 +63,8 @@ impl Signals {
 }
 
 /// Ends the process by the signal. Process 1 exits instead, because the kernel does not kill it.
-pub(crate) fn exit_by_signal(received: Termination) -> ! {
+pub(crate) fn exit_by_signal(logger: &Logger, received: Termination) -> ! {
+    logger.flush();
     if std::process::id() != 1 {
         // Returns only if the default action could not be restored.
         let _ = signal_hook::low_level::emulate_default_handler(received.number());

@@ -1,4 +1,4 @@
-//! Metrics of the process: CPU, memory, file descriptors and network traffic.
+//! Metrics of the process: CPU, memory, file descriptors, network traffic and the log.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,11 +6,12 @@ use prometheus::{Counter, Gauge, Registry};
 
 use crate::metrics::register_metric;
 
-/// Metrics that are read from `/proc` when they are requested.
+/// Metrics that are read, mostly from `/proc`, when they are requested.
 pub(super) struct ProcessMetrics {
     cpu_seconds: Total,
     received_bytes: Total,
     sent_bytes: Total,
+    dropped_log_lines: Total,
     start_time: Gauge,
     open_fds: Gauge,
     max_fds: Gauge,
@@ -59,6 +60,10 @@ impl ProcessMetrics {
                 "process_network_transmit_bytes_total",
                 "Number of bytes sent by the process over the network.",
             ),
+            dropped_log_lines: total(
+                "pintle_log_dropped_lines_total",
+                "The number of log lines that an output has not accepted.",
+            ),
             start_time: gauge(
                 "process_start_time_seconds",
                 "Start time of the process since unix epoch in seconds.",
@@ -85,6 +90,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Updates all values. A value that cannot be read stays as it was.
 pub(super) fn refresh(process: &ProcessMetrics) {
+    process.dropped_log_lines.set(logging::dropped_lines() as f64);
     if let Ok(stat) = std::fs::read_to_string("/proc/self/stat") {
         read_stat(process, &stat);
     }

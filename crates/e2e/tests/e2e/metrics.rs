@@ -35,6 +35,7 @@ const ADDED_FAMILIES: &[&str] = &[
     "pintle_disk_space_low",
     "pintle_disk_stalled",
     "pintle_disk_stalls_total",
+    "pintle_log_dropped_lines_total",
     "pintle_quota_used_bytes",
     "pintle_server_moving_clients",
     "pintle_server_priority_transfers_total",
