@@ -1,26 +1,18 @@
-//! The byte budget of requests and replies in flight, and the turns that clients take.
+//! The byte budget of large reads and writes in progress, and the turns that clients take.
 //!
-//! Guarantee: however many large calls a client makes, and whether or not it reads the replies,
-//! their memory is bounded, and the calls of other clients go first. `docs/operate/overload.md` has
-//! the bounds and the exceptions.
+//! Guarantee: the large calls of one client do not keep other clients waiting, and no call waits
+//! for a client to send or to read.
 //!
-//! ```text
-//!   Requests ----> ShortReplies or LongReplies ----> Writes
-//!   receive it     read the rows, send them          propose it, until it is applied
-//! ```
+//! So a call has a [`Share`] only while the member works on it: from before its rows are read until
+//! its reply can be sent, or while its write is in raft. A request that is being received and a
+//! reply that is being sent have none; they keep little memory instead. A call has one share at a
+//! time, so there is no deadlock. Small calls take none.
 //!
-//! A call waits for a [`Share`] of each [`Stage`] that it needs. Each stage has bytes of its own,
-//! and a call waits only while it holds shares of stages further left, so there is no deadlock.
-//! Small calls take no share.
-//!
-//! Files in reading order: `fair_queue`, `lane`, `share`, `write_window`, `write_pace`,
-//! `write_turn`, `stall`.
+//! Files in reading order: `fair_queue`, `lane`, `share`, `write_window`, `write_turn`.
 
 mod fair_queue;
 mod lane;
 mod share;
-mod stall;
-mod write_pace;
 mod write_turn;
 mod write_window;
 
@@ -28,22 +20,19 @@ use std::hash::RandomState;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use prometheus::{IntCounter, Registry};
+use prometheus::Registry;
 
 use crate::limits::ClientLimits;
 use crate::metrics::register_counter;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
-pub use share::{Account, Share};
-pub(crate) use share::{ReplyMemory, Transfer};
-pub(crate) use stall::WatchedStream;
+pub use share::Account;
+pub(crate) use share::Share;
 pub(crate) use write_turn::WriteTurn;
 
-/// The initial flow-control window of a stream, which is the default of HTTP/2.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = (64 << 10) - 1;
-/// Requests and replies up to this size take no share. With its prefix, one fits the window.
-pub(crate) const SMALL_BYTES: usize = STREAM_WINDOW_BYTES as usize - 5;
+/// Replies and writes up to this size are small.
+pub(crate) const SMALL_BYTES: usize = 64 << 10;
 /// The bytes with which a long read counts while it runs, beside its rows. This limits the number
 /// of such reads, each of which keeps a core busy.
 pub(crate) const READ_BYTES: usize = 4 << 20;
@@ -55,15 +44,13 @@ const MAX_WINDOW_BYTES: usize = 128 << 20;
 /// A part of the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Requests, from their first bytes until they are answered.
-    Requests,
     ShortReplies,
     LongReplies,
-    /// Writes that are in raft. Their memory is counted with the requests.
+    /// Writes that are in raft.
     Writes,
 }
 
-const STAGES: usize = 4;
+const STAGES: usize = 3;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -81,7 +68,6 @@ pub(crate) struct Budget {
     is_fair: bool,
     hasher: RandomState,
     next_connection: AtomicU64,
-    closed_connections: IntCounter,
 }
 
 impl Budget {
@@ -92,21 +78,21 @@ impl Budget {
             return None;
         }
         let metrics = LaneMetrics::new(registry);
-        let part = |kind, divisor| memory_bytes.map(|all| Lane::new(kind, all / divisor, &metrics));
+        let part = |kind| memory_bytes.map(|all| Lane::new(kind, all / 4, &metrics));
         let writes = Writes::new(memory_bytes.unwrap_or(MAX_WINDOW_BYTES));
         let lanes = [
-            part("requests", 2),
-            part("short_replies", 4),
-            part("long_replies", 4),
+            part("short_replies"),
+            part("long_replies"),
             is_fair.then(|| Lane::new("writes", writes.window_bytes(), &metrics)),
         ];
-        let closed_connections = register_counter(
+        // For dashboards and alerts that ask for it.
+        register_counter(
             registry,
             "pintle_budget_closed_connections_total",
-            "The number of stalled connections that were closed because calls waited for memory.",
+            "Always 0: no connection is closed for its memory.",
         );
         let (hasher, next_connection) = (RandomState::new(), AtomicU64::new(0));
-        Some(Arc::new(Self { lanes, writes, is_fair, hasher, next_connection, closed_connections }))
+        Some(Arc::new(Self { lanes, writes, is_fair, hasher, next_connection }))
     }
 
     /// Returns the account of a new connection.

@@ -8,7 +8,7 @@ use http::Response;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::budget::{Account, Share};
+use crate::budget::Account;
 use crate::connection_info::ListenerKind;
 use crate::http_body::{HttpBody, Request};
 use crate::limits::Keepalive;
@@ -55,10 +55,6 @@ pub trait Host: Sized + Send + Sync + 'static {
     /// Returns the account of a new connection; `None` if the host has no budget.
     fn open_account(&self) -> Option<Arc<Account>> {
         None
-    }
-    /// Queues a large request for its share of the budget; `None` if requests have no limit.
-    fn request_share(&self, _caller: &Caller, _bytes: usize) -> Result<Option<Share>, Status> {
-        Ok(None)
     }
     /// Responds to a request of plain HTTP.
     fn answer(

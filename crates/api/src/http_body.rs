@@ -8,13 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
-use http::header::CONTENT_LENGTH;
 use http::{Response, request};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body, Frame, SizeHint};
 
-use crate::budget::{SMALL_BYTES, Share};
 use crate::connection_info::ConnectionInfo;
 use crate::rpc::{BoxFuture, Caller};
 
@@ -86,26 +84,6 @@ impl Request {
         if let Some(connection) = self.parts.extensions.get::<ConnectionInfo>() {
             caller.local = connection.local;
             caller.account = connection.account.clone();
-        }
-    }
-
-    /// Waits for the share of the budget of a body that may be large, of which `max_bytes` are
-    /// kept. `request_share` queues for a number of bytes.
-    pub(crate) fn share_for_body<E, F: FnOnce(usize) -> Result<Option<Share>, E>>(
-        &self,
-        max_bytes: usize,
-        request_share: F,
-    ) -> impl Future<Output = Result<Option<Share>, E>> + use<E, F> {
-        let header = || self.parts.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
-        let announced = self.body.size_hint().exact().or_else(header).unwrap_or(u64::MAX);
-        let bytes = usize::try_from(announced).unwrap_or(usize::MAX).min(max_bytes);
-        let is_large = bytes > SMALL_BYTES && !self.is_endless;
-        async move {
-            let mut share = if is_large { request_share(bytes)? } else { None };
-            if let Some(share) = &mut share {
-                share.granted().await;
-            }
-            Ok(share)
         }
     }
 

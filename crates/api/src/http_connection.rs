@@ -15,7 +15,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::budget::WatchedStream;
 use crate::connection_info::ConnectionInfo;
 use crate::grpc::{self, ConnectionStart};
 use crate::host::Host;
@@ -36,7 +35,6 @@ pub(crate) async fn serve<IO, H: Host>(
     let Ok(Ok(mut first_bytes)) = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)).await else {
         return;
     };
-    let mut io = WatchedStream::new(io, info.account.clone(), info.peer);
     if first_bytes.starts_with(http2::PREFACE) {
         // Boxed, because it is larger than the rest: many HTTP/1 clients only wait for an event.
         Box::pin(async move {

@@ -54,7 +54,7 @@ mod watch_limits;
 
 pub use audit::{Audit, AuditFilter, AuditLine};
 pub use auth::{Auth, AuthError, JwtOptions, TokenOptions};
-pub use budget::{Account, Share};
+pub use budget::Account;
 pub use connection_info::ListenerKind;
 pub use host::Host;
 pub use http_body::{HttpBody, Request};

@@ -32,7 +32,7 @@ pub struct Limits {
 /// The limits that keep one client from harming others. `None` is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientLimits {
-    /// `--request-memory-bytes`: memory for all requests and replies in flight.
+    /// `--request-memory-bytes`: the budget of large reads and writes in progress.
     pub memory_bytes: Option<usize>,
     /// `--fair-scheduling`: whether clients take turns for writes and large reads.
     pub fair_scheduling: bool,

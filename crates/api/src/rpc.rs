@@ -15,7 +15,7 @@ use proto::Message as _;
 use proto::etcdserverpb::RangeRequest;
 use proto::opentelemetry::KeyValue;
 
-use crate::budget::{Account, Share};
+use crate::budget::Account;
 use crate::metrics::{RpcFamilies, RpcMetrics};
 use crate::status::Status;
 use crate::stream_reply::StreamReply;
@@ -42,9 +42,6 @@ pub struct Caller {
     pub(crate) account: Option<Arc<Account>>,
     /// Whether the transport cannot send a large reply in parts.
     pub(crate) needs_whole_reply: bool,
-    /// The time for which the request has waited for the budget. Each call moves this struct
-    /// several times, so it is short.
-    pub(crate) waited_us: u32,
     /// The trace that the client's headers name.
     pub(crate) trace: Option<Box<TraceContext>>,
     /// The current span, if the call is traced.
@@ -52,12 +49,6 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Notes the time for which the request has waited for its share.
-    pub(crate) fn note_wait(&mut self, share: &Share) {
-        let micros = share.waited().unwrap_or_default().as_micros();
-        self.waited_us = u32::try_from(micros).unwrap_or(u32::MAX);
-    }
-
     /// Returns the tracing headers, to be filled.
     pub(crate) fn trace_context(&mut self) -> &mut TraceContext {
         self.trace.get_or_insert_default()

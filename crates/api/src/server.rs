@@ -20,8 +20,8 @@ use crate::service::Services;
 
 /// Upper limit of connections that a worker has not started to serve; more are closed at once.
 const INBOX_CONNECTIONS: usize = 4096;
-/// The output of a connection that may wait in the kernel. That would take megabytes of each, which
-/// no budget counts, until it drops the packets of all connections.
+/// The output of a connection that may wait in the kernel. That would take megabytes of each,
+/// until it drops the packets of all connections.
 const UNSENT_BYTES: u32 = 128 << 10;
 
 /// A socket that could not be served.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::budget::Share;
 use crate::reply::ReplyParts;
 use crate::status::Status;
 
@@ -11,17 +12,20 @@ pub struct UnaryReply {
     /// The message. If there are parts, each list of rows is replaced by one placeholder.
     message: Bytes,
     parts: Option<Box<ReplyParts>>,
+    /// Kept while the reply is encoded as a whole. The parts that a transport takes do not have it,
+    /// because they wait for the client.
+    _share: Option<Box<Share>>,
 }
 
 impl From<Bytes> for UnaryReply {
     fn from(message: Bytes) -> Self {
-        Self { message, parts: None }
+        Self { message, parts: None, _share: None }
     }
 }
 
 impl UnaryReply {
-    pub(crate) fn in_parts(outline: Bytes, parts: ReplyParts) -> Self {
-        Self { message: outline, parts: Some(Box::new(parts)) }
+    pub(crate) fn in_parts(outline: Bytes, parts: ReplyParts, share: Option<Box<Share>>) -> Self {
+        Self { message: outline, parts: Some(Box::new(parts)), _share: share }
     }
 
     /// Returns the length of the message.
@@ -44,13 +48,12 @@ impl UnaryReply {
         self.parts.map_or(Ok(self.message), |mut parts| parts.encode_all())
     }
 
-    /// Encodes and converts the whole message. The result keeps the call's share of the budget.
+    /// Encodes and converts the whole message. The call keeps its share of the budget meanwhile.
     pub(crate) fn convert(
         self,
         convert: impl FnOnce(Bytes) -> Result<Bytes, Status>,
     ) -> Result<Bytes, Status> {
         let Some(mut parts) = self.parts else { return convert(self.message) };
-        let converted = convert(parts.encode_all()?)?;
-        Ok(parts.charge(converted))
+        convert(parts.encode_all()?)
     }
 }

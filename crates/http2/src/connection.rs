@@ -402,7 +402,6 @@ impl Connection {
         }
         let stream = self.streams.insert(Stream {
             id,
-            full_window: i64::from(self.config.stream_window_bytes),
             receive_window: i64::from(self.config.stream_window_bytes),
             window_to_return: 0,
             remote_closed: end,

@@ -138,10 +138,11 @@ impl Connection {
     /// Returns received bytes to the flow-control window of a stream.
     pub fn release(&mut self, key: StreamKey, bytes: usize) {
         let Some(stream) = self.streams.get_mut(key) else { return };
-        let half = stream.full_window / 2;
+        let full_window = i64::from(self.config.stream_window_bytes);
+        let half = full_window / 2;
         stream.window_to_return += bytes as i64;
         // Return no more than the peer has sent.
-        let taken = stream.full_window - stream.receive_window;
+        let taken = full_window - stream.receive_window;
         let back = stream.window_to_return.min(taken);
         if stream.remote_closed || back == 0 || back < half {
             return;
@@ -149,18 +150,6 @@ impl Connection {
         stream.window_to_return = 0;
         stream.receive_window += back;
         self.send_window_update(key.id, back);
-    }
-
-    /// Enlarges the flow-control window of a stream to this size, unless it is larger already.
-    pub fn widen_window(&mut self, key: StreamKey, bytes: usize) {
-        let Some(stream) = self.streams.get_mut(key) else { return };
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX).min(frame::MAX_WINDOW);
-        let more = bytes - stream.full_window;
-        if more > 0 && !stream.remote_closed {
-            stream.full_window = bytes;
-            stream.receive_window += more;
-            self.send_window_update(key.id, more);
-        }
     }
 
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.

@@ -38,8 +38,6 @@ pub(crate) enum EndOfStream {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) id: u32,
-    /// The size of the receive window while all received data is released.
-    pub(crate) full_window: i64,
     /// The number of bytes that the peer may still send.
     pub(crate) receive_window: i64,
     /// The number of received bytes that were released but not yet returned to the peer's window.

@@ -175,10 +175,10 @@ impl FairQueue {
         self.waiting_bytes -= bytes.unwrap_or(0);
     }
 
-    /// Changes the bytes of an admitted call, regardless of the limits. Zero ends the call.
-    pub(super) fn resize(&mut self, origin: Origin, from: usize, to: usize) {
-        self.held_bytes = self.held_bytes - from + to;
-        self.update(origin, |connection| connection.held = connection.held - from + to);
+    /// Ends an admitted call.
+    pub(super) fn release(&mut self, origin: Origin, bytes: usize) {
+        self.held_bytes -= bytes;
+        self.update(origin, |connection| connection.held -= bytes);
     }
 
     /// Admits the next call, if there is room for it.

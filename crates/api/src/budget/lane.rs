@@ -1,7 +1,6 @@
 //! A [`FairQueue`] that the threads of a member share, with the wakers of the calls that wait.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
@@ -37,8 +36,6 @@ impl LaneMetrics {
 #[derive(Debug)]
 pub(super) struct Lane {
     state: Mutex<State>,
-    /// The bytes of the connections that have stalled.
-    pub(super) stalled_bytes: AtomicUsize,
     capacity: IntGauge,
     held: IntGauge,
     waiting_bytes: IntGauge,
@@ -56,7 +53,6 @@ impl Lane {
         let state = State { queue: FairQueue::new(capacity), waiting: BTreeMap::new() };
         let lane = Self {
             state: Mutex::new(state),
-            stalled_bytes: AtomicUsize::new(0),
             capacity: metrics.capacity.with_label_values(&[kind]),
             held: metrics.held.with_label_values(&[kind]),
             waiting_bytes: metrics.waiting_bytes.with_label_values(&[kind]),
@@ -95,16 +91,11 @@ impl Lane {
         Poll::Pending
     }
 
-    /// Changes the bytes of an admitted call.
-    pub(super) fn resize(&self, origin: Origin, from: usize, to: usize) {
-        self.change(|state| state.queue.resize(origin, from, to));
-    }
-
     /// Ends a call, whether it waits or is admitted.
     pub(super) fn remove(&self, origin: Origin, ticket: Ticket, bytes: usize) {
         self.change(|state| match state.waiting.remove(&ticket) {
             Some(_) => state.queue.cancel(origin, ticket),
-            None => state.queue.resize(origin, bytes, 0),
+            None => state.queue.release(origin, bytes),
         });
     }
 

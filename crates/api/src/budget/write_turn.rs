@@ -1,15 +1,14 @@
 //! The permission to propose a write. Small writes get it at once, unless there are very many.
 
-use std::hash::{BuildHasher as _, Hash};
+use std::hash::Hash;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use node::Node;
 use tokio::time::Instant;
 
-use super::write_pace::WritePace;
 use super::write_window::{AppliedWrite, WriteWindow};
 use super::{Account, SMALL_BYTES, Share, Stage};
 
@@ -19,7 +18,8 @@ const MIN_WRITE_BYTES: usize = 1 << 10;
 /// The bytes of small writes that may be in raft without having waited for their turn.
 const UNQUEUED_BYTES: usize = 1536 << 10;
 /// A write keeps its turn, and waits, while this many windows of applied writes are not committed
-/// to the db file. With the smallest window, one buffer is committed while the next one fills.
+/// to the db file, and at least the largest window. Otherwise a client could fill the memory faster
+/// than the disk takes the data.
 const UNCOMMITTED_WINDOWS: usize = 4;
 
 /// The writes of a member that are in raft.
@@ -27,11 +27,8 @@ const UNCOMMITTED_WINDOWS: usize = 4;
 pub(crate) struct Writes {
     unqueued_bytes: AtomicUsize,
     window: Mutex<WriteWindow>,
-    pace: Mutex<WritePace>,
-    /// Set by each large write. Only the next small write reports its client to `pace`, so that the
-    /// others take no lock.
-    needs_writer: AtomicBool,
-    /// The origin of the times of window and pace.
+    max_window_bytes: usize,
+    /// The origin of the times of the window.
     start: Instant,
 }
 
@@ -40,14 +37,13 @@ impl Writes {
         Self {
             unqueued_bytes: AtomicUsize::new(0),
             window: Mutex::new(WriteWindow::new(max_window_bytes)),
-            pace: Mutex::new(WritePace::new(max_window_bytes)),
-            needs_writer: AtomicBool::new(false),
+            max_window_bytes,
             start: Instant::now(),
         }
     }
 
-    fn pace(&self) -> MutexGuard<'_, WritePace> {
-        self.pace.lock().expect("no holder of this lock panics")
+    fn max_uncommitted_bytes(&self) -> usize {
+        self.max_window_bytes.max(UNCOMMITTED_WINDOWS.saturating_mul(self.window_bytes()))
     }
 
     pub(super) fn window_bytes(&self) -> usize {
@@ -80,19 +76,14 @@ impl<'a> WriteTurn<'a> {
     pub(crate) async fn take<C: Hash>(
         node: &'a Node,
         account: Option<&'a Arc<Account>>,
-        client: impl Fn() -> C,
+        client: impl FnOnce() -> C,
         bytes: usize,
     ) -> Result<Self, node::Error> {
         let Some(account) = account.filter(|account| account.is_limited(Stage::Writes)) else {
             return Ok(Self::Unlimited);
         };
         let (writes, bytes) = (&account.budget.writes, bytes.max(MIN_WRITE_BYTES));
-        let client_hash = || account.budget.hasher.hash_one(client());
         if bytes <= SMALL_BYTES {
-            if writes.needs_writer.load(Relaxed) {
-                writes.needs_writer.store(false, Relaxed);
-                writes.pace().note_small_write(client_hash(), writes.start.elapsed());
-            }
             let before = writes.unqueued_bytes.fetch_add(bytes, Relaxed);
             let proposed_at = (before == 0).then(|| writes.start.elapsed());
             let turn = Self::Unqueued { writes, bytes, proposed_at };
@@ -100,21 +91,12 @@ impl<'a> WriteTurn<'a> {
                 return Ok(turn);
             }
         }
-        let Some(mut share) = account.request(Stage::Writes, &client(), bytes)?.map(Box::new)
-        else {
+        let Some(share) = account.request(Stage::Writes, &client(), bytes).map(Box::new) else {
             return Ok(Self::Unlimited);
         };
-        let paced_client = (bytes > SMALL_BYTES).then(client_hash);
         let waiting = async {
             share.granted().await;
-            if let Some(client) = paced_client {
-                writes.needs_writer.store(true, Relaxed);
-                let delay = writes.pace().delay(client, bytes, writes.start.elapsed());
-                if !delay.is_zero() {
-                    tokio::time::sleep(delay).await;
-                }
-            }
-            node.maintenance().wait_for_commits(UNCOMMITTED_WINDOWS * writes.window_bytes()).await
+            node.maintenance().wait_for_commits(writes.max_uncommitted_bytes()).await
         };
         // Boxed, so that small writes do not need its memory.
         Box::pin(node.within_request_timeout(waiting)).await?;

@@ -14,7 +14,6 @@ use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
 use super::{headers, large_reply, reply};
-use crate::budget::Share;
 use crate::error;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::{Caller, Kind, Rpc, Unary};
@@ -40,19 +39,10 @@ pub(super) async fn answer<H: GatewayHost>(
     let Some(rpc) = host.table().find(route.path).cloned() else {
         return Err(host.table().unknown(route.path));
     };
-    let mut share = None;
-    if let Kind::Unary(_) = rpc.kind {
-        let request_share = |bytes| host.request_share(&caller, bytes);
-        share = request.share_for_body(host.message_bytes(), request_share).await?;
-        share.iter().for_each(|share| caller.note_wait(share));
-    }
     let mut values = JsonValues::new(request.body, route.request, host.message_bytes());
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
-            let transfer = share.as_ref().map(Share::transfer);
             let message = single_message(&mut values, request.is_endless).await?;
-            drop(transfer);
-            share.iter().for_each(|share| share.resize(message.len()));
             let client_gone = async {
                 match request.client_gone {
                     Some(client_gone) => client_gone.await,
@@ -64,7 +54,6 @@ pub(super) async fn answer<H: GatewayHost>(
                 reply = call_unary(host, &rpc, handler, caller, message, deadline) => reply?,
                 () = client_gone => return Err(Status::new(Code::Canceled, "context canceled")),
             };
-            drop(share);
             let body = encode_reply(host, route.response, reply, request.is_endless).await?;
             return Ok(reply::success(body));
         }

@@ -8,7 +8,6 @@ use http::Response;
 use http2::Head;
 use tokio::time::Instant;
 
-use crate::budget::{Share, Transfer};
 use crate::connection_info::ListenerKind;
 use crate::error;
 use crate::grpc::compression;
@@ -31,16 +30,6 @@ pub(super) struct Call<H> {
     pub(super) deadline: Option<Instant>,
     pub(super) body: MessageReader,
     pub(super) state: CallState,
-    pub(super) large_request: Option<Box<LargeRequest>>,
-}
-
-/// The share of the budget of a large request, until its handler is done.
-pub(super) struct LargeRequest {
-    pub(super) share: Share,
-    /// Set from the grant of the share until the request is complete.
-    pub(super) transfer: Option<Transfer>,
-    /// Whether the body has ended while the request waited.
-    pub(super) has_ended: bool,
 }
 
 /// The progress of a call.
@@ -92,13 +81,7 @@ impl<H> Call<H> {
             deadline: None,
             body,
             state: CallState::Http { answer, upload, head_only },
-            large_request: None,
         }
-    }
-
-    /// Returns whether the request waits for its share of the budget.
-    pub(super) fn waits_for_share(&self) -> bool {
-        self.large_request.as_ref().is_some_and(|request| request.share.waited().is_none())
     }
 }
 

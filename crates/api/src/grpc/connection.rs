@@ -2,7 +2,6 @@
 //! write all output. The calls themselves are in `call_lifecycle`.
 
 mod call_lifecycle;
-mod large_request;
 pub(super) mod moving;
 mod time_slice;
 
@@ -23,7 +22,6 @@ use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
-use crate::budget::{STREAM_WINDOW_BYTES, Stage};
 use crate::connection_info::ConnectionInfo;
 use crate::error;
 use crate::grpc::call::{Call, CallState};
@@ -121,8 +119,6 @@ struct ConnectionLoop<IO, H> {
     host: Arc<H>,
     info: ConnectionInfo,
     http2: Connection,
-    /// Whether large requests wait for their share of the budget, with a closed window.
-    limits_requests: bool,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
     unparsed: Vec<u8>,
     /// Whether the time slice ended before the input was processed.
@@ -165,12 +161,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             0 => u32::MAX,
             limit => limit,
         };
-        let account = start.info.account.as_ref();
-        let limits_requests = account.is_some_and(|account| account.is_limited(Stage::Requests));
-        let mut config = Config { max_concurrent_streams: concurrent_streams, ..Config::default() };
-        if limits_requests {
-            config.stream_window_bytes = STREAM_WINDOW_BYTES;
-        }
+        let config = Config { max_concurrent_streams: concurrent_streams, ..Config::default() };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {
             // A dropped sender also means that the server stops.
@@ -185,7 +176,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             host,
             info: start.info,
             http2: Connection::new(config),
-            limits_requests,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,
             time_slice: TimeSlice::default(),

@@ -8,7 +8,7 @@ use crate::status::{Code, Status};
 /// Size of the prefix of a message: the compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// Memory that is reserved for an incomplete message at first. A client could announce a large one
-/// at no cost, so the rest is allocated as data arrives.
+/// at no cost, so the rest is allocated when this much has arrived.
 const FIRST_BYTES: usize = 64 << 10;
 
 /// Returns the prefix of a message.
@@ -27,10 +27,6 @@ pub(crate) fn prefix_of_len(len: usize, is_compressed: bool) -> [u8; PREFIX_BYTE
 #[derive(Debug)]
 pub(crate) struct MessageReader {
     limit_bytes: usize,
-    /// A larger message needs a share of the budget first.
-    allowed_bytes: usize,
-    /// Whether the message is complete, but larger than `allowed_bytes` when it is decompressed.
-    is_held_back: bool,
     /// Whether the request headers announce gzip.
     gzip: bool,
     prefix: [u8; PREFIX_BYTES],
@@ -43,32 +39,11 @@ impl MessageReader {
     pub(crate) fn new(limit_bytes: usize, gzip: bool) -> Self {
         Self {
             limit_bytes,
-            allowed_bytes: limit_bytes,
-            is_held_back: false,
             gzip,
             prefix: [0; PREFIX_BYTES],
             prefix_len: 0,
             message: BytesMut::new(),
         }
-    }
-
-    /// Makes a larger message wait for [`allow_all`](Self::allow_all). The flow-control window must
-    /// keep the client from completing one.
-    pub(crate) fn allow_only(&mut self, bytes: usize) {
-        self.allowed_bytes = bytes.min(self.limit_bytes);
-    }
-
-    /// Returns the memory that the current message needs, if that is more than is allowed.
-    pub(crate) fn wanted_bytes(&self) -> Option<usize> {
-        let len = self.message_len().ok().filter(|_| self.prefix_len == PREFIX_BYTES)?;
-        let wanted = if self.is_compressed() { self.limit_bytes } else { len };
-        (len > self.allowed_bytes || self.is_held_back).then_some(wanted)
-    }
-
-    /// Allows messages up to the limit, and allocates the current one.
-    pub(crate) fn allow_all(&mut self) {
-        (self.allowed_bytes, self.is_held_back) = (self.limit_bytes, false);
-        self.message.reserve(self.message_len().unwrap_or(0).saturating_sub(self.message.len()));
     }
 
     /// Removes bytes from the front of `data` until a message is complete or `data` is empty.
@@ -78,7 +53,7 @@ impl MessageReader {
         self.prefix[self.prefix_len..][..missing].copy_from_slice(now);
         self.prefix_len += missing;
         *data = rest;
-        if self.prefix_len < PREFIX_BYTES || self.is_held_back {
+        if self.prefix_len < PREFIX_BYTES {
             return Ok(None);
         }
         let len = self.message_len()?;
@@ -88,7 +63,7 @@ impl MessageReader {
             *data = rest;
             self.prefix_len = 0;
             return match self.is_compressed() {
-                true => self.decompress(message),
+                true => decompress(message, self.limit_bytes).map(Some),
                 false => Ok(Some(Bytes::copy_from_slice(message))),
             };
         }
@@ -96,6 +71,10 @@ impl MessageReader {
             self.message.reserve(len.min(FIRST_BYTES));
         }
         let (part, rest) = data.split_at(data.len().min(len - self.message.len()));
+        if self.message.len() + part.len() > self.message.capacity() {
+            // All at once: doubling would copy the message several times, and waste up to half.
+            self.message.reserve(len - self.message.len());
+        }
         self.message.extend_from_slice(part);
         *data = rest;
         if self.message.len() < len {
@@ -104,21 +83,8 @@ impl MessageReader {
         self.prefix_len = 0;
         let message = std::mem::take(&mut self.message);
         match self.is_compressed() {
-            true => self.decompress(&message),
+            true => decompress(&message, self.limit_bytes).map(Some),
             false => Ok(Some(message.freeze())),
-        }
-    }
-
-    /// Decompresses a complete message, or holds it back if it is larger than allowed.
-    fn decompress(&mut self, message: &[u8]) -> Result<Option<Bytes>, Status> {
-        let may_wait = self.allowed_bytes < self.limit_bytes;
-        match decompress(message, self.allowed_bytes) {
-            Err(status) if status.code == Code::ResourceExhausted && may_wait => {
-                (self.prefix_len, self.is_held_back) = (PREFIX_BYTES, true);
-                self.message = BytesMut::from(message);
-                Ok(None)
-            }
-            outcome => outcome.map(Some),
         }
     }
 

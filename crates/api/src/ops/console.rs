@@ -15,7 +15,7 @@ use crate::host::Host;
 use crate::http_body::{Request, read_body};
 use crate::http_connection;
 use crate::http_response::text_response;
-use crate::rpc::{BoxFuture, Caller};
+use crate::rpc::BoxFuture;
 
 /// A request of a browser, with its whole body.
 #[derive(Debug)]
@@ -40,11 +40,8 @@ pub(super) async fn answer<H: Host>(
     let Some(info) = request.parts.extensions.remove::<ConnectionInfo>() else {
         return refusal(StatusCode::INTERNAL_SERVER_ERROR);
     };
-    let caller = Caller { remote: info.peer, account: info.account.clone(), ..Caller::default() };
     // Values are in base64.
     let limit = host.message_bytes().saturating_mul(2);
-    let share = request.share_for_body(limit, |bytes| host.request_share(&caller, bytes));
-    let Ok(_share) = share.await else { return refusal(StatusCode::TOO_MANY_REQUESTS) };
     let body = match read_body(&mut request.body, limit).await {
         Ok(body) if body.len() < limit => body,
         Ok(_) => return refusal(StatusCode::PAYLOAD_TOO_LARGE),

@@ -47,7 +47,7 @@ pub(super) fn begin<'a>(
         caller: Caller { remote, credentials, ..Caller::default() },
         request: request.clone(),
         response: None,
-        begun: Instant::now() - Duration::from_micros(caller.waited_us.into()),
+        begun: Instant::now(),
     }
 }
 

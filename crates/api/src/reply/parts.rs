@@ -8,7 +8,6 @@ use proto::etcdserverpb::ResponseHeader;
 use state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
 
 use super::fields_len;
-use crate::budget::ReplyMemory;
 use crate::encode::Encoder;
 use crate::status::Status;
 
@@ -26,7 +25,6 @@ pub(crate) struct ReplyParts {
     /// Fields and rows alternate. The first piece and the last are fields.
     pieces: VecDeque<Piece>,
     message_len: usize,
-    memory: ReplyMemory,
 }
 
 #[derive(Debug)]
@@ -71,7 +69,6 @@ impl ReplyParts {
         header: ResponseHeader,
         reply: &mut Reply,
         remaining: Option<Box<RemainingRows>>,
-        memory: ReplyMemory,
     ) -> Self {
         let header_with = |revision| super::header_with(header, revision);
         let message = match reply {
@@ -88,7 +85,7 @@ impl ReplyParts {
         let message_len = message.len();
         let Message { mut pieces, last, .. } = message;
         pieces.push(Piece::Fields(last.finish()));
-        Self { pieces: pieces.into(), message_len, memory }
+        Self { pieces: pieces.into(), message_len }
     }
 
     /// Returns the length of the whole message in protobuf.
@@ -125,7 +122,7 @@ impl ReplyParts {
             return Ok(None);
         }
         self.encode_into(&mut out, PART_BYTES, encode)?;
-        Ok(Some(self.charge(out.finish())))
+        Ok(Some(out.finish()))
     }
 
     /// Encodes all parts as one message in protobuf.
@@ -133,14 +130,6 @@ impl ReplyParts {
         let mut out = Encoder::with_capacity(self.message_len);
         self.encode_into(&mut out, usize::MAX, encode_row)?;
         Ok(out.finish())
-    }
-
-    /// Counts encoded bytes against the budget until they are sent.
-    pub(crate) fn charge(&mut self, encoded: Bytes) -> Bytes {
-        if self.pieces.is_empty() {
-            self.memory.rows_bytes = 0;
-        }
-        self.memory.charge(encoded)
     }
 
     fn encode_into(

@@ -13,7 +13,7 @@ use tokio::sync::watch::{Receiver, Sender};
 use super::{Services, health, rpc_table};
 use crate::audit::{Audit, AuditSlot};
 use crate::auth::{Auth, Authorizer};
-use crate::budget::{Account, Budget, Share, Stage};
+use crate::budget::{Account, Budget};
 use crate::connection_info::ListenerKind;
 use crate::error;
 use crate::gateway::GatewayHost;
@@ -124,7 +124,14 @@ impl GatewayHost for Services {
         encode: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> BoxFuture<Result<T, Status>> {
         let node = self.node.clone();
-        Box::pin(async move { node.run_blocking(encode).await? })
+        // A task of its own: a response body is not polled while its client does not read, and would
+        // keep its permit for a blocking thread. Dropping the set cancels the task.
+        let mut task = tokio::task::JoinSet::new();
+        task.spawn(async move { node.run_blocking(encode).await? });
+        Box::pin(async move {
+            // The task only fails when the runtime shuts down.
+            task.join_next().await.and_then(Result::ok).unwrap_or(Err(error::STOPPED))
+        })
     }
 }
 
@@ -176,11 +183,6 @@ impl Host for Services {
 
     fn open_account(&self) -> Option<Arc<Account>> {
         self.budget.as_ref().map(Budget::open_account)
-    }
-
-    fn request_share(&self, caller: &Caller, bytes: usize) -> Result<Option<Share>, Status> {
-        let Some(account) = &caller.account else { return Ok(None) };
-        Ok(account.request(Stage::Requests, &self.authorizer.client_of(caller), bytes)?)
     }
 
     fn leaderless(&self) -> BoxFuture<Status> {

@@ -13,9 +13,9 @@ use proto::etcdserverpb::{
 };
 use state::{RangeReply, Reply};
 
-use super::reply_share::ReplyShare;
+use super::reply_share::{ReplyShare, rows_memory};
 use super::{Services, checks, decode, decode_received};
-use crate::budget::{ReplyMemory, WriteTurn};
+use crate::budget::WriteTurn;
 use crate::encode::Encoder;
 use crate::rpc::{self, Caller, Replies, Requests};
 use crate::status::Status;
@@ -39,7 +39,7 @@ pub(super) async fn range(
     loop {
         let (size, mut permitted) = (share.size(), None);
         let permit = async {
-            share.wait().await?;
+            share.wait().await;
             permitted = services.authorizer.permit(&caller, read_permission(&request)).await?;
             Ok(())
         };
@@ -89,7 +89,7 @@ pub(super) async fn range_stream(
     loop {
         request.limit = if limit == 0 { chunk_rows } else { chunk_rows.min(limit - sent) };
         poll_fn(|cx| replies.poll_ready(cx)).await?;
-        let (mut rows, memory) = read_for_stream(&services, &caller, &request).await?;
+        let mut rows = read_for_stream(&services, &caller, &request).await?;
         if request.revision <= 0 {
             request.revision = rows.revision;
         }
@@ -100,14 +100,14 @@ pub(super) async fn range_stream(
         if done {
             rows.count = total;
             let message = reply::range(header, &rows);
-            rpc::send(&mut *replies, stream_response(&message, &memory)).await?;
+            rpc::send(&mut *replies, stream_response(&message)).await?;
             return services.authorizer.check_auth_revision(permitted);
         }
         let last = rows.kvs.last().and_then(|kv| mvcc::KvFields::parse(kv).ok());
         request.key = last.map(|kv| next_key(kv.key)).unwrap_or_default();
         let message = reply::rows(&rows.kvs);
         chunk_rows = next_chunk_rows(chunk_rows, message.len(), services.limits.request_bytes);
-        rpc::send(&mut *replies, stream_response(&message, &memory)).await?;
+        rpc::send(&mut *replies, stream_response(&message)).await?;
     }
 }
 
@@ -116,13 +116,11 @@ async fn read_for_stream(
     services: &Services,
     caller: &Caller,
     request: &RangeRequest,
-) -> Result<(RangeReply, ReplyMemory), Status> {
+) -> Result<RangeReply, Status> {
     let reads = services.node.reads();
     let mut share = ReplyShare::new(services, caller, reads.size_of_range(request));
-    share.wait().await?;
-    let rows = reads.range(request).await?;
-    let memory = share.into_memory(reply::size_of_rows(&rows.kvs));
-    Ok((rows, memory))
+    share.wait().await;
+    Ok(reads.range(request).await?)
 }
 
 /// Sends a range that is not sorted by key, in messages of about the size of a request. It is read
@@ -133,11 +131,11 @@ async fn send_sorted_range(
     request: &RangeRequest,
     replies: &mut dyn Replies,
 ) -> Result<(), Status> {
-    let (mut rows, memory) = read_for_stream(services, caller, request).await?;
+    let mut rows = read_for_stream(services, caller, request).await?;
     let mut bytes = 0;
     for kv in std::mem::take(&mut rows.kvs) {
         if bytes > 0 && bytes + kv.len() > services.limits.request_bytes {
-            rpc::send(replies, stream_response(&reply::rows(&rows.kvs), &memory)).await?;
+            rpc::send(replies, stream_response(&reply::rows(&rows.kvs))).await?;
             rows.kvs.clear();
             bytes = 0;
         }
@@ -145,7 +143,7 @@ async fn send_sorted_range(
         rows.kvs.push(kv);
     }
     let message = reply::range(range_header(services, &rows), &rows);
-    rpc::send(replies, stream_response(&message, &memory)).await
+    rpc::send(replies, stream_response(&message)).await
 }
 
 /// Returns the key directly after this one.
@@ -169,10 +167,10 @@ fn next_chunk_rows(rows: i64, bytes: usize, message_bytes: usize) -> i64 {
 }
 
 /// Encodes a `RangeStreamResponse` that contains a `RangeResponse`.
-fn stream_response(range_response: &[u8], memory: &ReplyMemory) -> Bytes {
+fn stream_response(range_response: &[u8]) -> Bytes {
     let mut encoder = Encoder::with_capacity(range_response.len() + 8);
     encoder.bytes(1, range_response);
-    memory.charge(encoder.finish())
+    encoder.finish()
 }
 
 pub(super) async fn put(
@@ -227,7 +225,7 @@ pub(super) async fn txn(
     loop {
         let (size, mut permitted) = (share.size(), None);
         let permit = async {
-            share.wait().await?;
+            share.wait().await;
             let required = RequiredPermission::Txn(&request);
             permitted = services.authorizer.permit(&caller, required).await?;
             Ok(())
@@ -260,7 +258,7 @@ pub(super) async fn compact(
 }
 
 /// Proposes a change of keys when it is the caller's turn. `size` is that of the rows in its reply,
-/// which are read when it is applied.
+/// which are read when it is applied: other writes wait for that, so they count as its bytes.
 async fn write(
     services: &Services,
     caller: &Caller,
@@ -268,16 +266,14 @@ async fn write(
     request_bytes: usize,
     size: RangeSize,
 ) -> Result<UnaryReply, Status> {
-    let mut share = ReplyShare::new(services, caller, size);
-    share.wait().await?;
+    let bytes = request_bytes.saturating_add(rows_memory(size));
     let client = || services.authorizer.client_of(caller);
-    let turn = WriteTurn::take(&services.node, caller.account.as_ref(), client, request_bytes);
-    let turn = turn.await?;
+    let turn = WriteTurn::take(&services.node, caller.account.as_ref(), client, bytes).await?;
     let (reply, revision) = services.authorizer.propose(caller, request).await?;
     turn.applied();
+    let mut share = ReplyShare::new(services, caller, RangeSize::default());
     if !share.covers(&reply, None) {
-        // The write is done, so it must not be refused.
-        let _ = share.wait().await;
+        share.wait().await;
     }
     let header = ResponseHeader { revision, ..services.node.header() };
     share.encode(header, reply, None)

@@ -8,7 +8,7 @@ use proto::etcdserverpb::ResponseHeader;
 use state::Reply;
 
 use super::Services;
-use crate::budget::{READ_BYTES, ReplyMemory, SMALL_BYTES, Share, Stage};
+use crate::budget::{READ_BYTES, SMALL_BYTES, Share, Stage};
 use crate::reply::{self, ReplyParts};
 use crate::rpc::Caller;
 use crate::status::{Code, Status};
@@ -35,12 +35,11 @@ impl<'a> ReplyShare<'a> {
     }
 
     /// Waits until the rows may be read.
-    pub(super) async fn wait(&mut self) -> Result<(), node::Error> {
-        self.request()?;
-        if let Some(share) = &mut self.share {
+    pub(super) async fn wait(&mut self) {
+        self.request();
+        if let Some(share) = &self.share {
             share.granted().await;
         }
-        Ok(())
     }
 
     /// Returns whether a reply may be sent. If it is larger than was expected and there is no room
@@ -53,28 +52,20 @@ impl<'a> ReplyShare<'a> {
         let bytes = loaded.bytes + remaining.map_or(0, RemainingRows::bytes);
         self.size = RangeSize { bytes, copied_bytes: loaded.bytes, ..loaded };
         let mut cx = Context::from_waker(Waker::noop());
-        self.request().is_ok()
-            && self.share.as_mut().is_none_or(|share| share.poll_granted(&mut cx).is_ready())
+        self.request();
+        self.share.as_ref().is_none_or(|share| share.poll_granted(&mut cx).is_ready())
     }
 
-    fn request(&mut self) -> Result<(), node::Error> {
-        let RangeSize { rows, bytes, copied_bytes } = self.size;
-        let Some(account) = &self.caller.account else { return Ok(()) };
+    fn request(&mut self) {
+        let Some(account) = &self.caller.account else { return };
+        let bytes = self.size.bytes;
         if bytes <= SMALL_BYTES || self.share.is_some() {
-            return Ok(());
+            return;
         }
         let encoded = if self.caller.needs_whole_reply { bytes } else { bytes.min(READ_BYTES) };
-        let needed = rows_memory(rows, copied_bytes).saturating_add(encoded);
+        let needed = rows_memory(self.size).saturating_add(encoded);
         let client = self.services.authorizer.client_of(self.caller);
-        self.share = account.request(Stage::of_reply(bytes), &client, needed)?.map(Box::new);
-        Ok(())
-    }
-
-    /// Returns the memory of a reply that keeps these rows while it is sent.
-    pub(super) fn into_memory(self, loaded: RangeSize) -> ReplyMemory {
-        let copied = self.size.copied_bytes as f64 / self.size.bytes.max(1) as f64;
-        let rows_bytes = rows_memory(loaded.rows, (loaded.bytes as f64 * copied) as usize);
-        ReplyMemory::new(self.share.map(|share| *share), rows_bytes)
+        self.share = account.request(Stage::of_reply(bytes), &client, needed).map(Box::new);
     }
 
     /// Encodes a reply: a small one at once, a large one while the client receives it.
@@ -84,19 +75,18 @@ impl<'a> ReplyShare<'a> {
         mut reply: Reply,
         remaining: Option<Box<RemainingRows>>,
     ) -> Result<UnaryReply, Status> {
-        let loaded = reply::rows_size(&reply);
-        if loaded.bytes <= SMALL_BYTES && remaining.is_none() {
+        if reply::rows_size(&reply).bytes <= SMALL_BYTES && remaining.is_none() {
             return Ok(reply::encode(header, &reply).into());
         }
-        let parts = ReplyParts::take_from(header, &mut reply, remaining, self.into_memory(loaded));
+        let parts = ReplyParts::take_from(header, &mut reply, remaining);
         check_reply_size(parts.message_len())?;
-        Ok(UnaryReply::in_parts(reply::encode(header, &reply), parts))
+        Ok(UnaryReply::in_parts(reply::encode(header, &reply), parts, self.share))
     }
 }
 
 /// Returns the memory of rows that are read and not encoded yet.
-fn rows_memory(rows: usize, copied_bytes: usize) -> usize {
-    rows.saturating_mul(size_of::<Bytes>()).saturating_add(copied_bytes)
+pub(super) fn rows_memory(size: RangeSize) -> usize {
+    size.rows.saturating_mul(size_of::<Bytes>()).saturating_add(size.copied_bytes)
 }
 
 fn check_reply_size(bytes: usize) -> Result<(), Status> {

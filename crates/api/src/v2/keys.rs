@@ -16,7 +16,7 @@ use v2store::{
 use super::response;
 use super::watch::WatchBody;
 use super::{V2Api, client, load};
-use crate::budget::{READ_BYTES, ReplyMemory, SMALL_BYTES, Share, Stage, WriteTurn};
+use crate::budget::{READ_BYTES, SMALL_BYTES, Stage, WriteTurn};
 use crate::client_id::ClientId;
 use crate::error;
 use crate::http_body::{HttpBody, Request, read_body};
@@ -31,7 +31,7 @@ pub(super) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBo
     let node = &api.node;
     let mut caller = Caller::default();
     request.describe_connection(&mut caller);
-    let (keys, _share) = match parse(node, &caller, &mut request).await {
+    let keys = match parse(node, &mut request).await {
         Ok(parsed) => parsed,
         Err(rejected) => return whole(node.v2().member_state().reply_to_rejected(&rejected)),
     };
@@ -50,12 +50,8 @@ pub(super) async fn answer(api: &V2Api, mut request: Request) -> Response<HttpBo
     response
 }
 
-/// Reads a request. A large one comes with its share of the budget.
-async fn parse(
-    node: &Node,
-    caller: &Caller,
-    request: &mut Request,
-) -> Result<(KeysRequest, Option<Share>), RejectedRequest> {
+/// Reads a request.
+async fn parse(node: &Node, request: &mut Request) -> Result<KeysRequest, RejectedRequest> {
     let parts = &request.parts;
     let mut http = HttpRequest {
         method: parts.method.as_str(),
@@ -65,20 +61,10 @@ async fn parse(
         body: &[],
     };
     let limit = if http.may_have_form() { MAX_FORM_LEN + 1 } else { 0 };
-    let share = request.share_for_body(limit, |bytes| queue(caller, Stage::Requests, bytes));
-    let share = share.await?;
-    let _transfer = share.as_ref().map(Share::transfer);
     let body = read_body(&mut request.body, limit).await;
     let body = body.map_err(|_| Error::in_request(ErrorCode::InvalidForm, "unexpected EOF"))?;
     http.body = &body;
-    share.iter().for_each(|share| share.resize(body.len()));
-    Ok((KeysRequest::parse(&http, node.v2().time())?, share))
-}
-
-/// Queues a request for a share of the budget; `None` if the stage has no limit.
-fn queue(caller: &Caller, stage: Stage, bytes: usize) -> Result<Option<Share>, Error> {
-    let Some(account) = &caller.account else { return Ok(None) };
-    account.request(stage, &ClientId::of_connection(caller), bytes).map_err(internal_error)
+    KeysRequest::parse(&http, node.v2().time())
 }
 
 async fn run(
@@ -148,17 +134,16 @@ async fn reply_to_read(
         return Ok(whole(member.reply_to_read(&found)));
     }
     // The size is known only afterwards.
-    let mut share = queue(caller, Stage::of_reply(READ_BYTES), READ_BYTES)?;
-    if let Some(share) = &mut share {
+    let (stage, client) = (Stage::of_reply(READ_BYTES), ClientId::of_connection(caller));
+    let share = caller.account.as_ref().and_then(|it| it.request(stage, &client, READ_BYTES));
+    if let Some(share) = &share {
         share.granted().await;
     }
     let stopped = || with_text_of(&error::STOPPED);
     let permit = Arc::clone(&api.large_reads).acquire_owned().await.map_err(|_| stopped())?;
     let encode = move || {
-        let _permit = permit;
-        let reply = member.reply_to_read(&found);
-        let memory = ReplyMemory::new(share, 0);
-        response::head(&reply).map(|()| HttpBody::Whole(memory.charge(reply.body.into())))
+        let _held = (permit, share);
+        whole(member.reply_to_read(&found))
     };
     tokio::task::spawn_blocking(encode).await.map_err(|_| stopped())
 }

@@ -168,23 +168,6 @@ fn data_beyond_a_window_is_an_error() {
 }
 
 #[test]
-fn the_window_of_one_stream_can_be_widened() {
-    let mut peer = Peer::new(Config { stream_window_bytes: 20_000, ..Config::default() });
-    let (stream, other) = (peer.open(1), peer.open(3));
-    peer.connection.widen_window(stream, 50_000);
-    peer.connection.widen_window(stream, 40_000);
-    let sent = peer.received();
-    assert_eq!(kinds(&sent), [(kind::WINDOW_UPDATE, 1)]);
-    assert_eq!(sent[0].1, 30_000_u32.to_be_bytes());
-    peer.send(&data(1, &pattern(15_000, 0), false).repeat(3));
-    peer.connection.release(stream, 45_000);
-    assert_eq!(peer.received()[0].1, 45_000_u32.to_be_bytes());
-    peer.send(&data(3, &pattern(15_000, 0), false));
-    let events = peer.send(&data(3, &pattern(15_000, 0), false));
-    assert_eq!(events, [OwnedEvent::Reset(other, ErrorCode::FLOW_CONTROL_ERROR)]);
-}
-
-#[test]
 fn many_streams_share_the_capacity_but_an_empty_queue_always_has_some() {
     let mut peer = Peer::new(Config { max_concurrent_streams: u32::MAX, ..Config::default() });
     peer.send(&settings(&[(setting::INITIAL_WINDOW_SIZE, 0)]));

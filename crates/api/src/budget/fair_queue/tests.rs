@@ -58,7 +58,7 @@ impl Model {
     /// Ends an admitted call, and returns it.
     fn finish(&mut self, at: usize) -> (Origin, usize) {
         let (origin, bytes) = self.admitted.remove(at).expect("calls are admitted");
-        self.queue.resize(origin, bytes, 0);
+        self.queue.release(origin, bytes);
         self.admit();
         (origin, bytes)
     }
@@ -79,12 +79,6 @@ impl Model {
                 let (&ticket, &(origin, _)) = self.waiting.iter().nth(at).expect("it is in range");
                 self.waiting.remove(&ticket);
                 self.queue.cancel(origin, ticket);
-            }
-            5 if !self.admitted.is_empty() => {
-                let at = random.index(self.admitted.len());
-                let (origin, held) = &mut self.admitted[at];
-                let smaller = bytes.min(*held);
-                self.queue.resize(*origin, std::mem::replace(held, smaller), smaller);
             }
             _ if !self.admitted.is_empty() => _ = self.finish(random.index(self.admitted.len())),
             _ => {}

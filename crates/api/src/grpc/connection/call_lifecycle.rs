@@ -11,7 +11,6 @@ use hyper::body::Body as _;
 use tokio::time::Instant;
 
 use super::ConnectionLoop;
-use crate::budget::SMALL_BYTES;
 use crate::error;
 use crate::grpc::call::{self, Call, CallState, Refusal, RequestKind, UploadWindow};
 use crate::grpc::compression;
@@ -29,8 +28,6 @@ use crate::unary_reply::UnaryReply;
 
 /// Bytes of a plain HTTP response that are sent per poll.
 const TURN_BYTES: usize = 64 << 10;
-/// The flow-control window of a stream of requests, and of a body that its handler reads.
-const OPEN_WINDOW_BYTES: usize = 1 << 20;
 
 impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn begin(&mut self, key: StreamKey, end: bool) {
@@ -65,15 +62,10 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         caller.account = self.info.account.clone();
         caller.needs_whole_reply = gzip;
         rpc.metrics.started();
-        let mut body = MessageReader::new(self.host.message_bytes(), gzip);
+        let body = MessageReader::new(self.host.message_bytes(), gzip);
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let state = match rpc.kind {
-            Kind::Unary(_) => {
-                if self.limits_requests {
-                    body.allow_only(SMALL_BYTES);
-                }
-                CallState::Reading(caller)
-            }
+            Kind::Unary(_) => CallState::Reading(caller),
             Kind::ServerStream(handler) | Kind::Bidi(handler) => {
                 if let Err(status) = self.host.admit(&caller, &rpc, None) {
                     rpc.metrics.handled(status.code);
@@ -86,10 +78,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             self.deadlines.insert((deadline, key.slot()));
         }
         let is_stream = matches!(state, CallState::Stream { .. });
-        self.calls.insert(key, Call { rpc: Some(rpc), deadline, body, state, large_request: None });
+        self.calls.insert(key, Call { rpc: Some(rpc), deadline, body, state });
         if is_stream {
             self.http2.headers(key, call::head(gzip), false);
-            self.http2.widen_window(key, OPEN_WINDOW_BYTES);
             if self.is_stopping {
                 self.finish_stream(key, Err(error::STOPPED));
             } else {
@@ -117,12 +108,9 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let Some((call, _)) = self.calls.get(key) else {
             return self.http2.release(key, data.len());
         };
-        let waits_for_share = call.waits_for_share();
         match &mut call.state {
             CallState::Reading(_) => {
-                if !waits_for_share {
-                    self.http2.release(key, data.len());
-                }
+                self.http2.release(key, data.len());
                 self.feed_unary(key, data, end);
             }
             CallState::Stream { buffer, unreleased_bytes, .. } => {
@@ -151,13 +139,10 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         }
     }
 
-    pub(super) fn feed_unary(&mut self, key: StreamKey, mut data: &[u8], end: bool) {
+    fn feed_unary(&mut self, key: StreamKey, mut data: &[u8], end: bool) {
         let Some((call, _)) = self.calls.get(key) else { return };
         let message = match call.body.next(&mut data) {
             Ok(Some(message)) => message,
-            Ok(None) if let Some(bytes) = call.body.wanted_bytes() => {
-                return self.wait_for_share(key, bytes, end);
-            }
             Ok(None) if !end => return,
             Ok(None) => {
                 let between = call.body.is_between_messages();
@@ -166,11 +151,6 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             }
             Err(status) => return self.end_call(key, status),
         };
-        if let Some(request) = &mut call.large_request
-            && request.transfer.take().is_some()
-        {
-            request.share.resize(message.len());
-        }
         let Some(rpc) = &call.rpc else { return };
         rpc.metrics.received(message.len());
         let CallState::Reading(caller) = &mut call.state else { return };
@@ -188,7 +168,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn poll_call(&mut self, key: StreamKey) {
         let Some((call, poller)) = self.calls.get(key) else { return };
         match &mut call.state {
-            CallState::Reading(_) => self.poll_share(key),
+            CallState::Reading(_) => {}
             CallState::Unary(handler) => {
                 if let Poll::Ready(outcome) = poller.poll(handler) {
                     self.finish_unary(key, outcome);
@@ -239,7 +219,6 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             Err(status) => return self.end_call(key, status),
         };
         let Some((call, _)) = self.calls.get(key) else { return };
-        call.large_request = None;
         if let Some(rpc) = &call.rpc {
             rpc.metrics.sent(reply.message_len());
         }
@@ -437,13 +416,11 @@ fn send_stream_reply(
     }
 }
 
-/// Opens the window for as much of a body as its handler has read. One that waits for the budget
-/// reads nothing.
+/// Opens the window for as much of a body as its handler has read.
 fn release_upload(http2: &mut http2::Connection, key: StreamKey, upload: &mut UploadWindow) {
     let bytes = upload.take_consumed_bytes();
     if bytes > 0 {
         http2.release(key, bytes);
-        http2.widen_window(key, OPEN_WINDOW_BYTES);
     }
 }
 

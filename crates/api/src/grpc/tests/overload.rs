@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::*;
 use crate::auth::TestMember;
-use crate::budget::WriteTurn;
+use crate::budget::{Stage, WriteTurn};
 use crate::limits::ClientLimits;
 
 const MIB: usize = 1 << 20;
@@ -81,13 +81,29 @@ impl Server {
         until(|| self.metric("waiting_calls") >= calls).await;
     }
 
+    /// Waits until no call has a share or waits for one.
+    async fn until_idle(&self) {
+        until(|| self.metric("in_flight_bytes") + self.metric("waiting_calls") == 0).await;
+    }
+
+    /// Sends the beginning of an HTTP/1 request whose body has `padding` more bytes.
+    async fn begin_http(&mut self, line: &str, body: &str, padding: usize) -> DuplexStream {
+        let (mut client, len) = (self.open(1), body.len() + padding);
+        let request = format!(
+            "{line} HTTP/1.1\r\nConnection: close\r\nContent-Length: {len}\r\n\
+             Content-Type: application/x-www-form-urlencoded\r\n\r\n{body}"
+        );
+        client.write_all(request.as_bytes()).await.expect("the server reads");
+        client
+    }
+
     /// Closes all connections, which must free the whole budget.
     async fn stop(mut self) {
         for connection in std::mem::take(&mut self.connections) {
             connection.abort();
             assert!(connection.await.err().is_none_or(|error| error.is_cancelled()));
         }
-        until(|| self.metric("in_flight_bytes") + self.metric("waiting_calls") == 0).await;
+        self.until_idle().await;
         self.member.stop();
     }
 }
@@ -163,29 +179,86 @@ async fn begin_puts(client: &SendRequest<Bytes>) -> Vec<(ResponseFuture, SendStr
     calls
 }
 
+/// Runs work that would never end if it waited for a stalled client.
+async fn unblocked<T>(work: impl Future<Output = T>) -> T {
+    let outcome = tokio::time::timeout(Duration::from_secs(60), work).await;
+    outcome.expect("no call waits for a stalled client")
+}
+
 #[tokio::test]
-async fn a_client_that_does_not_read_holds_little_and_delays_nobody() {
+async fn replies_that_are_not_read_delay_nobody() {
     let mut server = Server::new().await;
     let single = RangeRequest { key: "large".into(), ..Default::default() };
-    let others = [server.connect(2).await, server.connect(1).await];
-    call(&others[0], "Put", put("large", 500_000).encode_to_vec()).await;
-    for (method, request) in large_reads().into_iter().chain([("Range", single.encode_to_vec())]) {
-        let runaway = server.connect(1).await;
-        let mut unread = Vec::new();
-        for _ in 0..30 {
-            unread.push(send(&runaway, method, &request).await);
-        }
-        server.until_waiting(20).await;
-        for other in &others {
-            list(other).await;
-        }
-        call(&runaway, "Put", put("small", 1).encode_to_vec()).await;
-        assert!(server.metric("in_flight_bytes") < BUDGET, "{method}");
-        assert!(server.metric("waiting_calls") >= 20, "{method}");
-        drop(unread);
-        until(|| server.metric("in_flight_bytes") + server.metric("waiting_calls") == 0).await;
+    let quick = [server.connect(1).await, server.connect(1).await, server.connect(99).await];
+    call(&quick[0], "Put", put("large", 500_000).encode_to_vec()).await;
+    // Stalled calls share the connection of a quick client, or its address, or nothing.
+    let mut stalled = vec![quick[0].clone(); 10];
+    for host in (2..12).chain([1; 10]) {
+        stalled.push(server.connect(host).await);
     }
-    assert_eq!(server.metric("closed_connections_total"), 0);
+    for (method, request) in large_reads().into_iter().chain([("Range", single.encode_to_vec())]) {
+        let mut unread = Vec::new();
+        for client in &stalled {
+            let response = unblocked(send(client, method, &request).await).await;
+            unread.push(response.expect("the reply begins"));
+        }
+        for client in &quick {
+            unblocked(list(client)).await;
+        }
+        server.until_idle().await;
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_paused_client_can_go_on_at_any_time() {
+    let mut server = Server::new().await;
+    // The reads of a sole voter need none of its threads, so the clock can be simulated.
+    tokio::time::pause();
+    let mut unread = Vec::new();
+    for host in 1..=20 {
+        let paused = server.connect(host).await;
+        unread.push(send(&paused, "Range", &all_rows().encode_to_vec()).await);
+    }
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    tokio::time::resume();
+    for response in unread {
+        assert_eq!(status(&finish(response).await.1), ("0", ""));
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn large_reads_wait_for_those_in_progress_and_small_ones_pass() {
+    let mut server = Server::new().await;
+    let account = server.member.services.open_account().expect("there is a budget");
+    let shares = [1, 2].map(|client| account.request(Stage::ShortReplies, &client, BUDGET));
+    let client = server.connect(1).await;
+    let waiting = send(&client, "Range", &all_rows().encode_to_vec()).await;
+    server.until_waiting(1).await;
+    call(
+        &client,
+        "Range",
+        RangeRequest { key: "k00".into(), ..Default::default() }.encode_to_vec(),
+    )
+    .await;
+    assert_eq!(server.metric("waiting_calls"), 1);
+    drop(shares);
+    assert_eq!(status(&finish(waiting).await.1), ("0", ""));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn json_replies_that_are_not_polled_keep_no_blocking_thread() {
+    use futures_util::FutureExt as _;
+
+    use crate::gateway::GatewayHost as _;
+
+    let server = Server::new().await;
+    let services = Arc::clone(&server.member.services);
+    let mut unpolled: Vec<_> = (0..100).map(|_| services.encode_blocking(|| Ok(()))).collect();
+    unpolled.retain_mut(|part| part.now_or_never().is_none());
+    assert_eq!(unblocked(services.encode_blocking(|| Ok(1))).await, Ok(1));
     server.stop().await;
 }
 
@@ -212,19 +285,22 @@ async fn calls_that_are_larger_than_the_budget_succeed_on_one_connection() {
 }
 
 #[tokio::test]
-async fn a_client_that_stops_sending_holds_little_and_delays_nobody() {
+async fn requests_that_are_not_sent_completely_delay_nobody() {
     let mut server = Server::new().await;
-    let runaway = server.connect(1).await;
-    let mut begun = begin_puts(&runaway).await;
-    server.until_waiting(18).await;
-    assert!(server.metric("in_flight_bytes") < BUDGET / 2);
-    call(&server.connect(1).await, "Put", put("other", 900_000).encode_to_vec()).await;
-    call(&runaway, "Put", put("small", 1).encode_to_vec()).await;
-    list(&runaway).await;
+    let (mut clients, mut begun) = (Vec::new(), Vec::new());
+    for host in [1, 1, 2, 3] {
+        let client = server.connect(host).await;
+        begun.extend(begin_puts(&client).await);
+        clients.push(client);
+    }
+    clients.push(server.connect(4).await);
+    for client in &clients {
+        unblocked(call(client, "Put", put("other", 900_000).encode_to_vec())).await;
+    }
+    server.until_idle().await;
     // The calls go on when the client does.
     let rest = framed(&put("p", 900_000).encode_to_vec()).slice(100_000..);
-    begun.truncate(4);
-    for (response, mut body) in begun {
+    for (response, mut body) in begun.into_iter().step_by(20) {
         body.send_data(rest.clone(), true).expect("the stream is open");
         assert_eq!(status(&finish(response).await.1), ("0", ""));
     }
@@ -232,56 +308,20 @@ async fn a_client_that_stops_sending_holds_little_and_delays_nobody() {
 }
 
 #[tokio::test]
-async fn compressed_calls_wait_with_their_whole_size() {
+async fn compressed_replies_that_are_not_read_delay_nobody() {
     let mut server = Server::new().await;
     let client = server.connect(1).await;
-    let begun = begin_puts(&client).await;
-    server.until_waiting(18).await;
-    let both = txn([Op::RequestPut(put("p", 900_000)), Op::RequestRange(all_rows())]);
-    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-    packed.write_all(&both.encode_to_vec()).expect("memory can be written");
-    let packed = packed.finish().expect("memory can be written");
-    let (response, mut body) = open_call(&client, "Txn", "gzip").await;
-    let message = [&message::prefix(&packed, true)[..], &packed].concat();
-    body.send_data(message.into(), true).expect("the stream is open");
-    server.until_waiting(19).await;
-    drop(begun);
-    let reply = unpacked(&finish(response).await.0);
-    assert!(reply.len() > ROWS * VALUE_BYTES);
-    assert!(TxnResponse::decode(&reply[..]).expect("a valid reply").succeeded);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn stalled_connections_are_closed_only_when_others_wait() {
-    let mut server = Server::new().await;
-    // The reads of a sole voter need none of its threads, so the clock can be simulated.
-    tokio::time::pause();
-    let paused = server.connect(1).await;
-    let unread = send(&paused, "Range", &all_rows().encode_to_vec()).await;
-    tokio::time::sleep(Duration::from_secs(120)).await;
-    assert_eq!(status(&finish(unread).await.1), ("0", ""));
-
-    let (mut unread, mut unsent) = (Vec::new(), Vec::new());
-    for host in 1..=7 {
-        let stalled = server.connect(host).await;
-        unread.push(send(&stalled, "Range", &all_rows().encode_to_vec()).await);
+    let mut value = vec![0; 200_000];
+    env::Random::new(1).fill(&mut value);
+    call(&client, "Put", PutRequest { value: value.into(), ..put("r", 0) }.encode_to_vec()).await;
+    let request = RangeRequest { key: "r".into(), ..Default::default() }.encode_to_vec();
+    let mut unread = Vec::new();
+    for _ in 0..10 {
+        let (response, mut body) = open_call(&client, "Range", "gzip").await;
+        body.send_data(framed(&request), true).expect("the stream is open");
+        unread.push(unblocked(response).await.expect("the reply begins"));
     }
-    server.until_waiting(1).await;
-    let begun = tokio::time::Instant::now();
-    list(&server.connect(9).await).await;
-    assert!((2..8).contains(&begun.elapsed().as_secs()), "{:?}", begun.elapsed());
-    drop(unread);
-    let closed = server.metric("closed_connections_total");
-    assert!(closed > 0);
-
-    for host in 1..=2 {
-        unsent.push(begin_puts(&server.connect(host).await).await);
-    }
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    assert!(server.metric("closed_connections_total") > closed);
-    list(&paused).await;
-    tokio::time::resume();
+    server.until_idle().await;
     server.stop().await;
 }
 
@@ -291,16 +331,27 @@ async fn nothing_waits_without_a_budget() {
         let limits = ClientLimits { memory_bytes: None, fair_scheduling, ..Default::default() };
         let mut server = Server::with(limits).await;
         let client = server.connect(1).await;
-        let _begun = begin_puts(&client).await;
-        let mut unread = Vec::new();
-        for _ in 0..40 {
-            let response = send(&client, "Range", &all_rows().encode_to_vec()).await;
-            unread.push(response.await.expect("the reply begins"));
-        }
+        list(&client).await;
         call(&client, "Put", put("large", 900_000).encode_to_vec()).await;
         assert_eq!(server.metric("capacity_bytes") > 0, fair_scheduling);
         server.stop().await;
     }
+}
+
+#[tokio::test]
+async fn an_import_is_not_slowed_down_for_a_small_writer() {
+    use futures_util::FutureExt as _;
+
+    let server = Server::with(ClientLimits::default()).await;
+    let services = Arc::clone(&server.member.services);
+    let (import, other) = (services.open_account(), services.open_account());
+    for _ in 0..1000 {
+        for (account, client, bytes) in [(&import, 1, MIB), (&other, 2, 10)] {
+            let turn = WriteTurn::take(&services.node, account.as_ref(), || client, bytes);
+            assert!(turn.now_or_never().is_some_and(|turn| turn.is_ok()));
+        }
+    }
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -327,37 +378,36 @@ async fn large_writes_take_turns_and_small_ones_pass() {
 }
 
 #[tokio::test]
-async fn json_clients_wait_for_the_budget() {
+async fn stalled_clients_of_json_and_v2_delay_nobody() {
     let mut server = Server::new().await;
-    // No client counts as stalled, however slow the machine is.
-    tokio::time::pause();
-    let body = r#"{"key":"aw==","range_end":"bA=="}"#;
-    let head = |len: usize| {
-        format!("POST /v3/kv/range HTTP/1.1\r\nConnection: close\r\nContent-Length: {len}\r\n\r\n")
-    };
-    let mut clients = Vec::new();
-    for padding in [0, 900_000] {
-        for _ in 0..10 {
-            let mut client = server.open(1);
-            let request = head(body.len() + padding) + body;
-            client.write_all(request.as_bytes()).await.expect("the server reads");
-            clients.push((client, padding));
-        }
+    let form = format!("value={}", "v".repeat(400_000));
+    let mut reply = String::new();
+    let mut writer = server.begin_http("PUT /v2/keys/large", &form, 0).await;
+    writer.read_to_string(&mut reply).await.expect("the reply is text");
+    assert!(reply.starts_with("HTTP/1.1 201"), "{reply}");
+
+    let range = r#"{"key":"aw==","range_end":"bA=="}"#;
+    let (mut senders, mut readers) = (Vec::new(), Vec::new());
+    for (line, body) in [("POST /v3/kv/range", range), ("PUT /v2/keys/a", "value=")].repeat(5) {
+        senders.push(server.begin_http(line, body, 900_000).await);
     }
-    server.until_waiting(13).await;
-    list(&server.connect(2).await).await;
-    let mut replies = JoinSet::new();
-    for (mut client, padding) in clients {
-        replies.spawn(async move {
-            client.write_all(&vec![b' '; padding]).await.expect("the server reads");
-            let mut reply = String::new();
-            client.read_to_string(&mut reply).await.expect("the reply is text");
-            assert!(reply.starts_with("HTTP/1.1 200") && reply.len() > ROWS * VALUE_BYTES);
-            assert!(reply.ends_with("\"count\":\"30\"}\r\n0\r\n\r\n"));
-        });
+    for (line, body) in [("POST /v3/kv/range", range), ("GET /v2/keys/large", "")].repeat(5) {
+        let mut reader = server.begin_http(line, body, 0).await;
+        assert_eq!(unblocked(reader.read_u8()).await.expect("the reply begins"), b'H');
+        readers.push(reader);
     }
-    replies.join_all().await;
-    tokio::time::resume();
+    server.until_idle().await;
+    // The last ones go first.
+    for mut sender in senders.into_iter().rev().take(2) {
+        unblocked(sender.write_all(&vec![b' '; 900_000])).await.expect("the server reads");
+        assert_eq!(sender.read_u8().await.expect("the reply begins"), b'H');
+    }
+    for mut reader in readers.into_iter().rev() {
+        let mut reply = String::new();
+        reader.read_to_string(&mut reply).await.expect("the reply is text");
+        assert!(reply.starts_with("TTP/1.1 200") && reply.len() > form.len());
+        assert!(reply.ends_with("\"count\":\"30\"}\r\n0\r\n\r\n") || reply.ends_with("}}\n"));
+    }
     server.stop().await;
 }
 
