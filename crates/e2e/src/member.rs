@@ -237,6 +237,7 @@ impl Member {
 
     /// Returns the log since the last start.
     pub fn log(&self) -> String {
+        self.pid().into_iter().for_each(wait_for_queued_lines);
         let bytes = std::fs::read(self.log_path()).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
@@ -408,4 +409,17 @@ impl Drop for Member {
         // An error means that the process has already exited.
         let _ = self.kill();
     }
+}
+
+/// Waits until the threads that write the log of a pintle process have nothing to do. A line is
+/// queued before the reply to its call is sent, but may be written later.
+pub(crate) fn wait_for_queued_lines(pid: u32) {
+    let is_writing = |thread: std::fs::DirEntry| {
+        let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        stat.contains("(log) R") || stat.contains("(log) D")
+    };
+    time::wait_until(Duration::from_secs(1), || {
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task"));
+        (!threads.into_iter().flatten().flatten().any(is_writing)).then_some(())
+    });
 }

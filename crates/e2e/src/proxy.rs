@@ -107,6 +107,7 @@ impl Proxy {
 
     /// Returns the log.
     pub fn log(&self) -> String {
+        member::wait_for_queued_lines(self.child.id());
         std::fs::read_to_string(self.temp_dir.path().join("log")).unwrap_or_default()
     }
 

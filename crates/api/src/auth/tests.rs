@@ -56,7 +56,7 @@ impl TestMember {
             clients,
             go_metrics: false,
             pprof: false,
-            v2: false,
+            v2: true,
             keepalive: Keepalive::default(),
         };
         let auth = Auth::new(TokenOptions::Simple, 4, true).expect("simple tokens need no keys");
