@@ -35,7 +35,9 @@ pub(super) struct LocalClient {
 
 impl LocalClient {
     pub(super) fn new(services: Arc<Services>, caller: Caller) -> Self {
-        Self { services, caller }
+        // Only the call as a whole requires a leader. The key of a waiter that has given up must be
+        // deleted also if that has to wait for one.
+        Self { services, caller: Caller { require_leader: false, ..caller } }
     }
 
     pub(super) fn services(&self) -> &Services {
