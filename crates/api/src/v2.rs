@@ -112,7 +112,12 @@ async fn respond(api: &V2Api, request: Request) -> Response<HttpBody> {
         return keys::answer(api, request).await;
     }
     let path = unescape_valid(http.path);
-    let path = proto::byte_text::escape(&path);
+    if str::from_utf8(&path).is_err() && parts.method != http::Method::GET {
+        // With replacement characters, it could be the name of another user or role.
+        let text = "the name is not UTF-8; convert it";
+        return HttpBody::whole(error_response::json_error(StatusCode::BAD_REQUEST, text));
+    }
+    let path = String::from_utf8_lossy(&path);
     match path.strip_prefix("/v2").unwrap_or_default() {
         "/machines" => HttpBody::whole(machines::answer(&api.node, &parts.method)),
         "/stats/self" | "/stats/leader" | "/stats/store" => {

@@ -276,10 +276,9 @@ impl V2Client {
 
 impl Request {
     fn new(method: Method, path: &str, parameters: &[(&str, &str)]) -> Request {
-        let mut target = encode(&proto::byte_text::unescape(path), b"/");
-        let pairs = parameters.iter().map(|(name, value)| {
-            encode(name.as_bytes(), b"") + "=" + &encode(value.as_bytes(), b"")
-        });
+        let mut target = encode(path, b"/");
+        let pairs =
+            parameters.iter().map(|(name, value)| encode(name, b"") + "=" + &encode(value, b""));
         let encoded = pairs.collect::<Vec<_>>().join("&");
         let has_form = matches!(method, Method::PUT | Method::POST);
         if !has_form && !encoded.is_empty() {
@@ -291,8 +290,8 @@ impl Request {
 }
 
 /// Percent-encodes all characters that mean something in a part of a URL, except those in `kept`.
-fn encode(text: &[u8], kept: &[u8]) -> String {
-    urltext::percent_encode_bytes(text, |byte| {
+fn encode(text: &str, kept: &[u8]) -> String {
+    urltext::percent_encode(text, |byte| {
         byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte)
     })
 }

@@ -21,7 +21,7 @@ fn has_escapes(text: &str) -> bool {
 
 /// Returns the text for any bytes. Different bytes have different texts, because the private-use
 /// characters themselves are escaped as well.
-pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
+fn escape(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(bytes)
         && !has_escapes(text)
     {
@@ -42,8 +42,8 @@ pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// Returns the bytes that [`escape`] was called with.
-pub fn unescape(text: &str) -> Cow<'_, [u8]> {
+/// Returns the bytes that `escape` was called with.
+fn unescape(text: &str) -> Cow<'_, [u8]> {
     if !has_escapes(text) {
         return Cow::Borrowed(text.as_bytes());
     }
@@ -55,17 +55,6 @@ pub fn unescape(text: &str) -> Cow<'_, [u8]> {
         }
     }
     Cow::Owned(bytes)
-}
-
-/// Returns an escaped text as Go's JSON shows it: with U+FFFD for each invalid byte.
-pub fn shown(text: &str) -> Cow<'_, str> {
-    let Cow::Owned(bytes) = unescape(text) else { return Cow::Borrowed(text) };
-    let mut shown = String::with_capacity(text.len());
-    for chunk in bytes.utf8_chunks() {
-        shown.push_str(chunk.valid());
-        shown.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
-    }
-    Cow::Owned(shown)
 }
 
 /// Returns the value for a string field of a message. Valid UTF-8 stays as it is, as in the
@@ -85,13 +74,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn only_invalid_bytes_are_shown_as_replacement_characters() {
-        assert!(matches!(escape("müller".as_bytes()), Cow::Borrowed("müller")));
-        assert_eq!(shown(&escape(b"m\xfcller\xf0\x9f\x98")), "m�ller���");
-        assert_eq!(shown(&escape("\u{10feff}".as_bytes())), "\u{10feff}");
-    }
 
     /// Bytes with invalid sequences, and with the characters that stand for those.
     fn names() -> impl Strategy<Value = Vec<u8>> {

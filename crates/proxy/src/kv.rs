@@ -17,6 +17,10 @@ use crate::cache::{CacheKey, KeyRange, Lookup};
 use crate::proxy::Proxy;
 use crate::status::{self, decode, decode_reply, encode, metadata};
 
+/// Limit on the nesting of a transaction in a namespace, since encoding it again takes the time of
+/// its size for each level. Members accept as many levels with the default `--max-txn-ops`.
+const MAX_NAMESPACE_LEVELS: usize = 128;
+
 fn empty_key() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: key is not provided")
 }
@@ -195,6 +199,10 @@ pub(crate) async fn txn(
     let _invalidation = proxy.cache.invalidate(keys);
     let request = match proxy.namespace.is_empty() {
         true => request,
+        false if is_deeper_than(&txn, MAX_NAMESPACE_LEVELS) => {
+            let text = "etcdserver: too many operations in txn request";
+            return Err(Status::new(Code::InvalidArgument, text));
+        }
         false => {
             proxy.namespace.prefix_txn(&mut txn);
             encode(&txn)
@@ -216,6 +224,13 @@ pub(crate) async fn txn(
 
 fn ops(txn: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
     txn.success.iter().chain(&txn.failure)
+}
+
+fn is_deeper_than(txn: &TxnRequest, levels: usize) -> bool {
+    ops(txn).any(|op| match &op.request {
+        Some(Request::RequestTxn(inner)) => levels == 0 || is_deeper_than(inner, levels - 1),
+        _ => false,
+    })
 }
 
 /// Collects the ranges that the operations of either branch may write.

@@ -19,7 +19,7 @@ use crate::Error;
 pub(crate) use alarm::{alarm_deleted, alarm_put, read_alarm};
 pub(crate) use auth::{
     auth_enabled, auth_revision, read_auth_enabled, read_auth_revision, read_role, read_user,
-    role_deleted, role_put, user_deleted, user_put,
+    role_deleted, role_put, unescaped_record_deleted, user_deleted, user_put,
 };
 pub(crate) use cluster::{cluster_version, downgrade, read_cluster_version, read_downgrade};
 pub(crate) use lease::{lease_deleted, lease_put, read_lease};

@@ -77,12 +77,13 @@ pub(crate) fn apply(
     {
         store.continue_from(log_index * 2);
     }
-    if is_write && str::from_utf8(request.prev_value()).is_err() {
+    let is_utf8 = |bytes| str::from_utf8(bytes).is_ok();
+    if is_write && !(is_utf8(request.path()) && is_utf8(request.prev_value())) {
         tracing::warn!(
             index = log_index,
             path = request.path().escape_ascii().to_string(),
-            "applying a v2 write whose prevValue is not UTF-8; the result may differ from that of \
-             etcd, so compare the v2 keys of the members and make the client send UTF-8"
+            "applying a v2 write whose key or prevValue is not UTF-8; the result may differ from \
+             that of etcd, so compare the v2 keys of the members and make the client send UTF-8"
         );
     }
     store.apply(request, now)

@@ -11,6 +11,4 @@ mod path;
 mod percent_encoding;
 
 pub use path::{canonical_path, clean_path};
-pub use percent_encoding::{
-    DecodedByte, percent_decode, percent_encode, percent_encode_bytes, unescape_valid,
-};
+pub use percent_encoding::{DecodedByte, percent_decode, percent_encode, unescape_valid};

@@ -50,14 +50,9 @@ pub fn unescape_valid(text: &str) -> Vec<u8> {
 
 /// Escapes all bytes of a text but those that `is_plain` accepts, which must be ASCII.
 pub fn percent_encode(text: &str, is_plain: impl Fn(u8) -> bool) -> String {
-    percent_encode_bytes(text.as_bytes(), is_plain)
-}
-
-/// Like [`percent_encode`], for a text that need not be UTF-8.
-pub fn percent_encode_bytes(text: &[u8], is_plain: impl Fn(u8) -> bool) -> String {
     let digit = |value: u8| char::from(b"0123456789ABCDEF"[usize::from(value)]);
     let mut out = String::with_capacity(text.len());
-    for &byte in text {
+    for byte in text.bytes() {
         if is_plain(byte) {
             out.push(char::from(byte));
         } else {

@@ -92,7 +92,7 @@ impl Error {
         json::write_string(&mut out, "message", self.code.message());
         let cause = self.cause.strip_prefix(prefix).unwrap_or(&self.cause);
         if !cause.is_empty() {
-            json::write_string(&mut out, "cause", &proto::byte_text::shown(cause));
+            json::write_string(&mut out, "cause", cause);
         }
         json::write_number(&mut out, "index", self.index);
         out.push(b'}');

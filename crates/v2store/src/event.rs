@@ -1,7 +1,4 @@
-use std::borrow::Cow;
 use std::sync::Arc;
-
-use proto::byte_text::shown;
 
 use crate::json::{self, NodeJson};
 use crate::node::Node;
@@ -117,7 +114,7 @@ impl Event {
     /// Returns the body of the reply, without a line break. `prefix` is removed from the keys.
     pub fn to_json(&self, prefix: &str) -> Vec<u8> {
         let mut out = Vec::new();
-        self.write_json(|key| shown(key.strip_prefix(prefix).unwrap_or(key)), &mut out);
+        self.write_json(prefix, &mut out);
         out.push(b'}');
         out
     }
@@ -131,9 +128,9 @@ impl Event {
         self.to_json(prefix)
     }
 
-    /// Appends the event as in a snapshot, where keys stay escaped.
+    /// Appends the event as in a snapshot.
     pub(crate) fn write_snapshot_json(&self, out: &mut Vec<u8>) {
-        self.write_json(|key| key.into(), out);
+        self.write_json("", out);
         if self.is_refresh {
             json::write_number(out, "refresh", true);
         }
@@ -141,14 +138,14 @@ impl Event {
     }
 
     /// Appends the event without its last brace.
-    fn write_json(&self, key_text: impl Fn(&str) -> Cow<'_, str>, out: &mut Vec<u8>) {
+    fn write_json(&self, prefix: &str, out: &mut Vec<u8>) {
         out.push(b'{');
         json::write_string(out, "action", self.action.name());
         json::write_name(out, "node");
-        self.node.write_json(key_text(&self.node.key), out);
+        self.node.write_json(prefix, out);
         if let Some(prev_node) = &self.prev_node {
             json::write_name(out, "prevNode");
-            prev_node.write_json(key_text(&prev_node.key), out);
+            prev_node.write_json(prefix, out);
         }
     }
 }
@@ -167,9 +164,9 @@ impl EventNode {
         }
     }
 
-    fn write_json(&self, key: Cow<'_, str>, out: &mut Vec<u8>) {
+    fn write_json(&self, prefix: &str, out: &mut Vec<u8>) {
         let members = NodeJson {
-            key,
+            key: self.key.strip_prefix(prefix).unwrap_or(&self.key),
             value: self.value.as_deref(),
             is_directory: self.is_directory,
             expiration: self.expiration,

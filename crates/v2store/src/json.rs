@@ -1,6 +1,5 @@
 //! Writing of JSON with the format of Go's `encoding/json`.
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::Write as _;
 
@@ -31,7 +30,7 @@ pub(crate) fn write_number(out: &mut Vec<u8>, name: &str, value: impl Display) {
 /// The members of a node in replies and events.
 #[derive(Debug)]
 pub(crate) struct NodeJson<'a> {
-    pub(crate) key: Cow<'a, str>,
+    pub(crate) key: &'a str,
     pub(crate) value: Option<&'a str>,
     pub(crate) is_directory: bool,
     pub(crate) expiration: Option<UnixTime>,
@@ -45,7 +44,7 @@ impl NodeJson<'_> {
     pub(crate) fn write_start(&self, out: &mut Vec<u8>) {
         out.push(b'{');
         if !self.key.is_empty() {
-            write_string(out, "key", &self.key);
+            write_string(out, "key", self.key);
         }
         if let Some(value) = self.value {
             write_string(out, "value", value);

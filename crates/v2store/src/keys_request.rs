@@ -1,7 +1,6 @@
 //! Requests to `/v2/keys`, with the checks of etcd in their order.
 
 use bytes::Bytes;
-use proto::byte_text;
 use proto::etcdserverpb::Request;
 
 use crate::form::Form;
@@ -129,6 +128,7 @@ impl KeysRequest {
         let form = Form::parse(http, PARAMETERS)?;
         let (mut request, without_nodes) = parse_parameters(form, http.method, now)?;
         check_depth(http.method, &path)?;
+        check_encoding(http)?;
 
         let is_recursive = request.recursive();
         let operation = match http.method {
@@ -147,15 +147,15 @@ impl KeysRequest {
 }
 
 fn replicated(request: Request, path: &str) -> Operation {
-    let path = Some(Bytes::copy_from_slice(&byte_text::unescape(path)));
+    let path = Some(Bytes::copy_from_slice(path.as_bytes()));
     Operation::Replicated(Box::new(Request { path, ..request }))
 }
 
-/// Returns the decoded path below `/v2/keys`. Invalid UTF-8 is escaped, as in the store.
+/// Returns the decoded path below `/v2/keys`. Invalid UTF-8 is replaced, as in the store.
 fn parse_path(http: &HttpRequest<'_>) -> Result<String, RejectedRequest> {
     let path = unescape(http.path.as_bytes(), UrlPart::Path);
     let path = path.map_err(|_| RejectedRequest::MalformedPath)?;
-    let path = byte_text::escape(&path);
+    let path = String::from_utf8_lossy(&path);
     if let Some(location) = redirect_location(&path, http.query) {
         let has_link = matches!(http.method, "GET" | "HEAD");
         return Err(RejectedRequest::Redirect { location, has_link });
@@ -262,6 +262,19 @@ fn invalid(code: ErrorCode, name: &str) -> Error {
 /// lies in the past, and a new node with it is permanent.
 fn expiration(ttl: u64, now: UnixTime) -> i64 {
     now.0.wrapping_add(ttl.cast_signed().wrapping_mul(SECOND))
+}
+
+/// Refuses writes to a path that is not UTF-8. The store replaces the invalid bytes, as etcd does in
+/// its snapshots, so the write could change another key.
+fn check_encoding(http: &HttpRequest<'_>) -> Result<(), Error> {
+    let path = unescape(http.path.as_bytes(), UrlPart::Path);
+    let is_read = matches!(http.method, "GET" | "HEAD");
+    if is_read || path.is_ok_and(|path| str::from_utf8(&path).is_ok()) {
+        return Ok(());
+    }
+    let cause = "the key is not UTF-8 and could overwrite another one; convert it, or write \
+                 %EF%BF%BD for each invalid sequence to reach a key that is stored already";
+    Err(Error::in_request(ErrorCode::InvalidField, cause))
 }
 
 /// Limits the depth of new nodes. Existing ones from etcd can still be read and deleted.

@@ -21,8 +21,6 @@
 //!   so these never block writes.
 //! - No function recurses into the tree: a path may have thousands of elements.
 //! - Replies and snapshots are the bytes of etcd 3.4, including its oddities.
-//! - Paths that are not UTF-8 are [escaped](proto::byte_text), so that they stay apart. Unlike in
-//!   etcd, they also do in snapshots.
 //!
 //! The crate does not depend on raft, sockets, threads or the clock: the caller passes the time.
 //!

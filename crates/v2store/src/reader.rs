@@ -138,7 +138,7 @@ impl Found {
 
     fn members<'a>(&self, node: &'a Node, key: &'a str) -> NodeJson<'a> {
         NodeJson {
-            key: proto::byte_text::shown(key),
+            key,
             value: node.value().map(|value| &**value),
             is_directory: node.is_directory(),
             expiration: node.expiration,

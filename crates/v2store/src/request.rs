@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use proto::byte_text;
 use proto::etcdserverpb::Request;
 
 use crate::store::WriteResult;
@@ -21,8 +20,7 @@ pub enum Applied {
     UnknownMethod,
 }
 
-/// The strings of a request. Invalid UTF-8 is escaped in the path, so that keys stay apart. In
-/// values it is replaced, as etcd does when it shows them.
+/// The strings of a request. Invalid UTF-8 is replaced, as etcd does when it shows a value.
 struct Strings<'a> {
     path: Cow<'a, str>,
     value: Cow<'a, str>,
@@ -37,7 +35,7 @@ impl Store {
     /// cluster version.
     pub fn apply(&mut self, request: &Request, now: UnixTime) -> Applied {
         let strings = Strings {
-            path: byte_text::escape(request.path()),
+            path: String::from_utf8_lossy(request.path()),
             value: String::from_utf8_lossy(request.val()),
             prev_value: String::from_utf8_lossy(request.prev_value()),
         };

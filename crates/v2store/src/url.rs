@@ -2,9 +2,8 @@
 
 use std::borrow::Cow;
 
-use proto::byte_text;
 use proto::json::quote;
-use urltext::{DecodedByte, canonical_path, percent_decode, percent_encode_bytes};
+use urltext::{DecodedByte, canonical_path, percent_decode, percent_encode};
 
 /// The part of a URL, which determines the meaning of `+`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +39,7 @@ pub(crate) fn redirect_location(path: &str, query: &str) -> Option<String> {
         return None;
     }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@".contains(&byte);
-    let mut location = percent_encode_bytes(&byte_text::unescape(&canonical), is_plain);
+    let mut location = percent_encode(&canonical, is_plain);
     if !query.is_empty() {
         location.push('?');
         location.push_str(query);

@@ -27,14 +27,14 @@ const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 pub(super) fn begin<'a>(api: &'a V2Api, request: &mut Request) -> Option<RunningCall<'a>> {
     let audit = api.audit.get()?;
     let path = unescape_valid(request.parts.uri.path());
-    let path = proto::byte_text::escape(&path);
+    let path = String::from_utf8_lossy(&path);
     let (prefix, service) = SERVICES.iter().find(|(prefix, _)| is_below(&path, prefix))?;
     let method = METHODS.into_iter().find(|method| request.parts.method == *method)?;
     let name = Some(&path[prefix.len()..]).filter(|name| !name.is_empty()).unwrap_or("/");
     // `authenticate` sets the name.
     let user = AuditedUser::default();
     request.parts.extensions.insert(user.clone());
-    let name = Some(Bytes::copy_from_slice(&proto::byte_text::unescape(name)));
+    let name = Some(Bytes::copy_from_slice(name.as_bytes()));
     Some(RunningCall::new(audit, &api.node, service, method, request.peer, user, name))
 }
 

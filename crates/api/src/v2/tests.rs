@@ -51,15 +51,17 @@ impl Client<'_> {
 }
 
 #[tokio::test]
-async fn a_name_that_is_not_utf_8_is_not_that_of_another_user_or_role() {
+async fn a_write_to_a_name_that_is_not_utf_8_is_refused() {
     let member = TestMember::new().await;
     let client = Client { member: &member, user: None };
     for (request, expected) in [
-        (r#"PUT /v2/auth/users/%EF%BF%BD {"user":"\ufffd","password":"p"}"#, "201"),
-        (r#"PUT /v2/auth/users/%FE {"user":"\ufffd","password":"other"}"#, "400"),
-        ("DELETE /v2/auth/users/%FE", "404 {\"message\":\"auth: User \u{fffd} does not exist"),
+        ("PUT /v2/keys/m%EF%BF%BDller?value=first", "201"),
+        ("PUT /v2/keys/m%FCller?value=second", "400"),
+        ("POST /v2/keys/%FE/queue?value=second", "400"),
+        ("DELETE /v2/keys/m%F6ller", "400"),
+        ("GET /v2/keys/m%FCller", "200"),
         (r#"PUT /v2/auth/roles/%EF%BF%BD {"role":"\ufffd"}"#, "201"),
-        ("DELETE /v2/auth/roles/%FE", "404"),
+        ("DELETE /v2/auth/roles/%FE", "400"),
     ] {
         let reply = client.run(request).await;
         assert!(reply.starts_with(expected), "{request}: {reply}");

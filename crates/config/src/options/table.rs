@@ -611,7 +611,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "request-memory-bytes",
         UINT,
         "67108864",
-        "Bytes of memory for requests and replies in flight; 0 is no limit.",
+        "Bytes of memory for large reads and writes in progress; 0 is no limit.",
     ),
     extension(
         "fair-scheduling",

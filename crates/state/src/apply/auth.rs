@@ -29,6 +29,7 @@ impl State {
             Ok(records) => {
                 let effect =
                     if records.is_empty() { Effect::None } else { effect_of_change(request) };
+                self.write(records.iter().filter_map(crate::schema::unescaped_record_deleted));
                 self.write(records);
                 Ok(RequestResult::new(Reply::Auth(AuthReply::Done), effect))
             }

@@ -360,8 +360,7 @@ impl AuthStore {
 }
 
 fn check_name_length(name: &str) -> Result<(), Rejected> {
-    let fits = proto::byte_text::to_field(name).len() <= MAX_NAME_BYTES;
-    if fits { Ok(()) } else { Err(Rejected::InvalidAuthManagement) }
+    if name.len() <= MAX_NAME_BYTES { Ok(()) } else { Err(Rejected::InvalidAuthManagement) }
 }
 
 fn to_strings<'a>(names: impl Iterator<Item = &'a Bytes>) -> Vec<String> {

@@ -1,7 +1,8 @@
 //! The buckets `auth` (whether auth is enabled, auth revision), `authUsers` and `authRoles`.
 //!
-//! etcd up to 3.6 accepts names that are not UTF-8. The records have their bytes, and memory has
-//! the [escaped](proto::byte_text) texts.
+//! etcd up to 3.6 accepts names that are not UTF-8. They are read as
+//! [escaped](proto::byte_text) texts, and written like that: a valid name may have the same text,
+//! and etcd 3.7 cannot read the bytes.
 
 use bytes::Bytes;
 use mvcc::Bucket;
@@ -10,9 +11,6 @@ use proto::{Message, byte_text};
 
 use super::{RecordWrite, keys, read_u64, record_error};
 use crate::Error;
-
-/// The number of the field `roles` of a user.
-const USER_ROLES: u32 = 3;
 
 pub(crate) fn auth_enabled(enabled: bool) -> RecordWrite {
     let value = Bytes::from_static(if enabled { &[1] } else { &[0] });
@@ -25,32 +23,26 @@ pub(crate) fn auth_revision(revision: u64) -> RecordWrite {
 }
 
 pub(crate) fn user_put(user: &User) -> RecordWrite {
-    let name = stored_name(&user.name);
-    let mut roles: Vec<_> = user.roles.iter().map(|role| stored_name(role.as_bytes())).collect();
-    roles.sort_unstable();
-    // The roles need not be strings, so the fields before and after them are encoded on their own.
-    let before = User { name: name.clone(), password: user.password.clone(), ..User::default() };
-    let mut record = before.encode_to_vec();
-    prost::encoding::bytes::encode_repeated(USER_ROLES, &roles, &mut record);
-    record.extend(User { options: user.options, ..User::default() }.encode_to_vec());
-    RecordWrite::put(Bucket::AuthUsers, name, record)
+    RecordWrite::put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec())
 }
 
 pub(crate) fn user_deleted(name: &str) -> RecordWrite {
-    RecordWrite::delete(Bucket::AuthUsers, stored_name(name.as_bytes()))
+    RecordWrite::delete(Bucket::AuthUsers, name.to_owned())
 }
 
 pub(crate) fn role_put(role: &Role) -> RecordWrite {
-    let role = Role { name: stored_name(&role.name), ..role.clone() };
     RecordWrite::put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec())
 }
 
 pub(crate) fn role_deleted(name: &str) -> RecordWrite {
-    RecordWrite::delete(Bucket::AuthRoles, stored_name(name.as_bytes()))
+    RecordWrite::delete(Bucket::AuthRoles, name.to_owned())
 }
 
-fn stored_name(name: &[u8]) -> Bytes {
-    Bytes::copy_from_slice(&byte_text::to_field(&byte_text::from_field(name)))
+/// Returns the deletion of the record that a change replaces, if etcd may have stored that under
+/// the unescaped name.
+pub(crate) fn unescaped_record_deleted(change: &RecordWrite) -> Option<RecordWrite> {
+    let unescaped = byte_text::to_field(str::from_utf8(&change.key).ok()?);
+    (*unescaped != *change.key).then(|| RecordWrite::delete(change.bucket, unescaped.into_owned()))
 }
 
 fn name_in_memory(stored: &[u8]) -> Bytes {

@@ -96,7 +96,7 @@ fn fields_that_go_takes_for_unknown_ones_are_skipped() {
 }
 
 #[test]
-fn names_that_are_not_utf_8_stay_apart_and_are_stored_as_in_etcd() {
+fn names_that_are_not_utf_8_stay_apart_and_are_stored_as_text() {
     let mut machine = Machine::new();
     let names: [&[u8]; 2] = [b"m\xf6ller", b"m\xfcller"];
     for name in names {
@@ -110,20 +110,24 @@ fn names_that_are_not_utf_8_stay_apart_and_are_stored_as_in_etcd() {
     let record = |machine: &Machine, bucket, name| {
         machine.state.views().backend.get(bucket, name).expect("the db file can be read")
     };
+    let stored = ["m\u{10fef6}ller", "m\u{10fefc}ller"].map(str::as_bytes);
     let mut roles = Vec::new();
-    for name in names {
-        let user = Bytes::from([field(1, name), field(3, name), field(4, b"")].concat());
-        assert_eq!(record(&machine, Bucket::AuthUsers, name), Some(user));
-        assert_eq!(record(&machine, Bucket::AuthRoles, name), Some(field(1, name).into()));
+    for (name, text) in names.into_iter().zip(stored) {
+        let user = Bytes::from([field(1, text), field(3, text), field(4, b"")].concat());
+        assert_eq!(record(&machine, Bucket::AuthUsers, text), Some(user));
+        assert_eq!(record(&machine, Bucket::AuthRoles, text), Some(field(1, text).into()));
         match apply(&mut machine, field(USER_GET, &field(1, name))) {
             Ok(Reply::Auth(AuthReply::UserRoles(granted))) => roles.extend(granted),
             other => panic!("{other:?}"),
         }
     }
     assert!(roles.len() == 2 && roles[0] != roles[1], "{roles:?}");
+    // etcd has stored the name with its bytes.
+    let (key, value) = (Bytes::from_static(names[0]), field(1, names[0]).into());
+    machine.state.views().backend.put(Bucket::AuthUsers, key, value);
     apply(&mut machine, field(USER_DELETE, &field(1, names[0]))).expect("the user exists");
-    let exists = names.map(|name| record(&machine, Bucket::AuthUsers, name).is_some());
-    assert_eq!(exists, [false, true]);
+    let exists = |name| record(&machine, Bucket::AuthUsers, name).is_some();
+    assert_eq!([names[0], stored[0], stored[1]].map(exists), [false, false, true]);
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl Writes {
     fn delete(&mut self, path: String, if_missing: AuthError) {
         let request = Request {
             method: Some("DELETE".to_owned()),
-            path: Some(proto::byte_text::unescape(&path).into_owned().into()),
+            path: Some(path.into()),
             prev_exist: Some(true),
             ..Request::default()
         };
@@ -172,7 +172,7 @@ fn exists_if(is_new: bool, reason: impl FnOnce() -> AuthError) -> Expected {
 fn put(path: &str, value: impl Into<Vec<u8>>, prev_exist: bool) -> Request {
     Request {
         method: Some("PUT".to_owned()),
-        path: Some(proto::byte_text::unescape(path).into_owned().into()),
+        path: Some(path.to_owned().into()),
         val: Some(value.into().into()),
         prev_exist: Some(prev_exist),
         ..Request::default()

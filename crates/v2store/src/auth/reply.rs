@@ -69,7 +69,7 @@ impl From<Error> for Reply {
 
 fn message(text: &str) -> Vec<u8> {
     let mut out = vec![b'{'];
-    json::write_string(&mut out, "message", &proto::byte_text::shown(text));
+    json::write_string(&mut out, "message", text);
     out.push(b'}');
     out
 }

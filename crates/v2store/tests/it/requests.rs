@@ -163,35 +163,6 @@ fn log_entries_are_those_of_etcd() {
 }
 
 #[test]
-fn keys_that_are_not_utf_8_stay_apart_also_in_a_snapshot() {
-    // Latin-1, U+FFFD, and the private-use character that stands for the byte 0xfc.
-    let names = ["m%FCller", "m%F6ller", "m%EF%BF%BDller", "m%F4%8F%BB%BCller", "%FE/k", "%FF/k"];
-    let send = |client: &mut Client, line: &str| {
-        let http = parse(line);
-        summary(&http, &run(client, &http))
-    };
-    let mut written = Client::new();
-    for (number, name) in names.iter().enumerate() {
-        let reply = send(&mut written, &format!("PUT /v2/keys/{name} | value={number}"));
-        assert!(reply.starts_with("201"), "{name}: {reply}");
-    }
-    let mut restored = Client::new();
-    let snapshot = v2store::Snapshot::decode(&written.store.snapshot().encode());
-    restored.store.restore(snapshot.expect("the snapshot is valid"));
-    for client in [&mut written, &mut restored] {
-        for (number, name) in names.iter().enumerate() {
-            for query in ["", "?quorum=true", "?wait=true&waitIndex=1"] {
-                let reply = send(client, &format!("GET /v2/keys/{name}{query}"));
-                assert!(reply.contains(&format!(r#""value":"{number}""#)), "{name}: {reply}");
-            }
-        }
-        let listing = send(client, "GET /v2/keys");
-        assert_eq!(listing.matches("\"/m\u{fffd}ller\"").count(), 3, "{listing}");
-        assert_eq!(send(client, "GET /v2/keys//%FE"), "301 - /v2/keys/%FE");
-    }
-}
-
-#[test]
 fn permissions_see_the_key_as_the_client_wrote_it() {
     let parse = |line| KeysRequest::parse(&parse(line), Client::new().now).expect("valid");
     let found = ["GET /v2/keys", "GET /v2/keys/", "GET /v2/keys/a%62/", "GET /v2/keys/%C3%A9"]

@@ -25,14 +25,10 @@ fn a_command_gets_the_revision_and_the_value_of_each_event() {
 }
 
 #[test]
-fn v2_keys_in_latin_1_stay_apart_and_such_user_names_are_refused() {
+fn v2_keys_and_user_names_in_latin_1_are_refused() {
     let shell = Shell::new();
-    let (one, other) = (r#""$(printf 'm\374ller')""#, r#""$(printf 'm\366ller')""#);
-    shell.ok(&format!("ctl2 set {one} 1"));
-    shell.ok(&format!("ctl2 set {other} 2"));
-    assert_eq!(shell.ok(&format!("ctl2 get {one}")), "1\n");
-    wait_for(&shell.start(&format!("ctl2 watch --after-index=1 {other}")), "2\n");
-    for command in ["ctl2 user remove", "ctl2 role add", "ctl role add"] {
+    let one = r#""$(printf 'm\374ller')""#;
+    for command in ["ctl2 mkdir", "ctl2 user remove", "ctl2 role add", "ctl role add"] {
         let output = shell.run(&format!("{command} {one}"));
         assert!(output.code != 0 && output.stderr.contains("is not UTF-8"), "{output:?}");
     }
