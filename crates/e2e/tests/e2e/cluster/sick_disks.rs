@@ -77,14 +77,15 @@ fn probes_answer_during_a_stall_and_report_it() {
 
 #[test]
 fn large_writes_wait_for_the_commits_of_the_db_file_and_small_ones_pass() {
-    let cluster = Cluster::start_with_sync_faults("commits", &[&Server::pintle()], &[]).unwrap();
+    let flags = ["--request-memory-bytes=8388608"];
+    let cluster = Cluster::start_with_sync_faults("commits", &[&Server::pintle()], &flags).unwrap();
     let put = |bytes| {
         let value = vec![7; bytes].into();
         cluster.call(0, &PutRequest { key: "key".into(), value, ..PutRequest::default() })
     };
     cluster.stall_syncs(0, Files::Db);
     let applied = (0..20).take_while(|_| put(1 << 20).is_ok()).count();
-    assert_eq!(applied, 8, "four times the smallest window");
+    assert_eq!(applied, 8, "the budget, and four times the smallest window");
     put(1).unwrap();
     cluster.heal_syncs(0);
     put(1 << 20).unwrap();
