@@ -234,8 +234,8 @@ mod tests {
     }
 
     #[test]
-    fn by_default_a_runaway_leaves_room_for_others() {
-        let limits = WatchLimits::new(ClientLimits::default(), &Registry::new());
+    fn with_the_limits_of_the_manual_a_runaway_leaves_room_for_others() {
+        let limits = limits(Some(1_000_000), Some(200_000));
         let mut runaway = limits.open_stream(client(0)).expect("there is room");
         while runaway.add_watch(64 << 10).is_ok() {}
         // API servers without a watch cache, for the 150,000 pods that Kubernetes supports.
