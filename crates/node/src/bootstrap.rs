@@ -21,10 +21,10 @@ use crate::context::v2_members::V2Members;
 use crate::context::{Context, Limits, StartTime};
 use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
+use crate::raft_loop::log_writer::LogWriter;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::damage::remove_checksums;
-use crate::storage::log_writer::LogWriter;
 use crate::storage::member_list::{self, node_id};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
@@ -524,10 +524,10 @@ impl Bootstrapper<'_> {
         } = log;
         let bootstrap_peers = self.bootstrap_peers();
         let now = self.environment.clock.now();
-        let metrics = Arc::default();
+        let (metrics, unix) = (Arc::default(), self.environment.clock.unix());
         let context = Arc::new(Context {
             environment: self.environment.clone(),
-            start_time: StartTime { monotonic: now, unix: self.environment.clock.unix() },
+            start_time: StartTime { monotonic: now, unix },
             cluster_id,
             member_id,
             process_id: self.options.process_id,
@@ -536,11 +536,7 @@ impl Bootstrapper<'_> {
             limits: Limits::new(self.options),
             state_opener: self.opener,
             removed_files: Arc::clone(&self.removed_files),
-            request_ids: RequestIds::new(
-                member_id,
-                self.environment.clock.unix(),
-                self.options.process_id,
-            ),
+            request_ids: RequestIds::new(member_id, unix, self.options.process_id),
             member_status: MemberStatus::default(),
             backup_roles: Default::default(),
             lessor: SharedLessor::new(self.options),

@@ -3,9 +3,9 @@
 //! It has no thread and no clock. Each step gets the input and the time from its caller: the raft
 //! thread, the thread of a request, or a simulation.
 //!
-//! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `apply`, `read_index`,
-//! `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`, `install_snapshot`,
-//! `lost_log`, `history`, `history_marker`, `v2`.
+//! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
+//! `read_index`, `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`,
+//! `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
 
 mod apply;
 pub(crate) mod batch;
@@ -16,6 +16,7 @@ mod history_marker;
 mod install_snapshot;
 mod leases;
 mod log;
+pub(crate) mod log_writer;
 mod lost_log;
 mod messages;
 mod propose;
@@ -39,9 +40,9 @@ use state::{Reply, State};
 use crate::Fatal;
 use crate::context::Context;
 use crate::observability::slow_request_log::RequestTimings;
+use crate::raft_loop::log_writer::{LogJob, LogWriter};
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
 use crate::storage::auto_compactor::AutoCompactor;
-use crate::storage::log_writer::{LogJob, LogWriter};
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};

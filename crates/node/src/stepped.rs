@@ -20,9 +20,9 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
 use crate::context::Context;
+use crate::raft_loop::log_writer::{LogJob, LogWriter};
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::raft_loop::{AppliedRequest, RaftLoop};
-use crate::storage::log_writer::{LogJob, LogWriter};
 use crate::storage::scrub::{Scrub, save_checksums};
 use crate::storage::vacuum::Vacuum;
 use crate::wire::member_change;

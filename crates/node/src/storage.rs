@@ -1,9 +1,8 @@
-//! Work on the files of a member: writing the log, opening, committing, compacting and shrinking
-//! the db file, and snapshots. It needs no raft loop.
+//! Work on the files of a member: opening, committing, compacting and shrinking the db file, and
+//! snapshots. It needs no raft loop.
 //!
-//! Files in reading order: `log_writer`, `state_opener`, `damage`, `marker_file`, `member_list`,
-//! `db`, `vacuum`, `scrub`, `defragment`, `compaction_thread`, `auto_compactor`, `snapshot`,
-//! `db_snapshot`.
+//! Files in reading order: `state_opener`, `damage`, `marker_file`, `member_list`, `db`, `vacuum`,
+//! `scrub`, `defragment`, `compaction_thread`, `auto_compactor`, `snapshot`, `db_snapshot`.
 
 pub(crate) mod auto_compactor;
 pub(crate) mod compaction_thread;
@@ -11,7 +10,6 @@ pub(crate) mod damage;
 pub(crate) mod db;
 pub(crate) mod db_snapshot;
 mod defragment;
-pub(crate) mod log_writer;
 pub(crate) mod marker_file;
 pub(crate) mod member_list;
 pub(crate) mod scrub;

@@ -264,8 +264,8 @@ fn expiration(ttl: u64, now: UnixTime) -> i64 {
     now.0.wrapping_add(ttl.cast_signed().wrapping_mul(SECOND))
 }
 
-/// Refuses writes to a path that is not UTF-8. The store replaces the invalid bytes, as etcd does in
-/// its snapshots, so the write could change another key.
+/// Refuses writes to a path that is not UTF-8. The store replaces the invalid bytes, as etcd does
+/// in its snapshots, so the write could change another key.
 fn check_encoding(http: &HttpRequest<'_>) -> Result<(), Error> {
     let path = unescape(http.path.as_bytes(), UrlPart::Path);
     let is_read = matches!(http.method, "GET" | "HEAD");

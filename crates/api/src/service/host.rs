@@ -124,8 +124,8 @@ impl GatewayHost for Services {
         encode: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> BoxFuture<Result<T, Status>> {
         let node = self.node.clone();
-        // A task of its own: a response body is not polled while its client does not read, and would
-        // keep its permit for a blocking thread. Dropping the set cancels the task.
+        // A task of its own: a response body is not polled while its client does not read, and
+        // would keep its permit for a blocking thread. Dropping the set cancels the task.
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move { node.run_blocking(encode).await? });
         Box::pin(async move {

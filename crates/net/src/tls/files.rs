@@ -145,7 +145,7 @@ impl Authorities {
     }
 
     /// Returns the CAs that the system trusts, from the places where Go looks. Malformed
-    /// certificates are ignored. Unlike in Go, `SSL_CERT_FILE` replaces the default directories too.
+    /// certificates are ignored. Unlike in Go, `SSL_CERT_FILE` also replaces the directories.
     pub(super) fn system() -> Authorities {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let bundle = match variable("SSL_CERT_FILE") {

@@ -9,8 +9,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::Fatal;
 
-/// If syncs of the log take longer than this (in microseconds), a sole voter leaves them to a thread
-/// of their own, too.
+/// If syncs of the log take longer than this (in microseconds), a sole voter leaves them to a
+/// thread of their own, too.
 const FAST_SYNC_MICROS: u64 = 1000;
 
 /// The time for which a member that has handed over because of its disk declines the leadership

@@ -8,7 +8,7 @@ use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 
 use super::{RaftLoop, storage_failure};
 use crate::observability::lifecycle_log;
-use crate::storage::log_writer::{LogJob, StoredEntry};
+use crate::raft_loop::log_writer::{LogJob, StoredEntry};
 use crate::storage::snapshot::WrittenSnapshot;
 use crate::wire::{self, Payload};
 use crate::{Fatal, SERVER_VERSION};

@@ -154,7 +154,7 @@ impl CommittedState {
                 format!("entry {index} is {plain:?}, proposed was {proposed:?}")
             })?,
             // The leader itself proposes the revocation of expired leases, what is left of others,
-            // and the removal of expired keys of the v2 API. Any member lists the alarms as a probe.
+            // and the removal of expired keys of the v2 API. Members list the alarms as a probe.
             None => {
                 let revoke = plain.lease_revoke.as_ref();
                 let lease = revoke.is_some() || plain.lease_checkpoint.is_some();

@@ -1,6 +1,6 @@
 //! PEM files, read as Go's `encoding/pem` does: text around the blocks is ignored, and so are
-//! blocks that are damaged. A file in which Go finds no block at all is read again, without the marks
-//! that editors leave.
+//! blocks that are damaged. A file in which Go finds no block at all is read again, without the
+//! marks that editors leave.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;

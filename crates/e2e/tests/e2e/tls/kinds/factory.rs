@@ -84,6 +84,17 @@ impl<'a> Recipe<'a> {
         path
     }
 
+    /// Returns a file with only the public key, which OpenSSL 3.0 needs to issue a certificate.
+    fn public_key(&self, name: &str) -> PathBuf {
+        let key = self.key(name);
+        let path = key.with_extension("pub");
+        if !path.exists() {
+            let mut command = Command::new(e2e::in_path("openssl"));
+            run(command.args(["pkey", "-pubout", "-in"]).arg(key).arg("-out").arg(&path));
+        }
+        path
+    }
+
     /// Returns a certificate, and creates it and its issuers if they are missing.
     fn certificate(&self, name: &str) -> PathBuf {
         let path = self.path(&format!("{name}.crt"));
@@ -107,7 +118,7 @@ impl<'a> Recipe<'a> {
                     .arg(self.certificate(issuer))
                     .arg("-CAkey")
                     .arg(self.key(issuer));
-                command.arg("-force_pubkey").arg(self.key(name))
+                command.arg("-force_pubkey").arg(self.public_key(name))
             }
         };
         let extensions = self.extensions(name);

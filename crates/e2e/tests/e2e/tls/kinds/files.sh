@@ -7,7 +7,8 @@ use() {
   shift
   if [[ ! -e $name.key ]]; then
     openssl genpkey -out "$name.key" "$@"
-    openssl x509 -new -subj "/CN=$name" -force_pubkey "$name.key" -out "$name.crt" \
+    openssl pkey -pubout -in "$name.key" -out "$name.pub"
+    openssl x509 -new -subj "/CN=$name" -force_pubkey "$name.pub" -out "$name.crt" \
       -CA root.crt -CAkey ../root*.key
   fi
   cp "$name.crt" cert
