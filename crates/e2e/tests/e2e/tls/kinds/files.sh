@@ -5,8 +5,8 @@
 use() {
   local name=$1
   shift
-  if [[ ! -e $name.key ]]; then
-    openssl genpkey -out "$name.key" "$@"
+  [[ -e $name.key ]] || openssl genpkey -out "$name.key" "$@"
+  if [[ ! -e $name.crt ]]; then
     openssl pkey -pubout -in "$name.key" -out "$name.pub"
     openssl x509 -new -subj "/CN=$name" -force_pubkey "$name.pub" -out "$name.crt" \
       -CA root.crt -CAkey ../root*.key
