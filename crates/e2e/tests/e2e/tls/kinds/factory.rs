@@ -71,7 +71,7 @@ impl<'a> Recipe<'a> {
         let owner = self.setting(&format!("{name} like")).unwrap_or(name);
         let key_type =
             self.setting(&format!("{owner} key")).unwrap_or("EC ec_paramgen_curve:P-256");
-        let path = self.factory.0.join(format!("{owner} {key_type}.key"));
+        let path = self.factory.0.join(format!("{owner} {key_type}.key").replace(' ', "_"));
         if !path.exists() {
             let arguments = key_type.replace(' ', " -pkeyopt ");
             let mut command = Command::new(e2e::in_path("openssl"));
