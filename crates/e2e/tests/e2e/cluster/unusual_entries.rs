@@ -50,7 +50,7 @@ fn txns_nest_as_deep_as_max_txn_ops_allows() {
     let cluster = Cluster::start("deep-txn", &[&Server::pintle()], &FLAGS).unwrap();
     assert!(cluster.call_until_ok(0, &nested(MAX_TXN_LEVELS, "k")).unwrap().succeeded);
     assert_eq!(count(&cluster, 0, "k"), 1);
-    let refused = cluster.call(0, &nested(MAX_TXN_LEVELS + 1, "k")).err().expect("too deep");
+    let refused = cluster.call(0, &nested(MAX_TXN_LEVELS + 1, "k")).expect_err("too deep");
     assert!(refused.message.contains("too deep"), "{refused:?}");
 }
 
