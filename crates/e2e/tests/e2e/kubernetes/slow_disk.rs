@@ -25,13 +25,13 @@ const SLOW_SYNC: Duration = Duration::from_millis(1200);
 const MARGIN: usize = 12;
 
 #[test]
-#[ignore = "needs kube-apiserver and etcd"]
+#[ignore = "long run: needs kube-apiserver and etcd, and most of two processors"]
 fn no_more_requests_fail_than_with_etcd_if_the_disk_of_a_follower_is_sick() {
     compare_failures(1);
 }
 
 #[test]
-#[ignore = "needs kube-apiserver and etcd"]
+#[ignore = "long run: needs kube-apiserver and etcd, and most of two processors"]
 fn no_more_requests_fail_than_with_etcd_if_the_disk_of_the_leader_is_sick() {
     compare_failures(ENDPOINT);
 }
