@@ -130,9 +130,17 @@ pub(crate) const STREAM_SORT: Status =
 pub(crate) const STREAM_FILTER: Status =
     status(Code::Unimplemented, "RangeStream does not support revision filters");
 
+/// The errors of a call that has no token or an outdated one.
+const TOKEN_ERRORS: [Status; 3] = [INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY];
+
 /// Returns whether a call has failed because it has no token or an outdated one.
 pub fn needs_new_token(status: &Status) -> bool {
-    [INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY].contains(status)
+    TOKEN_ERRORS.contains(status)
+}
+
+/// Returns the same for a watcher that a member has cancelled. Its reason is only a text.
+pub fn asks_for_login(cancel_reason: &str) -> bool {
+    TOKEN_ERRORS.iter().any(|status| cancel_reason.ends_with(&*status.message))
 }
 
 impl From<node::Error> for Status {

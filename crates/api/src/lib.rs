@@ -56,7 +56,7 @@ pub use audit::{Audit, AuditFilter, AuditLine};
 pub use auth::{Auth, AuthError, JwtOptions, TokenOptions};
 pub use budget::Account;
 pub use connection_info::ListenerKind;
-pub use error::{LOG_IN_AGAIN, needs_new_token};
+pub use error::{LOG_IN_AGAIN, asks_for_login, needs_new_token};
 pub use host::Host;
 pub use http_body::{HttpBody, Request};
 pub use http_response::{text_response, typed_response};

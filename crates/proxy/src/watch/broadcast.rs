@@ -9,7 +9,9 @@ use client::{Call, Channel, Error, Metadata};
 use http::HeaderValue;
 use prometheus::{IntCounter, IntGauge};
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use proto::etcdserverpb::{
+    ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use proto::{Message as _, rpc};
@@ -60,6 +62,11 @@ impl Watcher {
     /// checks that for each client itself.
     fn shared_metadata(&self) -> Metadata {
         Metadata { require_leader: false, ..self.metadata.clone() }
+    }
+
+    /// Returns whether the watcher gets a progress notification of its own.
+    fn wants_progress(&self) -> bool {
+        self.progress || (self.progress_requested && self.queue.needs_login())
     }
 
     fn has_id(&self, queue: &Arc<ResponseQueue>, watch_id: i64) -> bool {
@@ -325,6 +332,10 @@ impl Broadcast {
     /// Cancels the watchers that the response concerns. Returns the others, which must join another
     /// broadcast because they only need revisions after a compaction.
     fn cancel(&mut self, response: &WatchResponse) -> Vec<Watcher> {
+        if api::asks_for_login(&response.cancel_reason) {
+            self.end_for_login(response.header.unwrap_or_default());
+            return Vec::new();
+        }
         let compacted = response.compact_revision;
         let watchers = std::mem::take(&mut self.watchers).into_iter();
         let (rejoining, over): (Vec<_>, Vec<_>) =
@@ -332,6 +343,18 @@ impl Broadcast {
         // Sent even if the queue is full, because it is the last response for this watcher.
         over.iter().for_each(|watcher| watcher.send(response, Vec::new()));
         rejoining
+    }
+
+    /// Ends the streams of the watchers, whose token a member no longer accepts. Each client learns
+    /// from which revision to resume after its login.
+    fn end_for_login(&mut self, header: ResponseHeader) {
+        for watcher in self.watchers.drain(..) {
+            let revision = watcher.next_revision.max(self.next_revision) - 1;
+            let header = Some(ResponseHeader { revision, ..header });
+            watcher.send(&WatchResponse { header, ..WatchResponse::default() }, Vec::new());
+            watcher.queue.require_login();
+            watcher.queue.progress_reached(watcher.watch_id, revision);
+        }
     }
 
     fn handle_response(
@@ -357,7 +380,7 @@ impl Broadcast {
         let next_revision = self.next_revision;
         self.watchers.retain_mut(|watcher| {
             let events = watcher.filter_events(&response.events);
-            let has_response = !events.is_empty() || (is_progress && watcher.progress);
+            let has_response = !events.is_empty() || (is_progress && watcher.wants_progress());
             if has_response && !watcher.queue.has_room() {
                 watcher.queue.evict(keys.clone(), watcher.clone());
                 return false;
@@ -483,7 +506,6 @@ fn send(call: &mut Call, union: RequestUnion) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::ResponseHeader;
     use proto::mvccpb::KeyValue;
 
     use super::*;
@@ -620,9 +642,25 @@ mod tests {
     fn an_auth_error_cancels_all_watchers_of_the_user() {
         let (one, other) = (watcher(1, 1), watcher(2, 9));
         let mut broadcast = broadcast(1, 1, vec![one.clone(), other.clone()]);
-        let cancel_reason = "etcdserver: invalid auth token".to_owned();
+        let cancel_reason = "etcdserver: permission denied".to_owned();
         let over = WatchResponse { canceled: true, cancel_reason, ..WatchResponse::default() };
         assert!(broadcast.cancel(&over).is_empty());
         assert!(one.queue.take().is_some() && other.queue.take().is_some());
+        assert!(!one.queue.needs_login());
+    }
+
+    #[test]
+    fn an_ended_token_tells_each_watcher_where_to_resume_after_a_login() {
+        let (early, late) = (watcher(1, 1), watcher(2, 9));
+        let mut broadcast = broadcast(1, 5, vec![early.clone(), late.clone()]);
+        let cancel_reason = "rpc error: desc = etcdserver: invalid auth token".to_owned();
+        let over = WatchResponse { canceled: true, cancel_reason, ..response(20, Vec::new()) };
+        assert!(broadcast.cancel(&over).is_empty());
+        for (watcher, revision) in [(early, 4), (late, 8)] {
+            let sent = WatchResponse::decode(watcher.queue.take().expect("a response"));
+            let watch_id = watcher.watch_id;
+            assert_eq!(sent, Ok(WatchResponse { watch_id, ..response(revision, Vec::new()) }));
+            assert!(watcher.queue.needs_login());
+        }
     }
 }

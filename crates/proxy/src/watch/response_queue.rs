@@ -25,6 +25,7 @@ struct QueuedResponses {
     evicted: Vec<(WatchedRange, Watcher)>,
     /// Watch ids and revisions of watchers that have answered a progress request.
     reached: Vec<(i64, i64)>,
+    needs_login: bool,
 }
 
 impl ResponseQueue {
@@ -52,6 +53,16 @@ impl ResponseQueue {
         let response = content.responses.pop_front()?;
         content.bytes -= response.len();
         Some(response)
+    }
+
+    /// Makes the stream end so that its client logs in again.
+    pub(super) fn require_login(&self) {
+        self.content().needs_login = true;
+        self.filled.notify_one();
+    }
+
+    pub(super) fn needs_login(&self) -> bool {
+        self.content().needs_login
     }
 
     /// Records that a watcher has received all events up to a revision, as requested by its client.

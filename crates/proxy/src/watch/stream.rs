@@ -42,6 +42,10 @@ pub(crate) async fn watch(
             stream.proxy.broadcasts.add_watcher(&keys, watcher);
         }
         let reached = stream.queue.take_progress();
+        if stream.login_deadline.is_none() && stream.queue.needs_login() {
+            stream.login_deadline = Some(Instant::now() + LAST_PROGRESS_TIMEOUT);
+            stream.start_progress();
+        }
         if !reached.is_empty() {
             reached
                 .into_iter()
@@ -159,6 +163,10 @@ impl WatchStream {
         let Some(progress) = self.progress.take_if(|progress| progress.pending.is_empty()) else {
             return;
         };
+        if self.login_deadline.is_some() {
+            // Each watcher has got its own revision. The lowest one would repeat events of others.
+            return;
+        }
         let last_header = self.header.unwrap_or_default();
         let revision =
             if progress.revision == i64::MAX { last_header.revision } else { progress.revision };
@@ -176,8 +184,7 @@ impl WatchStream {
         }
         let newest = match self.current_revision(&create).await {
             Err(status) if api::needs_new_token(&status) && !self.watchers.is_empty() => {
-                self.login_deadline = Some(Instant::now() + LAST_PROGRESS_TIMEOUT);
-                self.start_progress();
+                self.queue.require_login();
                 return Ok(());
             }
             other => other.map_err(|status| status.message.into_owned())?,

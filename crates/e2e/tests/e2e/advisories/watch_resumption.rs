@@ -26,7 +26,7 @@ struct GoClient<'a> {
 }
 
 impl<'a> GoClient<'a> {
-    fn start(server: &'a AuthMember) -> Self {
+    fn start(server: &'a AuthMember, endpoint: &str) -> Self {
         let dir = TempDir::new("watch-resumption");
         let pipe = dir.join("input");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
@@ -35,7 +35,7 @@ impl<'a> GoClient<'a> {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", r#"exec "$@" watch --interactive <"$0""#]).arg(&pipe);
         command.arg(Server::etcd().path.with_file_name("etcdctl")).args(ETCDCTL_TIMEOUTS);
-        command.args(["--user=u:u", "--endpoints", &server.member.endpoint()]);
+        command.args(["--user=u:u", "--endpoints", endpoint]);
         let running = RunningCommand::start(&mut command, "", dir.path()).unwrap();
         Self { server, running, input, expected: Vec::new(), _dir: dir }
     }
@@ -105,7 +105,7 @@ fn survives_changes(flags: &[&str]) {
     server.add_user("u", &[(Type::Read, "a", "m")]);
     server.login(ROOT);
     server.call_as_root(&AuthDisableRequest {});
-    let mut client = GoClient::start(&server);
+    let mut client = GoClient::start(&server, &server.member.endpoint());
     client.watch("a");
     client.watch("b");
     let streams = client.opened_streams();
@@ -146,4 +146,19 @@ fn watches_with_a_simple_token_survive_changes_of_auth() {
 fn watches_with_a_jwt_survive_changes_of_auth() {
     let key = e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures/ec.pem");
     survives_changes(&[&format!("--auth-token=jwt,sign-method=ES256,priv-key={}", key.display())]);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn watches_through_the_proxy_survive_that_auth_is_enabled() {
+    let server = AuthMember::start(&[]);
+    server.add_user("u", &[(Type::Read, "a", "m")]);
+    server.call_as_root(&AuthDisableRequest {});
+    let proxy = server.proxy.as_ref().expect("the proxy runs");
+    let mut client = GoClient::start(&server, &proxy.address().to_string());
+    client.watch("a");
+    client.watch("b");
+    client.as_root(&AuthEnableRequest {});
+    client.assert_watches("a");
+    client.assert_watches("b");
 }
