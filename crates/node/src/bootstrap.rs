@@ -488,8 +488,6 @@ impl Bootstrapper<'_> {
             pre_vote: self.options.pre_vote,
             // Half of etcd's jitter, so that a split vote is repeated soon.
             election_jitter: Some((self.options.election_ticks / 2).max(1)),
-            // Raft would also step down if all disks are slow, which the raft loop can tell.
-            step_down_on_stall: !self.options.protections.slow_leader_transfer,
             request_overlap: self.options.protections.history_check,
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,

@@ -174,6 +174,8 @@ pub(crate) struct RaftLoop {
     sync_inline: bool,
     fast_campaign: Option<FastCampaign>,
     election_grace_until: Duration,
+    /// The time that this candidate gives the voters for their syncs.
+    time_for_voters: Duration,
     /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
@@ -236,6 +238,7 @@ impl RaftLoop {
             sync_inline: true,
             fast_campaign: None,
             election_grace_until: now,
+            time_for_voters: Duration::ZERO,
             has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
             sync_comparison: SyncComparison::default(),
@@ -560,7 +563,9 @@ impl RaftLoop {
             if now < self.next_tick {
                 break;
             }
-            self.parts.raft.tick();
+            if !self.pause_election() {
+                self.parts.raft.tick();
+            }
             self.next_tick += self.options.tick;
         }
         self.has_leader_timed_out = had_leader && self.leader().is_none();
@@ -569,7 +574,9 @@ impl RaftLoop {
         }
         self.campaign_if_due();
         self.give_up_if_due();
-        self.pending_reads.tick(now, &self.context.metrics);
+        if self.pending_reads.tick(now) {
+            self.context.metrics.slow_read_index.inc();
+        }
         self.compact_if_due();
         self.expire_if_due();
     }

@@ -65,10 +65,6 @@ pub struct Config {
     /// A leader that is removed or demoted steps down when it applies the conf change. Turn it off
     /// only to reproduce traces of etcd-io/raft.
     pub step_down_on_removal: bool,
-    /// A leader steps down if its own storage completes no append for an election timeout and there
-    /// are other voters: it can no longer commit without them, and another leader would serve
-    /// clients better (etcd #13527).
-    pub step_down_on_stall: bool,
     /// A follower asks for its last committed proposal again, so that a [`crate::HistoryCheck`] can
     /// compare it: two histories may have equal terms. It does so whenever it rejects an append,
     /// which costs no round trip, and before it follows a new leader that has already committed
@@ -102,7 +98,6 @@ impl Config {
             disable_proposal_forwarding: false,
             disable_conf_change_validation: false,
             step_down_on_removal: true,
-            step_down_on_stall: true,
             request_overlap: false,
             trace: false,
         }

@@ -77,8 +77,6 @@ pub(crate) struct Raft<P, S> {
     /// the last quorum check.
     election_elapsed: u32,
     heartbeat_elapsed: u32,
-    /// Ticks for which a leader has waited for its own oldest append.
-    stalled_elapsed: u32,
     randomized_election_timeout: u32,
     rng: SplitMix64,
 
@@ -138,7 +136,6 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             pending_read_index: Vec::new(),
             election_elapsed: 0,
             heartbeat_elapsed: 0,
-            stalled_elapsed: 0,
             randomized_election_timeout: 0,
             rng: SplitMix64::new(config.seed, config.id.get()),
             fatal: None,
@@ -231,7 +228,6 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         self.forgotten = None;
         self.election_elapsed = 0;
         self.heartbeat_elapsed = 0;
-        self.stalled_elapsed = 0;
         let jitter = self.config.election_jitter.unwrap_or(self.config.election_tick);
         self.randomized_election_timeout =
             self.config.election_tick.saturating_add(self.rng.below(jitter));

@@ -80,7 +80,7 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
 
     /// Advances the node's clock by one tick.
     pub fn tick(&mut self) {
-        self.raft.tick(!self.appends.is_empty());
+        self.raft.tick();
     }
 
     /// Starts an election without waiting for the election timeout.
@@ -356,7 +356,6 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
             return Err(OutOfOrder::Append { expected, ticket });
         }
         let Some(append) = self.appends.pop_front() else { return Ok(()) };
-        self.raft.reset_append_stall();
         self.dispatch_responses(append.responses, released);
         if let Some(id) = append.stable
             && append.term == self.raft.term

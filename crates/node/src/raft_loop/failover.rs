@@ -7,8 +7,8 @@
 //!
 //! Three rules keep votes from being split repeatedly:
 //!
-//! - A member that has voted gives that election a whole election timeout, which slow disks may
-//!   need, unless it sees that the votes are split.
+//! - A member that has voted gives that election a whole election timeout beside the time of the
+//!   syncs, unless it sees that the votes are split.
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use raft::{Body, EntryId, NodeId, StateRole};
 
-use super::RaftLoop;
+use super::{RaftLoop, RaftLoopOptions};
 
 /// Longest random delay of a campaign, so that members that lose the leader together do not all
 /// start at the same moment.
@@ -97,6 +97,27 @@ impl RaftLoop {
     /// Gives the election in which this member has just voted, maybe for itself, time to finish.
     pub(super) fn on_voted(&mut self) {
         self.election_grace_until = self.now + self.options.election_timeout;
+    }
+
+    /// Stops the clock of an election for one tick if the election waits for disks, and returns
+    /// whether it has. Otherwise slow disks would let each election time out.
+    ///
+    /// As in etcd, the time of the own sync does not count. A candidate then waits as long again
+    /// for the syncs of the voters, but at most for an election timeout.
+    pub(super) fn pause_election(&mut self) -> bool {
+        let RaftLoopOptions { tick, election_timeout, .. } = self.options;
+        let is_candidate = self.parts.raft.status().soft_state.role == StateRole::Candidate;
+        let is_syncing = self.leader().is_none() && self.pending_appends.is_syncing();
+        let is_paused = is_syncing || (is_candidate && !self.time_for_voters.is_zero());
+        self.time_for_voters = match (is_candidate, is_syncing) {
+            (true, true) => election_timeout.min(self.time_for_voters + tick),
+            (true, false) => self.time_for_voters.saturating_sub(tick),
+            (false, _) => Duration::ZERO,
+        };
+        if is_paused {
+            self.election_grace_until += tick;
+        }
+        is_paused
     }
 
     /// Schedules another election, after the time in which the remaining votes should arrive.

@@ -11,6 +11,8 @@ pub(super) struct HeartbeatTimes {
     sent: BTreeMap<NodeId, Duration>,
     /// Times of the last response that has made raft repeat an append.
     repeated: BTreeMap<NodeId, Duration>,
+    /// Times of the first heartbeat since the last response of each member.
+    unanswered: BTreeMap<NodeId, Duration>,
 }
 
 impl HeartbeatTimes {
@@ -22,9 +24,20 @@ impl HeartbeatTimes {
         now: Duration,
         interval: Duration,
     ) -> Option<Duration> {
+        self.unanswered.entry(to).or_insert(now);
         let before = self.sent.insert(to, now)?;
         let exceeded = now.checked_sub(before)?.checked_sub(interval * 2)?;
         (!exceeded.is_zero()).then_some(exceeded)
+    }
+
+    /// Records the response to a heartbeat.
+    pub(super) fn heard(&mut self, from: NodeId) {
+        self.unanswered.remove(&from);
+    }
+
+    /// Returns whether a member has answered no heartbeat for this long.
+    pub(super) fn is_silent(&self, id: NodeId, now: Duration, timeout: Duration) -> bool {
+        self.unanswered.get(&id).is_some_and(|since| now >= *since + timeout)
     }
 
     /// Returns whether a response may make raft repeat its append to a member. It may twice per

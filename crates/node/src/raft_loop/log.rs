@@ -57,6 +57,10 @@ pub(super) struct PendingAppends {
 }
 
 impl PendingAppends {
+    pub(super) fn is_syncing(&self) -> bool {
+        self.syncing.is_some()
+    }
+
     fn record_durable(&mut self, index: u64, now: Duration) {
         if self.durable.len() == MAX_DURABLE_TIMES {
             self.durable.pop_front();

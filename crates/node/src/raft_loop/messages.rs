@@ -55,6 +55,9 @@ impl RaftLoop {
     pub(super) fn handle_peer_event(&mut self, event: PeerEvent) -> Result<(), Fatal> {
         match event {
             PeerEvent::Message(message) => {
+                if matches!(message.body, Body::HeartbeatResp { .. }) {
+                    self.heartbeats.heard(message.from);
+                }
                 if self.check_history(&message)? {
                     self.check_follower_log(&message)?;
                     match message.body {

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use raft::StepError;
 
 use super::RaftLoop;
-use crate::observability::metrics::Metrics;
 use crate::raft_loop::queue::Read;
 use crate::wire::Payload;
 
-/// Largest number of unconfirmed rounds.
+/// With this many unconfirmed rounds, only a repetition starts another.
 const MAX_ROUNDS: usize = 4;
-/// Time after which an unanswered round is repeated, as its message may be lost.
+/// Time without an answer after which another round starts, as a message may be lost. The earlier
+/// rounds stay, because their answers may only be slow.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Reads that wait for one confirmation of the leader.
@@ -31,7 +31,9 @@ struct ReadIndexRound {
 #[derive(Default)]
 pub(super) struct PendingReads {
     waiting: Vec<Read>,
+    /// The unconfirmed rounds, the oldest first.
     rounds: Vec<ReadIndexRound>,
+    needs_repetition: bool,
     /// Confirmed reads, with the index that must be applied before they are answered.
     confirmed: Vec<(u64, Vec<Read>)>,
 }
@@ -54,23 +56,26 @@ impl PendingReads {
         self.waiting = all;
     }
 
-    pub(super) fn tick(&mut self, now: Duration, metrics: &Metrics) {
-        if self.rounds.iter().any(|round| now >= round.requested_at + RETRY_AFTER) {
-            metrics.slow_read_index.inc();
-            self.retry_unconfirmed();
-        }
-        // Reads whose callers have gone away.
+    /// Forgets the reads whose callers have gone away. Returns whether a repetition has become due.
+    pub(super) fn tick(&mut self, now: Duration) -> bool {
         self.waiting.retain(|read| !read.is_closed());
+        let is_abandoned = |round: &&ReadIndexRound| round.reads.iter().all(Read::is_closed);
+        let abandoned = self.rounds.iter().take_while(is_abandoned).count();
+        self.rounds.drain(..abandoned);
+        let is_due = self.rounds.last().is_some_and(|last| now >= last.requested_at + RETRY_AFTER);
+        let was_due = std::mem::replace(&mut self.needs_repetition, is_due);
+        is_due && !was_due
     }
 
     fn can_start_round(&self) -> bool {
-        !self.waiting.is_empty() && self.rounds.len() < MAX_ROUNDS
+        self.needs_repetition || (!self.waiting.is_empty() && self.rounds.len() < MAX_ROUNDS)
     }
 
     /// Moves all waiting reads into a new round.
     fn start_round(&mut self, number: u64, now: Duration) {
         let reads = std::mem::take(&mut self.waiting);
         self.rounds.push(ReadIndexRound { number, reads, requested_at: now });
+        self.needs_repetition = false;
     }
 
     /// Puts the reads of a round that could not be started back into the next one.
@@ -135,5 +140,57 @@ impl RaftLoop {
             // The round is repeated after `RETRY_AFTER`, or the member stops.
             Err(error) => tracing::debug!(%error, "read index was not asked"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Returns the milliseconds until a read is answered, if the first `lost` rounds get no answer
+    /// and the others take `round_ms`.
+    fn time_of_read(lost: u64, round_ms: u64) -> Option<u64> {
+        let (mut reads, mut answers) = (PendingReads::default(), VecDeque::new());
+        let (read, mut result) = oneshot::channel();
+        reads.add(&mut vec![read]);
+        let mut rounds = 0;
+        (0..7000).step_by(100).find(|&now| {
+            while let Some((number, _)) = answers.pop_front_if(|(_, at)| *at <= now) {
+                reads.confirmed(1, number);
+            }
+            reads.applied(1);
+            reads.tick(Duration::from_millis(now));
+            if reads.can_start_round() {
+                rounds += 1;
+                reads.start_round(rounds, Duration::from_millis(now));
+                answers.extend((rounds > lost).then_some((rounds, now + round_ms)));
+            }
+            result.try_recv().is_ok()
+        })
+    }
+
+    #[test]
+    fn a_read_takes_the_first_answer_however_slow_it_is() {
+        assert_eq!(time_of_read(0, 100), Some(100));
+        assert_eq!(time_of_read(0, 600), Some(600));
+        assert_eq!(time_of_read(0, 4000), Some(4000));
+        assert_eq!(time_of_read(6, 600), Some(3600));
+    }
+
+    #[test]
+    fn rounds_end_with_their_callers() {
+        let mut reads = PendingReads::default();
+        let (read, result) = oneshot::channel();
+        reads.add(&mut vec![read]);
+        reads.start_round(1, Duration::ZERO);
+        assert!(reads.tick(RETRY_AFTER));
+        reads.start_round(2, RETRY_AFTER);
+        drop(result);
+        assert!(!reads.tick(RETRY_AFTER * 2));
+        assert!(reads.rounds.is_empty() && !reads.can_start_round());
     }
 }

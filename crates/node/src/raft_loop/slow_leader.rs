@@ -4,6 +4,9 @@
 //! long as a quorum of the other voters needs to acknowledge the same entries, hands over within
 //! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
+//! A leader whose log stalls also hands over if it misses only voters that do not answer it at all.
+//! They may still reach the others, and etcd's leader would lose its place as well.
+//!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
 
@@ -36,8 +39,11 @@ pub(crate) fn may_look_slow(sync: Duration, others: Duration) -> bool {
 struct LogPositions {
     last: u64,
     own: u64,
-    /// The highest index that a quorum has acknowledged without the leader.
+    /// The highest index that a quorum has acknowledged without the leader, if silent voters count
+    /// as having the longest log.
     others: u64,
+    /// Whether a sync that is slow, but not stalled, can be a reason for a transfer.
+    counts_slow_syncs: bool,
 }
 
 /// An entry whose way to the disks is being timed.
@@ -106,7 +112,7 @@ impl SyncComparison {
         self.probe_index = None;
         self.sample = self.next_sample.take().filter(|next| log.own < next.index);
         let (since, count) = self.slow.take().unwrap_or((sample.appended, 0));
-        let slow = slow?;
+        let slow = slow.filter(|_| log.counts_slow_syncs)?;
         if count + 1 < MIN_SLOW_SAMPLES || now < self.next_transfer.max(since + MIN_SLOW_TIME) {
             self.slow = Some((since, count + 1));
             return None;
@@ -124,7 +130,7 @@ impl SyncComparison {
 impl RaftLoop {
     /// Returns the highest index that a quorum has acknowledged to this leader without it.
     pub(crate) fn synced_by_others(&self) -> Option<u64> {
-        most_advanced(&self.parts.raft.status()).map(|(_, index)| index)
+        most_advanced(&self.parts.raft.status(), |_| false).map(|(_, index)| index)
     }
 
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
@@ -132,16 +138,22 @@ impl RaftLoop {
     pub(super) fn transfer_if_slow(&mut self) -> bool {
         let status = self.parts.raft.status();
         let is_leader = status.soft_state.role == StateRole::Leader;
-        if !is_leader || !self.options.slow_leader_transfer || status.transferee.is_some() {
+        if !is_leader || status.transferee.is_some() {
             return false;
         }
+        let stall = self.options.election_timeout;
+        let is_silent = |id| self.heartbeats.is_silent(id, self.now, stall);
         let own = status.progress.iter().find(|(id, _)| *id == status.id);
-        let (Some((_, own)), Some((to, acknowledged))) = (own, most_advanced(&status)) else {
+        let (Some((_, own)), Some((to, others))) = (own, most_advanced(&status, is_silent)) else {
             return false;
         };
-        let log =
-            LogPositions { last: status.last_index.0, own: own.matched().0, others: acknowledged };
-        let stall = self.options.election_timeout;
+        let acknowledged = self.synced_by_others();
+        let log = LogPositions {
+            last: status.last_index.0,
+            own: own.matched().0,
+            others,
+            counts_slow_syncs: self.options.slow_leader_transfer && acknowledged == Some(others),
+        };
         let slow = match self.sync_comparison.observe(self.now, log, stall) {
             None => return false,
             Some(Action::Probe) => {
@@ -164,17 +176,22 @@ impl RaftLoop {
 }
 
 /// Returns the other voter with the longest log, and the highest index that a quorum of all voters
-/// has without the leader. `None` if the others are too few for a quorum.
-fn most_advanced(status: &raft::Status<'_>) -> Option<(NodeId, u64)> {
+/// has without the leader. `None` if the others are too few for a quorum. Silent voters count as
+/// having that longest log.
+fn most_advanced(
+    status: &raft::Status<'_>,
+    is_silent: impl Fn(NodeId) -> bool,
+) -> Option<(NodeId, u64)> {
     let others = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
     let needed = quorum(others.clone().count() + 1);
-    let (longest, progress) = others.clone().max_by_key(|(_, progress)| progress.matched())?;
-    // A member that waits for a snapshot would get it from the next leader.
-    let index_of = |other: &Progress| match other.state() {
-        ProgressState::Snapshot => progress.matched().0,
-        ProgressState::Probe | ProgressState::Replicate => other.matched().0,
+    let answering = others.clone().filter(|(id, _)| !is_silent(*id));
+    let (longest, progress) = answering.max_by_key(|(_, progress)| progress.matched())?;
+    let index_of = |id: NodeId, other: &Progress| {
+        // A member that waits for a snapshot would get it from the next leader.
+        let may_follow = other.state() == ProgressState::Snapshot || is_silent(id);
+        if may_follow { progress.matched().0 } else { other.matched().0 }
     };
-    let indexes = || others.clone().map(|(_, other)| index_of(other));
+    let indexes = || others.clone().map(|(id, other)| index_of(*id, other));
     let has_quorum = |index: &u64| indexes().filter(|other| other >= index).count() >= needed;
     Some((*longest, indexes().filter(has_quorum).max()?))
 }
@@ -185,6 +202,10 @@ mod tests {
 
     const STALL: Duration = Duration::from_secs(1);
 
+    fn positions(last: u64, own: u64, others: u64) -> LogPositions {
+        LogPositions { last, own, others, counts_slow_syncs: true }
+    }
+
     /// Writes one entry after the other, whose syncs take these times in milliseconds on the leader
     /// and on the others. Returns the times of the actions.
     fn actions(syncs: impl IntoIterator<Item = (u64, u64)>) -> Vec<u64> {
@@ -192,7 +213,7 @@ mod tests {
         for (last, (own_ms, others_ms)) in (1..).zip(syncs) {
             for elapsed in 0..=own_ms.max(others_ms) {
                 let position = |took| last - u64::from(elapsed < took);
-                let log = LogPositions { last, own: position(own_ms), others: position(others_ms) };
+                let log = positions(last, position(own_ms), position(others_ms));
                 let now = Duration::from_millis(start + elapsed);
                 actions.extend(comparison.observe(now, log, STALL).map(|_| start + elapsed));
             }
@@ -216,7 +237,7 @@ mod tests {
     fn a_stall_is_found_if_the_last_entry_came_during_another_sync() {
         let mut comparison = SyncComparison::default();
         let mut observe = |ms, last, own, others| {
-            comparison.observe(Duration::from_millis(ms), LogPositions { last, own, others }, STALL)
+            comparison.observe(Duration::from_millis(ms), positions(last, own, others), STALL)
         };
         assert_eq!([observe(0, 1, 0, 0), observe(1, 2, 0, 1), observe(2, 2, 1, 2)], [None; 3]);
         assert_eq!(observe(1002, 2, 1, 2), Some(Action::Probe));
@@ -226,7 +247,7 @@ mod tests {
     fn a_stalled_leader_hands_over_only_when_the_others_have_synced_its_probe() {
         let mut comparison = SyncComparison::default();
         let mut observe = |ms, last, others| {
-            let log = LogPositions { last, own: 0, others };
+            let log = positions(last, 0, others);
             comparison.observe(Duration::from_millis(ms), log, STALL)
         };
         assert_eq!([observe(0, 1, 0), observe(1, 2, 1), observe(2, 2, 2)], [None; 3]);

@@ -395,36 +395,6 @@ fn a_conf_change_from_before_a_snapshot_does_not_change_its_configuration() {
     assert_eq!(*member.node.storage().conf_state(), conf_state);
 }
 
-/// Heartbeats need no disk, so a leader with a stalled disk would lead forever (etcd #13527).
-#[test]
-fn etcd_13527_a_leader_whose_disk_stalls_steps_down() {
-    let mut cluster = Cluster::new(3, etcd_config);
-    cluster.elect(1);
-    cluster.get(1).node.propose(b"a".to_vec()).unwrap();
-    let append = cluster.get(1).ready().0.unwrap();
-    for tick in 1..=10 {
-        assert_eq!(cluster.role(1), StateRole::Leader, "tick {tick}");
-        cluster.get(1).node.tick();
-    }
-    assert_eq!(cluster.role(1), StateRole::Follower);
-    assert_eq!(cluster.get(1).node.fatal(), None, "it may lead again");
-    cluster.get(1).append(append);
-
-    // Any completed append restarts the timeout.
-    let mut cluster = Cluster::new(3, etcd_config);
-    cluster.elect(1);
-    for round in 0..10u8 {
-        cluster.get(1).node.propose(vec![round]).unwrap();
-        let append = cluster.get(1).ready().0.unwrap();
-        for _ in 0..9 {
-            cluster.get(1).node.tick();
-        }
-        cluster.get(1).append(append);
-        cluster.deliver();
-        assert_eq!(cluster.role(1), StateRole::Leader, "round {round}");
-    }
-}
-
 /// A member restarts with an empty or restored disk (raft #25, etcd #13509, #20269). It reports
 /// this, and neither votes nor campaigns, since it may have voted before.
 #[test]

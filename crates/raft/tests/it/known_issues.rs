@@ -33,7 +33,6 @@
 //! | hashicorp #606, #609 | `hashicorp_606_`; `granting_a_pre_vote_changes_no_state` |
 //! | redpanda #30817, #31547 | `redpanda_30817_` |
 //! | hashicorp #696, #487, #493, openraft #1805, canonical #203 | `paper::transfer` |
-//! | etcd #13527, hashicorp #666 | `etcd_13527_` in `etcd_differences` |
 //! | openraft #1828 | `openraft_1828_` |
 //! | raft #52, etcd #14633 | `raft_52_` |
 //! | raft e419ba5 | `raft_e419ba5_` |

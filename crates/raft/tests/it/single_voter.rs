@@ -288,21 +288,6 @@ fn a_sole_voter_stays_leader_without_heartbeats() {
     assert!(member.outbox.is_empty());
 }
 
-/// No other member could take over, so stepping down would only add an election to the delay.
-#[test]
-fn a_stalled_disk_does_not_depose_a_sole_voter() {
-    let mut member = leader();
-    member.node.propose(b"a".to_vec()).unwrap();
-    let append = member.ready().0.unwrap();
-    for _ in 0..100 {
-        member.node.tick();
-    }
-    assert_eq!(member.node.status().soft_state.role, StateRole::Leader);
-    member.append(append);
-    member.stabilize();
-    assert_eq!(member.payloads(), [b"a"]);
-}
-
 #[test]
 fn the_uncommitted_size_limit_always_allows_one_proposal() {
     let mut config = config();

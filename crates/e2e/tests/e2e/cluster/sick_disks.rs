@@ -162,7 +162,7 @@ fn leases_are_renewed_while_all_disks_stall() {
     let lease = cluster.call_until_ok(0, &grant).unwrap().id;
     (0..3).rev().for_each(|at| cluster.stall_syncs(at, Files::All));
     // This is more than the log writes without a sync.
-    (0..12).for_each(|number| start_put(&cluster, number % 3, 1 << 20));
+    (0..18).for_each(|number| start_put(&cluster, number % 3, 1 << 20));
     (0..3).for_each(|at| wait_for_metric(&cluster, at, STALLED, 1));
     for at in 0..3 {
         let renewed = cluster.runtime().block_on(async {
@@ -211,11 +211,39 @@ fn each_protection_can_be_turned_off() {
     let _writes = start_writes(&cluster);
     cluster.slow_syncs(0, Files::Log, SLOW);
     e2e::sleep(QUIET_TIME);
-    cluster.stall_syncs(0, Files::Log);
     cluster.move_leader(1).unwrap();
+    cluster.stall_syncs(0, Files::Log);
     cut(&cluster, 0, 1);
     e2e::sleep(QUIET_TIME);
     assert_eq!([TRANSFERS, MOVING, STALLED].map(|name| metric(&cluster, 0, name)), [0; 3]);
+}
+
+#[test]
+fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
+    for flags in [&[][..], &["--slow-leader-transfer=false"]] {
+        let cluster = start("stall-and-cut", &Server::pintle(), flags);
+        cut(&cluster, 0, 2);
+        cluster.stall_syncs(0, Files::Log);
+        let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+        cluster.call_until_ok(1, &put).unwrap();
+    }
+}
+
+#[test]
+fn a_leader_is_elected_if_each_sync_takes_most_of_an_election_timeout() {
+    let mut cluster = start("slow-election", &Server::pintle(), &["--election-timeout=1000"]);
+    (1..3).for_each(|at| cluster.slow_syncs(at, Files::Log, Duration::from_millis(900)));
+    cluster.kill(0).unwrap();
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    cluster.call_until_ok(1, &put).unwrap();
+}
+
+#[test]
+fn reads_are_answered_if_a_round_trip_takes_most_of_a_second() {
+    let cluster = start("far-reads", &Server::pintle(), &["--election-timeout=5000"]);
+    cluster.delay_all(Duration::from_millis(350));
+    let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
+    (0..2).for_each(|at| drop(cluster.call(at, &get).unwrap()));
 }
 
 fn cut(cluster: &Cluster, one: usize, other: usize) {

@@ -134,7 +134,6 @@ fn add_nodes(cluster: &mut Cluster, command: &Command) -> Result<(), String> {
     config.check_quorum = false;
     config.pre_vote = false;
     config.step_down_on_removal = false;
-    config.step_down_on_stall = false;
     let mut start = Snapshot { meta: SnapshotMeta::default(), data: Payload::new() };
     let mut asynchronous = false;
     let mut max_committed = None;
