@@ -7,6 +7,11 @@ use super::schema::{Field, Kind, Schema};
 use super::token::{Token, TokenKind, Tokenizer};
 use crate::nested_txn::{MAX_MESSAGE_DEPTH, descend};
 
+/// Up to this depth, a message is moved to make room for its length. Deeper ones get a length that
+/// is padded to `PADDED_LEN_BYTES`, so that a large value is not moved thousands of times.
+const MOVED_LEVELS: usize = 32;
+const PADDED_LEN_BYTES: usize = 5;
+
 /// Converts a JSON value to an encoded message and appends it to `out`. A
 /// [`Scanner`](super::Scanner) must have found the value, so that its syntax is correct. Unknown
 /// fields are ignored.
@@ -114,9 +119,7 @@ impl Reader<'_> {
     /// Reads a value without its tag. Returns `false` for an unknown enum name, which is ignored.
     fn value(&mut self, field: &Field, out: &mut Vec<u8>) -> Result<bool, Error> {
         if let Kind::Message(schema) = field.kind {
-            let start = out.len();
-            descend(|| self.message(schema, out))?;
-            put_len(start, out);
+            self.nested_message(schema, out)?;
             return Ok(true);
         }
         let token = self.tokens.next()?;
@@ -143,6 +146,24 @@ impl Reader<'_> {
         };
         varint(number.ok_or_else(|| self.invalid(field, &token))?, out);
         Ok(true)
+    }
+
+    /// Reads a message, and writes its length before it.
+    fn nested_message(&mut self, schema: &'static Schema, out: &mut Vec<u8>) -> Result<(), Error> {
+        let start = out.len();
+        if self.depth < MOVED_LEVELS {
+            descend(|| self.message(schema, out))?;
+            put_len(start, out);
+            return Ok(());
+        }
+        out.extend([0; PADDED_LEN_BYTES]);
+        descend(|| self.message(schema, out))?;
+        let len = (out.len() - start - PADDED_LEN_BYTES) as u64;
+        for (at, byte) in out.iter_mut().skip(start).take(PADDED_LEN_BYTES).enumerate() {
+            let continues = if at + 1 < PADDED_LEN_BYTES { 0x80 } else { 0 };
+            *byte = continues | ((len >> (7 * at)) as u8 & 0x7f);
+        }
+        Ok(())
     }
 
     fn invalid(&self, field: &Field, token: &Token<'_>) -> Error {

@@ -214,6 +214,21 @@ fn invalid_json_has_the_error_texts_of_go() {
 }
 
 #[test]
+fn reads_deep_transactions() {
+    let compare = format!(r#"{{"compare":[{{"key":"{}"}}]}}"#, "AAAA".repeat(10_000));
+    let nested = r#"{"success":[{"request_txn":"#.repeat(100) + &compare + &"}]}".repeat(100);
+    let mut txn = read::<TxnRequest>(TXN, &nested).expect("a transaction");
+    for _ in 0..100 {
+        let op = txn.success.pop().and_then(|mut op| op.request.take());
+        let Some(proto::etcdserverpb::request_op::Request::RequestTxn(inner)) = op else {
+            panic!("a level is missing");
+        };
+        txn = inner;
+    }
+    assert_eq!(txn.compare[0].key, vec![0; 30_000]);
+}
+
+#[test]
 fn rejects_messages_that_are_nested_too_deep() {
     let nested =
         format!("{}{{}}{}", r#"{"success":[{"request_txn":"#.repeat(5001), "}]}".repeat(5001));
