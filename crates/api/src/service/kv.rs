@@ -39,8 +39,7 @@ pub(super) async fn range(
     loop {
         let (size, mut permitted) = (share.size(), None);
         let permit = async {
-            share.wait().await;
-            permitted = services.authorizer.permit(&caller, read_permission(&request)).await?;
+            permitted = share.wait_with_permission(read_permission(&request)).await?;
             Ok(())
         };
         let RangeRead { reply: rows, remaining } = reads.read_range(&request, size, permit).await?;
@@ -222,9 +221,7 @@ pub(super) async fn txn(
     loop {
         let (size, mut permitted) = (share.size(), None);
         let permit = async {
-            share.wait().await;
-            let required = RequiredPermission::Txn(&request);
-            permitted = services.authorizer.permit(&caller, required).await?;
+            permitted = share.wait_with_permission(RequiredPermission::Txn(&request)).await?;
             Ok(())
         };
         let reply = Reply::Txn(reads.read_txn(&request, size, permit).await?);

@@ -4,6 +4,7 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use mvcc::{RangeSize, RemainingRows};
+use node::{AuthInfo, RequiredPermission};
 use proto::etcdserverpb::ResponseHeader;
 use state::Reply;
 
@@ -40,6 +41,20 @@ impl<'a> ReplyShare<'a> {
         if let Some(share) = &self.share {
             share.granted().await;
         }
+    }
+
+    /// Waits until the rows may be read, and checks that the caller may read them then.
+    pub(super) async fn wait_with_permission(
+        &mut self,
+        required: RequiredPermission<'_>,
+    ) -> Result<Option<AuthInfo>, node::Error> {
+        let (authorizer, caller) = (&self.services.authorizer, self.caller);
+        if self.size.bytes > SMALL_BYTES {
+            // An unknown token waits for its log entry, and must hold no share meanwhile.
+            Box::pin(authorizer.permit(caller, required)).await?;
+            self.wait().await;
+        }
+        authorizer.permit(caller, required).await
     }
 
     /// Returns whether a reply may be sent. If it is larger than was expected and there is no room
