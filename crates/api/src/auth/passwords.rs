@@ -14,7 +14,6 @@
 //! * the cache holds at most 4096 tags. The one that was not used for the longest time makes room.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -33,8 +32,6 @@ use crate::status::{Code, Status};
 const CACHE_TTL: Duration = Duration::from_secs(60);
 /// Maximum number of tags in the cache.
 const CACHE_LIMIT: usize = 4096;
-/// Maximum number of requests that wait for a thread; more are refused.
-const QUEUE_LIMIT: usize = 1000;
 /// bcrypt ignores all bytes after these.
 const PASSWORD_LIMIT_BYTES: usize = 72;
 /// Costs that bcrypt supports; others are replaced by the default.
@@ -49,7 +46,6 @@ pub(crate) struct Passwords {
     cost: u32,
     /// One for each check that may run at the same time.
     permits: Arc<Semaphore>,
-    queued: AtomicUsize,
     /// The random key of the tags.
     key: [u8; 32],
     verified: Arc<VerifiedTags>,
@@ -68,12 +64,10 @@ impl Passwords {
                 "use default bcrypt cost instead of the invalid given cost"
             );
         }
-        // Half of the cores stay free for other requests.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cost: valid_cost.unwrap_or(DEFAULT_COST),
-            permits: Arc::new(Semaphore::new((cores / 2).max(1))),
-            queued: AtomicUsize::new(0),
+            permits: Arc::new(Semaphore::new(cores)),
             key: random_bytes(),
             verified: Arc::default(),
         }
@@ -134,9 +128,7 @@ impl Passwords {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let queued = QueueSlot::acquire(&self.queued).ok_or(error::TOO_MANY_REQUESTS)?;
         let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| error::STOPPED)?;
-        drop(queued);
         let work = move || {
             // Held until the work is done, even if the caller has given up.
             let _permit = permit;
@@ -186,23 +178,6 @@ impl VerifiedTags {
             oldest.and_then(|tag| tags.remove(&tag));
         }
         tags.insert(tag, now + CACHE_TTL);
-    }
-}
-
-/// A request that waits for a permit, counted until it is dropped.
-struct QueueSlot<'a>(&'a AtomicUsize);
-
-impl<'a> QueueSlot<'a> {
-    fn acquire(count: &'a AtomicUsize) -> Option<Self> {
-        let slot = Self(count);
-        let before = count.fetch_add(1, Ordering::Relaxed);
-        (before < QUEUE_LIMIT).then_some(slot)
-    }
-}
-
-impl Drop for QueueSlot<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -307,16 +282,6 @@ mod tests {
             passwords.verified.add(passwords.tag("u", b"hash", number, PASSWORD));
         }
         assert_eq!(passwords.verified.lock().len(), CACHE_LIMIT);
-    }
-
-    #[test]
-    fn the_queue_is_bounded() {
-        let count = AtomicUsize::new(0);
-        let slots: Vec<_> = (0..QUEUE_LIMIT).map(|_| QueueSlot::acquire(&count)).collect();
-        assert!(slots.iter().all(Option::is_some));
-        assert!(QueueSlot::acquire(&count).is_none());
-        drop(slots);
-        assert_eq!(count.load(Ordering::Relaxed), 0);
     }
 
     #[test]

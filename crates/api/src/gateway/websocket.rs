@@ -2,7 +2,6 @@
 //! line of the response is sent as a message.
 
 use std::future::poll_fn;
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,8 +19,8 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use proto::json::encode_base64;
 use sha1::{Digest as _, Sha1};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
@@ -33,8 +32,6 @@ use crate::rpc::BoxFuture;
 
 /// Appended to the client's key before it is hashed for the response (RFC 6455).
 const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// A client that does not read for this long is disconnected.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time for the closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -136,7 +133,7 @@ async fn session<H: GatewayHost>(host: Arc<H>, mut request: Request, on_upgrade:
         .max_message_size(Some(limit))
         .max_frame_size(Some(limit))
         .write_buffer_size(0);
-    let io = TimedIo::new(TokioIo::new(io));
+    let io = TokioIo::new(io);
     let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
     let upload = Arc::new(Upload::default());
     request.body = upload.reader();
@@ -248,63 +245,5 @@ impl ResponseState {
                 }
             }
         }
-    }
-}
-
-/// A connection whose writes fail if the peer does not read for [`WRITE_TIMEOUT`].
-struct TimedIo<IO> {
-    io: IO,
-    /// Runs while a write is blocked.
-    write_timeout: Option<Pin<Box<Sleep>>>,
-}
-
-impl<IO> TimedIo<IO> {
-    fn new(io: IO) -> Self {
-        Self { io, write_timeout: None }
-    }
-
-    /// Starts, stops or checks the timeout, depending on the result of a write.
-    fn check_timeout<T>(
-        &mut self,
-        written: Poll<io::Result<T>>,
-        cx: &mut Context<'_>,
-    ) -> Poll<io::Result<T>> {
-        if written.is_ready() {
-            self.write_timeout = None;
-            return written;
-        }
-        let write_timeout =
-            self.write_timeout.get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));
-        write_timeout.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
-    }
-}
-
-impl<IO: AsyncRead + Unpin> AsyncRead for TimedIo<IO> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buf)
-    }
-}
-
-impl<IO: AsyncWrite + Unpin> AsyncWrite for TimedIo<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.io).poll_write(cx, buf);
-        self.check_timeout(written, cx)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.io).poll_flush(cx);
-        self.check_timeout(flushed, cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }
