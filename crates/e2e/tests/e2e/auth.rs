@@ -110,6 +110,28 @@ fn password(round: usize) -> String {
     if round == 0 { "u".to_owned() } else { format!("u{round}") }
 }
 
+#[test]
+fn a_snapshot_ends_only_the_tokens_of_users_whose_password_it_changes() {
+    let flags = ["--bcrypt-cost=4", "--snapshot-count=20", "--snapshot-catchup-entries=4"];
+    let pintle = Server::pintle();
+    let cluster = Cluster::start_with_stable_leader("auth-snap", &[&pintle; 3], &flags).unwrap();
+    set_up_users!(|request| cluster.call(0, request));
+    let [root, u] = ["root", "u"].map(|name| cluster.call(2, &login(name, name)).unwrap().token);
+    cluster.isolate(2);
+    let write = |count| (0..count).try_for_each(|_| cluster.call_as(&root, 0, &put("b")).map(drop));
+    // The links deliver what they have held, which is at most 512 appends.
+    write(520).unwrap();
+    let (name, password) = ("u".into(), "new".into());
+    let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+    cluster.call_as(&root, 0, &change).unwrap();
+    write(100).unwrap();
+    cluster.heal();
+    let has_snapshot = || cluster.member(2).log().contains("applied snapshot").then_some(());
+    e2e::wait_until(TIMEOUT, has_snapshot).expect("a snapshot is received");
+    assert_eq!(cluster.call_as(&root, 2, &get("b")).unwrap().count, 1);
+    assert_eq!(refusal(cluster.call_as(&u, 2, &get("b"))), INVALID);
+}
+
 /// In clusters of pintle, and of pintle and etcd, all members accept a token that one of them
 /// issued, and still do after that member has died.
 #[test]

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use env::nanos;
+use state::Auth;
 
 /// Largest number of tokens. Beyond it, the sixteenth of them that expires first is removed.
 const MAX_TOKENS: usize = 1 << 20;
@@ -63,6 +64,12 @@ impl SimpleTokens {
     /// Revokes all tokens of a user.
     pub(crate) fn invalidate(&self, username: &str) {
         self.retain(|entry| &*entry.username != username);
+    }
+
+    /// Revokes the tokens that the entries between two states would have revoked.
+    pub(crate) fn invalidate_changed(&self, before: &Auth, after: &Auth) {
+        let is_unchanged = |name: &str| before.stored_password(name) == after.stored_password(name);
+        self.retain(|entry| after.is_enabled() && is_unchanged(&entry.username));
     }
 
     /// Revokes all tokens.

@@ -78,6 +78,7 @@ impl RaftLoop {
         self.parts.log.sync()?;
         self.parts.snapshots.replace_db(&path, self.now)?;
         state.take_watchers_from(&self.parts.state);
+        self.context.tokens.invalidate_changed(&self.parts.state.views().auth, &state.views().auth);
         self.parts.state = state;
         self.parts.raft.storage_mut().apply_snapshot(snapshot).map_err(storage_failure)?;
         self.parts.log.wal().release_lock_to(index);
@@ -89,8 +90,6 @@ impl RaftLoop {
         self.follow_up.commit = false;
         self.follow_up.compactions =
             self.parts.state.take_resumed_compaction().into_iter().collect();
-        // Users may have been deleted, or have other passwords, in the new state.
-        self.context.tokens.clear();
         self.follow_up.replaced = Some(self.parts.state.views().clone());
         self.context.member_status.set_applied(index);
         self.leases.checkpoints_stored();
