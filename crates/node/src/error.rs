@@ -137,6 +137,12 @@ impl From<mvcc::Error> for Error {
             mvcc::Error::FutureRevision => Self::FutureRevision,
             // The member is stopping, and with this error clients try another one.
             mvcc::Error::Db(bolt::Error::Checksum { .. }) => Self::Stopped,
+            // The disk is stalled, and a client may repeat the read.
+            mvcc::Error::Db(bolt::Error::Io { source, .. })
+                if source.kind() == std::io::ErrorKind::TimedOut =>
+            {
+                Self::Timeout
+            }
             other => Self::Storage(other.to_string()),
         }
     }

@@ -121,15 +121,16 @@ impl<'a> Reads<'a> {
             let begun = log.now();
             let outcome = reader.range_up_to(&range, max_bytes);
             log.metrics.observe_range(outcome.is_ok(), log.now().saturating_sub(begun));
-            outcome
+            outcome.map_err(Error::from)
         };
-        let outcome = if is_short {
-            read(&self.context.slow_apply_log)
-        } else {
-            let log = self.context.slow_apply_log.clone();
-            self.driver.run_blocking(move || read(&log)).await?
+        let inline = is_short.then(|| read(&self.context.slow_apply_log)).filter(is_final);
+        let (result, remaining) = match inline {
+            Some(outcome) => outcome?,
+            None => {
+                let log = self.context.slow_apply_log.clone();
+                self.driver.run_blocking(move || read(&log)).await??
+            }
         };
-        let (result, remaining) = outcome?;
         Ok(RangeRead { reply: result.into(), remaining })
     }
 
@@ -156,8 +157,10 @@ impl<'a> Reads<'a> {
     /// Answers a read-only transaction from the current state.
     async fn txn(self, request: &TxnRequest, size: RangeSize) -> Result<TxnReply, Error> {
         let views = self.driver.views();
-        if is_short(rows_of_txn(&views.reader, request), size) {
-            return read_and_count(&views, request, &self.context.metrics);
+        let is_short = is_short(rows_of_txn(&views.reader, request), size);
+        let inline = is_short.then(|| read_and_count(&views, request, &self.context.metrics));
+        if let Some(outcome) = inline.filter(is_final) {
+            return outcome;
         }
         let (views, request) = (views.clone(), request.clone());
         let metrics = Arc::clone(&self.context.metrics);
@@ -177,6 +180,12 @@ fn read_and_count(views: &Views, txn: &TxnRequest, metrics: &Metrics) -> Result<
 /// Returns whether a read of this many rows may run on the thread of its client.
 fn is_short(rows: usize, size: RangeSize) -> bool {
     rows <= INLINE_ROWS && size.copied_bytes <= INLINE_COPIED_BYTES
+}
+
+/// Returns whether the outcome of a read on the thread of its client stands. That thread gives up on
+/// a stalled disk, for which a blocking thread can wait.
+fn is_final<T>(outcome: &Result<T, Error>) -> bool {
+    !matches!(outcome, Err(Error::Timeout))
 }
 
 /// Estimates the number of rows that a transaction reads, and stops above [`INLINE_ROWS`].
