@@ -150,7 +150,13 @@ impl Logger {
 
     /// Waits until all lines so far are written, for at most 5 s.
     pub fn flush(&self) {
-        self.outputs().flush();
+        self.outputs().flush(output::FLUSH_TIMEOUT);
+    }
+
+    /// Like [`Logger::flush`], but waits half a minute for the last lines. They have the reason of a
+    /// failure, and their reader may be restarting.
+    pub fn flush_after_failure(&self) {
+        self.outputs().flush(std::time::Duration::from_secs(30));
     }
 
     /// Writes plain text to standard error, after the lines so far.

@@ -20,8 +20,8 @@ use crate::journal::{self, Journal};
 use crate::queue::{Queue, RenderedLine};
 use crate::rotation::RotatingFile;
 
-/// The time that an exit waits for all queued lines, and then again for the last ones.
-const FLUSH_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The time that an exit waits for all queued lines, before it skips to the last ones.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The time between writes to a full pipe that does not block.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -120,20 +120,20 @@ impl Outputs {
     }
 
     /// Waits until the queued lines are written. A slow output gets only the last ones, and a stuck
-    /// one is given up.
-    pub(crate) fn flush(&self) {
+    /// one is given up after `last_timeout`.
+    pub(crate) fn flush(&self, last_timeout: Duration) {
         // Standard error is the last, because the journal passes lines on to it.
         let queues = || self.all.iter().chain([&self.stderr]).filter_map(|output| output.queue());
-        let wait = || {
+        let wait = |timeout| {
             let clock = RealClock::new();
-            let deadline = clock.now() + FLUSH_TIMEOUT;
+            let deadline = clock.now() + timeout;
             for queue in queues() {
                 queue.wait_until_written(deadline.saturating_sub(clock.now()));
             }
         };
-        wait();
+        wait(FLUSH_TIMEOUT);
         queues().for_each(Queue::skip_to_last_lines);
-        wait();
+        wait(last_timeout);
     }
 }
 

@@ -32,7 +32,11 @@ const USAGE_ERROR: u8 = 2;
 pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     let logger = Logger::startup(Arc::new(RealClock::new()));
     let exit_code = run_with_logger(&logger, invocation);
-    logger.flush();
+    if exit_code == ExitCode::SUCCESS {
+        logger.flush();
+    } else {
+        logger.flush_after_failure();
+    }
     exit_code
 }
 
