@@ -49,11 +49,6 @@ impl<'a> Status<'a> {
         })
     }
 
-    /// Returns the moving average of the duration of a sync of the log.
-    pub fn sync_duration(self) -> std::time::Duration {
-        self.context.member_status.sync_duration()
-    }
-
     /// Returns the `--leader-priority` of this member, and its fitness to lead.
     pub fn priority(self) -> PeerPriority {
         let status = &self.context.member_status;

@@ -58,17 +58,8 @@ impl Writes {
 /// A write that may be in raft until this is dropped.
 pub(crate) enum WriteTurn<'a> {
     Unlimited,
-    /// Only a write that is alone is timed.
-    Unqueued {
-        writes: &'a Writes,
-        bytes: usize,
-        proposed_at: Option<Duration>,
-    },
-    Queued {
-        node: &'a Node,
-        share: Box<Share>,
-        proposed_at: Duration,
-    },
+    Unqueued { writes: &'a Writes, bytes: usize },
+    Queued { share: Box<Share>, proposed_at: Duration },
 }
 
 impl<'a> WriteTurn<'a> {
@@ -85,8 +76,7 @@ impl<'a> WriteTurn<'a> {
         let (writes, bytes) = (&account.budget.writes, bytes.max(MIN_WRITE_BYTES));
         if bytes <= SMALL_BYTES {
             let before = writes.unqueued_bytes.fetch_add(bytes, Relaxed);
-            let proposed_at = (before == 0).then(|| writes.start.elapsed());
-            let turn = Self::Unqueued { writes, bytes, proposed_at };
+            let turn = Self::Unqueued { writes, bytes };
             if before < UNQUEUED_BYTES {
                 return Ok(turn);
             }
@@ -100,22 +90,18 @@ impl<'a> WriteTurn<'a> {
         };
         // Boxed, so that small writes do not need its memory.
         Box::pin(node.within_request_timeout(waiting)).await?;
-        Ok(Self::Queued { node, share, proposed_at: writes.start.elapsed() })
+        Ok(Self::Queued { share, proposed_at: writes.start.elapsed() })
     }
 
     /// Ends the turn of a write that was applied, and adapts the window to its latency.
     pub(crate) fn applied(self) {
-        if let Self::Unqueued { writes, proposed_at: Some(proposed_at), .. } = &self {
-            return writes.window().observe_small(*proposed_at, writes.start.elapsed());
-        }
-        let Self::Queued { node, share, proposed_at } = &self else { return };
+        let Self::Queued { share, proposed_at } = &self else { return };
         let writes = &share.budget().writes;
         let mut window = writes.window();
         window.observe(AppliedWrite {
             bytes: share.bytes(),
             proposed_at: *proposed_at,
             applied_at: writes.start.elapsed(),
-            sync_time: node.status().sync_duration(),
             others_wait: share.lane().waiting_calls() > 0,
         });
         share.lane().set_capacity(window.bytes());
@@ -124,7 +110,7 @@ impl<'a> WriteTurn<'a> {
 
 impl Drop for WriteTurn<'_> {
     fn drop(&mut self) {
-        if let Self::Unqueued { writes, bytes, .. } = self {
+        if let Self::Unqueued { writes, bytes } = self {
             writes.unqueued_bytes.fetch_sub(*bytes, Relaxed);
         }
     }

@@ -4,8 +4,8 @@
 //! small as full throughput allows: it grows while writes wait and more of them hardly take longer,
 //! as with slow syncs or distant members, and it shrinks when they only form a queue.
 //!
-//! The windows of other members form a queue too, which looks like distance. So the window also
-//! stays within what the time of a sync, or that of a write without any queue, can explain.
+//! The windows of other members form a queue too, which looks like distance. So with floods at
+//! several members the windows grow, and writes wait as long as they would without any window.
 
 use std::time::Duration;
 
@@ -26,8 +26,6 @@ pub(super) struct AppliedWrite {
     pub(super) bytes: usize,
     pub(super) proposed_at: Duration,
     pub(super) applied_at: Duration,
-    /// The recent duration of a sync of this member's log.
-    pub(super) sync_time: Duration,
     /// Whether other writes wait for the window.
     pub(super) others_wait: bool,
 }
@@ -40,39 +38,17 @@ pub(super) struct WriteWindow {
     /// The lowest latency in this period. Each period begins with the smallest window, so this is
     /// the latency without a queue.
     base_latency: Option<Duration>,
-    /// The shortest time of a sync in this period.
-    sync_time: Duration,
     period_start: Duration,
-    /// The lowest latency of any write since the last quiet time.
-    idle_latency: Duration,
-    /// The time from which a small write replaces that, if no write waits for the window before.
-    quiet_at: Duration,
 }
 
 impl WriteWindow {
     pub(super) fn new(max_bytes: usize) -> Self {
         let max_bytes = max_bytes.max(MIN_BYTES);
-        Self {
-            bytes: MIN_BYTES,
-            max_bytes,
-            base_latency: None,
-            sync_time: Duration::MAX,
-            period_start: Duration::ZERO,
-            idle_latency: Duration::MAX,
-            quiet_at: Duration::ZERO,
-        }
+        Self { bytes: MIN_BYTES, max_bytes, base_latency: None, period_start: Duration::ZERO }
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
-    }
-
-    /// Notes the latency of a write that has not waited for the window.
-    pub(super) fn observe_small(&mut self, proposed_at: Duration, applied_at: Duration) {
-        if applied_at >= self.quiet_at {
-            (self.idle_latency, self.quiet_at) = (Duration::MAX, applied_at + MIN_PERIOD);
-        }
-        self.idle_latency = self.idle_latency.min(applied_at.saturating_sub(proposed_at));
     }
 
     /// Adapts the window to the latency of a write.
@@ -81,20 +57,17 @@ impl WriteWindow {
             return;
         }
         let latency = write.applied_at.saturating_sub(write.proposed_at);
-        self.idle_latency = self.idle_latency.min(latency);
-        self.quiet_at = write.applied_at + MIN_PERIOD;
         let base = self.base_latency.map_or(latency, |base| base.min(latency));
-        if self.base_latency.is_some()
-            && write.applied_at > self.period_start + MIN_PERIOD.max(base * PERIOD_LATENCIES)
-        {
-            (self.bytes, self.base_latency, self.sync_time) = (MIN_BYTES, None, Duration::MAX);
+        // With slow syncs, a write also waits for the one in progress, however small the window.
+        let target = (base + ADDED_DELAY).max((base * 3).saturating_sub(ADDED_DELAY * 2));
+        let period_end = self.period_start + MIN_PERIOD.max(base * PERIOD_LATENCIES);
+        let has_become_slower = self.bytes == MIN_BYTES && latency > target;
+        if self.base_latency.is_some() && (write.applied_at > period_end || has_become_slower) {
+            (self.bytes, self.base_latency) = (MIN_BYTES, None);
             self.period_start = write.applied_at;
             return;
         }
-        (self.base_latency, self.sync_time) = (Some(base), self.sync_time.min(write.sync_time));
-        // With slow syncs, a write also waits for the one in progress, however small the window.
-        let target = (base + ADDED_DELAY).max((base * 3).saturating_sub(ADDED_DELAY * 2));
-        let target = target.min(self.idle_latency.max(self.sync_time) * 3 + ADDED_DELAY);
+        self.base_latency = Some(base);
         let bytes = match target.checked_sub(latency) {
             None => self.bytes.saturating_sub(write.bytes / 2),
             Some(slack) if write.others_wait => {
@@ -114,9 +87,8 @@ mod tests {
     const MIB: usize = 1 << 20;
     const MAX_MIB: usize = 64;
 
-    fn write(proposed_at: Duration, applied_at: Duration, sync_ms: u64) -> AppliedWrite {
-        let sync_time = Duration::from_millis(sync_ms);
-        AppliedWrite { bytes: MIB, proposed_at, applied_at, sync_time, others_wait: true }
+    fn write(proposed_at: Duration, applied_at: Duration) -> AppliedWrite {
+        AppliedWrite { bytes: MIB, proposed_at, applied_at, others_wait: true }
     }
 
     /// A flood of writes of 1 MiB to a log that syncs one batch at a time.
@@ -146,7 +118,7 @@ mod tests {
                 }
                 for proposed_at in batch {
                     let applied_at = self.now;
-                    self.window.observe(write(proposed_at, applied_at, sync_ms));
+                    self.window.observe(write(proposed_at, applied_at));
                     latencies.push(applied_at - proposed_at);
                 }
             }
@@ -183,26 +155,23 @@ mod tests {
     }
 
     #[test]
-    fn distance_lets_the_window_grow_but_the_queue_of_other_members_does_not() {
+    fn the_window_grows_within_a_few_round_trips_after_the_cluster_has_become_slower() {
         let ms = Duration::from_millis;
-        for (idle_ms, grows) in [(2, false), (100, true)] {
-            let mut window = WriteWindow::new(MAX_MIB * MIB);
-            // An older latency is forgotten.
-            window.observe_small(ms(0), ms(1));
-            window.observe_small(ms(9000), ms(9000 + idle_ms));
-            for start in (10_000..60_000).step_by(100) {
-                window.observe(write(ms(start), ms(start + 120), 1));
-                window.observe_small(ms(start), ms(start + 120));
+        let mut window = WriteWindow::new(MAX_MIB * MIB);
+        window.observe(write(ms(0), ms(2)));
+        for start in [2, 302, 602] {
+            for _ in 0..window.bytes() / MIB {
+                window.observe(write(ms(start), ms(start + 300)));
             }
-            assert_eq!(window.bytes() > MIN_BYTES, grows);
         }
+        assert!(window.bytes() >= 32 * MIB, "{}", window.bytes());
     }
 
     #[test]
     fn the_window_does_not_grow_without_need() {
         let mut window = WriteWindow::new(MAX_MIB * MIB);
         let (proposed_at, applied_at) = (Duration::ZERO, Duration::from_secs(1));
-        window.observe(AppliedWrite { others_wait: false, ..write(proposed_at, applied_at, 1000) });
+        window.observe(AppliedWrite { others_wait: false, ..write(proposed_at, applied_at) });
         assert_eq!(window.bytes(), MIN_BYTES);
     }
 }
