@@ -42,4 +42,4 @@ pub use record::{EntryRef, RecordType};
 pub use repair::RepairedSegment;
 pub use replay::{RecoveredLog, SnapshotId, read, read_from, read_until_damage};
 pub use segment::purge;
-pub use wal::{MustSync, Options, SyncJob, Wal};
+pub use wal::{MustSync, Options, Wal};

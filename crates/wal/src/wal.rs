@@ -1,7 +1,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use env::{Access, Disk, File, failpoint};
 use proto::raftpb::HardState;
@@ -21,8 +20,9 @@ const ZERO_AHEAD_BYTES: usize = 256 << 10;
 static ZEROS: [u8; ZERO_AHEAD_BYTES] = [0; ZERO_AHEAD_BYTES];
 
 /// The limit of unsynced data. The log syncs by itself before an append would exceed it. A single
-/// record may be longer.
-const MAX_UNSYNCED_BYTES: u64 = 4 << 20;
+/// record may be longer. A higher limit lets a disk with slow syncs take more, and makes each start
+/// write more.
+const MAX_UNSYNCED_BYTES: u64 = 16 << 20;
 
 /// Options of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,9 +70,9 @@ pub struct Wal {
     /// The segments that must not be purged, oldest first. The last one is the tail.
     locked: Vec<LockedSegment>,
     tail: Tail,
-    /// The number of bytes written since the last [`SyncJob`] was created.
-    unsynced: AtomicU64,
-    broken: Arc<AtomicBool>,
+    /// The number of bytes written since the last sync.
+    unsynced: u64,
+    broken: bool,
     next: NextSegment,
 }
 
@@ -185,8 +185,8 @@ impl Wal {
             encoder: Encoder::new(crc),
             locked,
             tail,
-            unsynced: AtomicU64::new(0),
-            broken: Arc::default(),
+            unsynced: 0,
+            broken: false,
             next: NextSegment::new(Arc::clone(disk), dir, options.segment_bytes),
         }
     }
@@ -268,13 +268,13 @@ impl Wal {
     ///
     /// Recovered records may exist only in the page cache. A sync is enough for those of a killed
     /// process, but not for those whose sync failed: no later sync writes their pages. So the end
-    /// of the log is written again. The rewritten part covers the data of one failed sync and the
-    /// data appended during it, each at most `MAX_UNSYNCED_BYTES` plus one record.
-    fn rewrite_tail(&self, longest_record: u64) -> Result<(), Error> {
+    /// of the log is written again. The rewritten part covers the data of one failed sync, which is
+    /// at most `MAX_UNSYNCED_BYTES` plus one record.
+    fn rewrite_tail(&mut self, longest_record: u64) -> Result<(), Error> {
         let Tail { file, path, offset, .. } = &self.tail;
         let len = file.len().map_err(Error::io("read the length of", path))?;
         file.set_len(*offset).map_err(Error::io("truncate", path))?;
-        let rewritten = (*offset).min(2 * (MAX_UNSYNCED_BYTES + longest_record));
+        let rewritten = (*offset).min(MAX_UNSYNCED_BYTES + longest_record);
         let mut end = vec![0; rewritten as usize];
         file.read_exact_at(&mut end, offset - rewritten).map_err(Error::io("read", path))?;
         file.write_all_at(&end, offset - rewritten).map_err(Error::io("write", path))?;
@@ -293,7 +293,7 @@ impl Wal {
     }
 
     /// Appends entries, then the hard state, in one write and without a sync. It does sync when
-    /// more than 4 MiB would be unsynced, and when the segment is full and a new one begins.
+    /// more than 16 MiB would be unsynced, and when the segment is full and a new one begins.
     pub fn append(
         &mut self,
         entries: &[EntryRef<'_>],
@@ -336,7 +336,7 @@ impl Wal {
     /// Syncs if `len` more bytes would exceed the limit of unsynced data. A failed sync then
     /// affects no more data than [`Wal::rewrite_tail`] writes again.
     fn limit_unsynced(&mut self, len: usize) -> Result<(), Error> {
-        let waiting = self.unsynced.load(Ordering::Relaxed) + self.encoder.bytes().len() as u64;
+        let waiting = self.unsynced + self.encoder.bytes().len() as u64;
         if waiting == 0 || waiting + len as u64 <= MAX_UNSYNCED_BYTES {
             return Ok(());
         }
@@ -344,21 +344,22 @@ impl Wal {
         self.sync()
     }
 
-    /// Syncs all appended records.
-    pub fn sync(&self) -> Result<(), Error> {
-        self.sync_job().run()
-    }
-
-    /// Returns a job that syncs the records appended so far. It may run on any thread, even during
-    /// further appends.
-    pub fn sync_job(&self) -> SyncJob {
-        self.unsynced.store(0, Ordering::Relaxed);
-        SyncJob {
-            file: Arc::clone(&self.tail.file),
-            path: self.tail.path.clone(),
-            enabled: self.options.sync,
-            broken: Arc::clone(&self.broken),
+    /// Syncs all appended records. After a failure the log must be reopened: the data may be lost,
+    /// and a second sync would succeed without writing it.
+    pub fn sync(&mut self) -> Result<(), Error> {
+        if self.broken {
+            return Err(Error::Broken);
         }
+        self.unsynced = 0;
+        if !self.options.sync {
+            return Ok(());
+        }
+        failpoint("walBeforeSync");
+        let synced = self.tail.file.sync_data();
+        self.broken = synced.is_err();
+        synced.map_err(Error::io("sync", &self.tail.path))?;
+        failpoint("walAfterSync");
+        Ok(())
     }
 
     /// Returns the number of bytes written since the log was opened, without zeros written ahead.
@@ -400,21 +401,19 @@ impl Wal {
     }
 
     /// Syncs the log and closes it.
-    pub fn close(self) -> Result<(), Error> {
+    pub fn close(mut self) -> Result<(), Error> {
         self.sync()
     }
 
     /// Writes the encoded records to the tail.
     fn write(&mut self) -> Result<(), Error> {
-        if self.broken.load(Ordering::Acquire) {
+        if self.broken {
             self.encoder.clear();
             return Err(Error::Broken);
         }
         let written = self.write_encoded();
         self.encoder.clear();
-        if written.is_err() {
-            self.broken.store(true, Ordering::Release);
-        }
+        self.broken = written.is_err();
         written.map_err(Error::io("write", &self.tail.path))
     }
 
@@ -424,6 +423,7 @@ impl Wal {
         tail.file.write_all_at(bytes, tail.offset)?;
         tail.offset += bytes.len() as u64;
         self.written_bytes += bytes.len() as u64;
+        self.unsynced += bytes.len() as u64;
         let room = self.options.segment_bytes.saturating_sub(tail.offset);
         if bytes.len() >= ZERO_AHEAD_BYTES {
             tail.large_bytes += bytes.len() as u64;
@@ -441,9 +441,7 @@ impl Wal {
     /// afterwards.
     fn cut(&mut self, entries: &[EntryRef<'_>]) -> Result<(), Error> {
         let cut = self.start_next_segment(entries);
-        if cut.is_err() {
-            self.broken.store(true, Ordering::Release);
-        }
+        self.broken |= cut.is_err();
         cut
     }
 
@@ -488,36 +486,6 @@ impl Wal {
             true => self.disk.sync_dir(dir).map_err(Error::io("sync", dir)),
             false => Ok(()),
         }
-    }
-}
-
-/// A sync of the records appended so far; see [`Wal::sync_job`].
-#[derive(Debug)]
-#[must_use = "nothing is durable before it has run"]
-pub struct SyncJob {
-    file: Arc<dyn File>,
-    path: PathBuf,
-    enabled: bool,
-    broken: Arc<AtomicBool>,
-}
-
-impl SyncJob {
-    /// Syncs the file. After a failure the log must be reopened: the data may be lost, and a second
-    /// sync would succeed without writing it.
-    pub fn run(self) -> Result<(), Error> {
-        if self.broken.load(Ordering::Acquire) {
-            return Err(Error::Broken);
-        }
-        if !self.enabled {
-            return Ok(());
-        }
-        failpoint("walBeforeSync");
-        self.file.sync_data().map_err(|error| {
-            self.broken.store(true, Ordering::Release);
-            Error::io("sync", &self.path)(error)
-        })?;
-        failpoint("walAfterSync");
-        Ok(())
     }
 }
 

@@ -94,7 +94,7 @@ impl LogWriter {
 
     /// Makes the written records durable.
     pub(crate) fn sync(&self) -> Result<(), wal::Error> {
-        let wal = self.wal();
+        let mut wal = self.wal();
         let begun = self.context.now();
         wal.sync()?;
         let took = self.context.now().saturating_sub(begun);

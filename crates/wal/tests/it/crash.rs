@@ -256,13 +256,8 @@ impl CrashTest {
                 self.start();
             }
             5..=9 => {
-                let job = self.wal.as_ref().unwrap().sync_job();
-                let covered = self.records.len();
-                if self.random.chance(1, 3) {
-                    self.append()?;
-                }
-                job.run()?;
-                self.synced = self.synced.max(covered);
+                self.wal.as_mut().unwrap().sync()?;
+                self.synced = self.records.len();
             }
             _ => self.append()?,
         }
@@ -344,7 +339,7 @@ impl CrashTest {
         let state = state(self.term, 0, index);
         self.records.push(ModelRecord::State(state));
         let _ = self.wal.as_mut().unwrap().append(&[], Some(state))?;
-        self.wal.as_ref().unwrap().sync()?;
+        self.wal.as_mut().unwrap().sync()?;
         self.synced = self.records.len();
         (self.commit, self.last) = (index, index);
         Ok(())

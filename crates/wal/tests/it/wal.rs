@@ -8,7 +8,6 @@ fn a_log_and_its_jobs_can_be_sent_to_other_threads() {
     fn moves<T: Send + 'static>(_: &T) {}
     let wal = create(&disk(1), small(80));
     moves(&wal);
-    moves(&wal.sync_job());
     moves(&wal.next_segment_job().unwrap());
 }
 
@@ -329,11 +328,10 @@ fn after_a_failed_sync_the_log_must_be_reopened() {
     let disk = disk(1);
     let mut wal = create(&disk, Options::default());
     let _ = wal.append(&[entry(1, 1, b"x")], None).unwrap();
-    let job = wal.sync_job();
     disk.fail(env::DiskCall::SyncData, ".wal", 0);
-    assert!(matches!(job.run(), Err(Error::Io { action: "sync", .. })));
+    assert!(matches!(wal.sync(), Err(Error::Io { action: "sync", .. })));
     assert!(matches!(wal.append(&[entry(1, 2, b"")], None), Err(Error::Broken)));
-    assert!(matches!(wal.sync_job().run(), Err(Error::Broken)));
+    assert!(matches!(wal.sync(), Err(Error::Broken)));
 }
 
 /// After a failed sync the page cache has data that the disk does not have, and a later sync does
@@ -342,22 +340,26 @@ fn after_a_failed_sync_the_log_must_be_reopened() {
 fn entries_read_after_a_failed_sync_survive_a_power_failure() {
     let data = vec![7; 900 << 10];
     let long = vec![9; 7 << 20];
-    for seed in 0..8 {
+    for seed in 0..6 {
         let disk = disk(seed);
         let mut wal = create(&disk, Options::default());
-        disk.fail(env::DiskCall::SyncData, ".wal", seed % 4);
+        disk.fail(env::DiskCall::SyncData, ".wal", seed / 2 % 3);
         let mut index = 0;
-        while index < 40 {
+        while index < 50 {
             let entries: Vec<_> = (index + 1..=index + 10)
                 .map(|index| entry(1, index, if index % 8 == 0 { &long } else { &data }))
                 .collect();
             index += 10;
-            let appended = wal.append(&entries, None);
-            if appended.and_then(|_| wal.sync()).is_err() {
+            // With odd seeds, the log decides alone when to sync.
+            let appended = match seed % 2 {
+                0 => wal.append(&entries, None).and_then(|_| wal.sync()),
+                _ => entries.chunks(1).try_for_each(|one| wal.append(one, None).map(drop)),
+            };
+            if appended.is_err() {
                 break;
             }
         }
-        assert!(index < 40, "seed {seed}: the sync has failed");
+        assert!(index < 50, "seed {seed}: the sync has failed");
         drop(wal);
         let disk = disk.kill();
         let (wal, recovered) = open(&disk, Options::default()).unwrap();
