@@ -57,6 +57,14 @@ pub fn certificate_problems(
     let authorities = authorities.map(|file| file.current());
     let trusted = authorities.as_ref().map_or(&[][..], |it| &it.certs);
     problems.extend(issuer_problems(&info.trusted_ca_file, trusted));
+    for cert in trusted.iter().filter(|cert| !cert.may_sign(true)) {
+        let text = format!(
+            "{} lacks CA:TRUE or the key usage keyCertSign. As in etcd, it is trusted itself, but \
+             certificates that it has signed are refused; replace it if it is meant as an authority",
+            cert.title()
+        );
+        problems.push(CertificateProblem::new(&info.trusted_ca_file, text, false));
+    }
 
     let server = (&info.cert_file, &info.key_file);
     let client = match info.client_cert_file.is_empty() {

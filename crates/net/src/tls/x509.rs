@@ -1,8 +1,8 @@
 //! Certificates and keys by the rules of Go 1.26's `crypto/x509`, which etcd 3.7 uses.
 //!
 //! Guarantee: a chain is accepted only if Go accepts it. A chain that Go accepts is refused only
-//! with [`Refusal::Unsupported`], whose text has the remedy, or for the reason in
-//! `name_constraints`. The test `tls::kinds` of the crate `e2e` compares the verdicts with etcd's.
+//! with [`Refusal::Unsupported`], whose text has the remedy. The test `tls::kinds` of the crate
+//! `e2e` compares the verdicts with etcd's.
 //!
 //! `webpki`, the verifier of `rustls`, has the rules of public web sites. It refuses much of what
 //! the authorities of companies issue, and does not check the dates and usages of trusted

@@ -40,6 +40,14 @@ fn an_unsupported_authority_is_an_error_if_there_is_no_other() {
 }
 
 #[test]
+fn a_trusted_certificate_that_may_not_sign_is_named() {
+    let files = TestFiles::new();
+    let info = files.info("server");
+    fs::copy(&info.cert_file, &info.trusted_ca_file).expect("the copy succeeds");
+    assert_problem(&info, Endpoint::Client, "lacks CA:TRUE", false);
+}
+
+#[test]
 fn ignored_blocks_and_unusable_hosts_are_named() {
     let files = TestFiles::new();
     let (info, pem) = (files.info("server"), files.authority.0.pem());

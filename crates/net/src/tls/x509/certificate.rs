@@ -77,6 +77,13 @@ impl Certificate {
         })
     }
 
+    /// Returns whether this certificate may sign others.
+    pub(in crate::tls) fn may_sign(&self, is_trusted: bool) -> bool {
+        // Versions before 3 cannot say whether they are authorities.
+        let is_authority = self.extensions.is_authority.unwrap_or(is_trusted && !self.is_version_3);
+        is_authority && !self.extensions.forbids_signing
+    }
+
     /// Returns the words for this certificate in a message.
     pub(in crate::tls) fn title(&self) -> String {
         match self.common_name.as_str() {

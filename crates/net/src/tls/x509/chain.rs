@@ -207,17 +207,14 @@ fn check_alone(cert: &Certificate, now: i64) -> Result<(), Refusal> {
 
 /// Checks that a certificate may sign others, with this many intermediate certificates below it.
 fn check_authority(cert: &Certificate, is_trusted: bool, below: usize) -> Result<(), Refusal> {
-    let extensions = &cert.extensions;
-    // Versions before 3 cannot say whether they are authorities.
-    let is_authority = extensions.is_authority.unwrap_or(is_trusted && !cert.is_version_3);
-    if !is_authority || extensions.forbids_signing {
+    if !cert.may_sign(is_trusted) {
         return Err(Refusal::Invalid(format!(
             "certificate is not authorized to sign other certificates: {} lacks CA:TRUE or the \
              key usage keyCertSign",
             cert.title()
         )));
     }
-    if extensions.max_path_len.is_some_and(|limit| below > limit) {
+    if cert.extensions.max_path_len.is_some_and(|limit| below > limit) {
         return Err(Refusal::Invalid(format!(
             "too many intermediates for path length constraint of {}",
             cert.title()

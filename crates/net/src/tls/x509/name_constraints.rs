@@ -88,12 +88,17 @@ impl NameConstraints {
             }
         }
         for address in &names.ip_addresses {
-            let is_excluded =
-                |it: &Network| it.contains(*address) || it.contains(address.to_canonical());
+            let is_excluded = |address| excluded.networks.iter().any(|it| it.contains(address));
             if !is_permitted(&permitted.networks, |it| it.contains(*address))
-                || excluded.networks.iter().any(is_excluded)
+                || is_excluded(*address)
             {
                 return refuse("IP address", &address.to_string());
+            }
+            if is_excluded(address.to_canonical()) {
+                return Err(Refusal::Unsupported(format!(
+                    "the certificate has the address {address}, which its authority excludes in \
+                     the form of IPv4; issue one without this address"
+                )));
             }
         }
         for host in &names.uri_hosts {
