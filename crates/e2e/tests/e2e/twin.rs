@@ -19,7 +19,7 @@ use e2e::{Server, TempDir};
 
 use crate::clients::find_client;
 use judge::{Margins, Pair, Verdict};
-use schedule::Schedule;
+use schedule::{Fault, Schedule};
 
 /// The seeds without a long run. Their schedules need little CPU time and memory.
 const FIXED_SEEDS: [u64; 2] = [1, 6];
@@ -66,19 +66,23 @@ struct Programs {
 fn check_seed(programs: &Programs, seed: u64, margins: Margins, logs: &Path) -> Result<(), String> {
     let (schedule, logs) = (Schedule::new(seed), logs.join(format!("seed-{seed}")));
     let (start, mut pairs) = (e2e::now(), Vec::new());
+    let mut first_losses = None;
     let verdict = loop {
         match run_pair(programs, &schedule, &logs.join(format!("run-{}", pairs.len() + 1))) {
             Ok(pair) => pairs.push(pair),
             Err(error) => break Verdict::Failed(vec![format!("no result: {error:#}")]),
         }
         match judge::judge(&pairs, margins) {
-            Verdict::Repeat => {}
+            Verdict::Repeat(reasons) => first_losses = Some(reasons.join("; ")),
             verdict => break verdict,
         }
     };
     let line = format!("seed {seed} ({} s; {schedule})", (e2e::now() - start).as_secs());
     let Verdict::Failed(reasons) = verdict else {
-        eprintln!("{line}: ok{}", if pairs.len() > 1 { " at the second run" } else { "" });
+        match first_losses {
+            Some(losses) => eprintln!("{line}: ok at the second run, after {losses}"),
+            None => eprintln!("{line}: ok"),
+        }
         std::fs::remove_dir_all(&logs).unwrap();
         return Ok(());
     };
@@ -100,5 +104,7 @@ fn run_pair(programs: &Programs, schedule: &Schedule, logs: &Path) -> anyhow::Re
         });
         threads.map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("the run panicked"))))
     });
-    Ok(Pair { pintle: pintle.context("pintle")?, etcd: etcd.context("etcd")? })
+    let was_fully_split =
+        schedule.steps.iter().any(|step| step.fault == Fault::Isolate && step.target.is_none());
+    Ok(Pair { pintle: pintle.context("pintle")?, etcd: etcd.context("etcd")?, was_fully_split })
 }

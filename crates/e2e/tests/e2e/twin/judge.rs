@@ -9,15 +9,18 @@ pub(super) const MEMBERS_DOWN: &str = "members down";
 /// The measure of the time that a job takes.
 pub(super) const JOB_TIME: &str = "time ms";
 
+const LOST_LEASES: &str = "lost leases";
+const UNANSWERED: &str = "unanswered calls";
+
 /// All measures, with the amounts by which pintle may exceed etcd: normal and wide.
 ///
 /// A client makes four writes and one list per second, and holds four leases. The normal margins
 /// stand for two to three seconds, by which two elections can differ.
 const MEASURES: [(&str, u64, u64); 9] = [
-    ("lost leases", 2, 3),
+    (LOST_LEASES, 2, 3),
     ("failed writes", 8, 24),
     ("failed lists", 3, 8),
-    ("unanswered calls", 8, 24),
+    (UNANSWERED, 8, 24),
     ("write gap ms", 2_500, 7_000),
     ("list gap ms", 3_000, 7_000),
     ("watch gap ms", 2_500, 7_000),
@@ -37,13 +40,15 @@ pub(super) enum Margins {
 pub(super) struct Pair {
     pub(super) pintle: Outcome,
     pub(super) etcd: Outcome,
+    /// Whether all links were cut at once.
+    pub(super) was_fully_split: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Passed,
-    /// pintle was worse once, which may be chance.
-    Repeat,
+    /// pintle was worse once for these reasons, which may be chance.
+    Repeat(Vec<String>),
     /// The reasons, of which there is at least one.
     Failed(Vec<String>),
 }
@@ -62,9 +67,9 @@ pub(super) fn judge(pairs: &[Pair], margins: Margins) -> Verdict {
             Margins::Wide => wide,
         };
         for subject in pairs[0].pintle.measures.keys() {
-            let values: Vec<_> = pairs.iter().map(|pair| pair.values(subject, measure)).collect();
-            if values.iter().all(|(pintle, etcd)| *pintle > etcd + margin) {
-                let values = values.iter().map(|(pintle, etcd)| format!("{pintle} (etcd {etcd})"));
+            if pairs.iter().all(|pair| pair.is_worse(subject, measure, margin)) {
+                let values = pairs.iter().map(|pair| pair.values(subject, measure));
+                let values = values.map(|(pintle, etcd)| format!("{pintle} (etcd {etcd})"));
                 let values = values.collect::<Vec<_>>().join(" and ");
                 reasons.push(format!("{subject}: {measure} {values}"));
             }
@@ -72,7 +77,7 @@ pub(super) fn judge(pairs: &[Pair], margins: Margins) -> Verdict {
     }
     match (reasons.is_empty(), pairs.len()) {
         (true, _) => Verdict::Passed,
-        (false, 1) => Verdict::Repeat,
+        (false, 1) => Verdict::Repeat(reasons),
         (false, _) => Verdict::Failed(reasons),
     }
 }
@@ -80,6 +85,24 @@ pub(super) fn judge(pairs: &[Pair], margins: Margins) -> Verdict {
 impl Pair {
     fn values(&self, subject: &str, measure: &str) -> (u64, u64) {
         (self.pintle.get(subject, measure), self.etcd.get(subject, measure))
+    }
+
+    /// Returns whether pintle exceeds etcd by more than a margin. Two advantages of etcd come from
+    /// faults of its own, and do not count.
+    fn is_worse(&self, subject: &str, measure: &str, margin: u64) -> bool {
+        let (pintle, etcd) = self.values(subject, measure);
+        let etcd = match measure {
+            // etcd has refused calls at once because it has lost a leader that pintle has kept.
+            UNANSWERED if self.etcd.had_election && !self.pintle.had_election => return false,
+            // A leader of etcd renews leases for up to 2 s without a quorum, although a successor
+            // may let them expire. So its clients are compared with those of the other members.
+            LOST_LEASES if self.was_fully_split => {
+                let clients = self.etcd.measures.keys();
+                clients.map(|client| self.etcd.get(client, measure)).max().unwrap_or(0)
+            }
+            _ => etcd,
+        };
+        pintle > etcd + margin
     }
 }
 
@@ -117,7 +140,8 @@ mod tests {
     fn a_difference_within_the_margin_passes() {
         assert_eq!(judge(&[failed_writes("a", 18, 10)], Margins::Normal), Verdict::Passed);
         assert_eq!(judge(&[failed_writes("a", 0, 70)], Margins::Normal), Verdict::Passed);
-        assert_eq!(judge(&[failed_writes("a", 19, 10)], Margins::Normal), Verdict::Repeat);
+        let repeat = Verdict::Repeat(vec!["a: failed writes 19 (etcd 10)".to_owned()]);
+        assert_eq!(judge(&[failed_writes("a", 19, 10)], Margins::Normal), repeat);
         assert_eq!(judge(&[failed_writes("a", 19, 10)], Margins::Wide), Verdict::Passed);
     }
 
@@ -128,6 +152,21 @@ mod tests {
         assert_eq!(after_a_loss(failed_writes("b", 30, 2)), Verdict::Passed);
         let reason = "a: failed writes 30 (etcd 1) and 40 (etcd 2)".to_owned();
         assert_eq!(after_a_loss(failed_writes("a", 40, 2)), Verdict::Failed(vec![reason]));
+    }
+
+    #[test]
+    fn quick_errors_and_renewals_of_etcd_count_unless_its_own_faults_cause_them() {
+        let mut pair = Pair::default();
+        pair.pintle.set("a", UNANSWERED, 30);
+        pair.pintle.set("a", LOST_LEASES, 4);
+        pair.etcd.set("b", LOST_LEASES, 4);
+        let losses = |pair: &Pair| [UNANSWERED, LOST_LEASES].map(|it| pair.is_worse("a", it, 2));
+        assert_eq!(losses(&pair), [true, true]);
+        (pair.etcd.had_election, pair.was_fully_split) = (true, true);
+        assert_eq!(losses(&pair), [false, false]);
+        pair.pintle.had_election = true;
+        pair.etcd.set("b", LOST_LEASES, 0);
+        assert_eq!(losses(&pair), [true, true]);
     }
 
     #[test]

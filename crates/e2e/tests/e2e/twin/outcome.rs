@@ -20,6 +20,8 @@ pub(super) struct Outcome {
     pub(super) measures: BTreeMap<String, Measures>,
     /// The number of failed calls by error message.
     pub(super) errors: BTreeMap<String, u64>,
+    /// Whether the term has changed since the clients began.
+    pub(super) had_election: bool,
 }
 
 impl Outcome {

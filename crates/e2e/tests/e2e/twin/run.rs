@@ -18,6 +18,10 @@ use crate::timing::TIMEOUT;
 
 const SHORT_LOG: [&str; 2] = ["--snapshot-count=50", "--snapshot-catchup-entries=20"];
 
+/// The time from SIGTERM to SIGKILL. With open streams, etcd would stay in the cluster for another
+/// 7 s, and so be away for a much shorter time than pintle, or not at all.
+const STOP_TIME: Duration = Duration::from_millis(500);
+
 /// The start of the values that the clients list.
 const LISTED_VALUE: &str = "a listed value";
 
@@ -40,8 +44,10 @@ pub(super) fn run(
         loads: BTreeMap::new(),
     };
     let outcome = run.start_clients().and_then(|clients| {
+        let first_term = run.term();
         run.apply_schedule()?;
-        run.finish(clients)
+        let outcome = run.finish(clients)?;
+        Ok(Outcome { had_election: run.term() != first_term, ..outcome })
     });
     run.copy_logs(logs).context("copying the logs")?;
     outcome
@@ -112,6 +118,13 @@ impl Run<'_> {
         }
     }
 
+    /// Returns the highest term of the members that answer.
+    fn term(&self) -> Option<u64> {
+        let timeout = Duration::from_secs(1);
+        let status = |at| self.cluster.call_within(timeout, at, None, &StatusRequest {}).ok();
+        (0..3).filter_map(status).map(|status| status.raft_term).max()
+    }
+
     fn member(&self, role: Role) -> usize {
         self.members[role as usize]
     }
@@ -131,12 +144,12 @@ impl Run<'_> {
             let load = self.start_program(command, &targets)?;
             self.loads.insert(command, load);
         }
+        if matches!(step.fault, Fault::Stop | Fault::Swap | Fault::FlipBit) {
+            return self.stop(&targets);
+        }
         for at in targets {
             match step.fault {
                 Fault::Kill | Fault::Wipe | Fault::RollBack => self.cluster.kill(at)?,
-                Fault::Stop | Fault::Swap | Fault::FlipBit => {
-                    self.cluster.member(at).stop_without_waiting()?;
-                }
                 Fault::Pause => self.cluster.pause(at)?,
                 Fault::SlowSyncs(files, delay_ms) => {
                     self.cluster.slow_syncs(at, files, Duration::from_millis(delay_ms));
@@ -146,6 +159,12 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    fn stop(&mut self, members: &[usize]) -> anyhow::Result<()> {
+        members.iter().try_for_each(|at| self.cluster.member(*at).stop_without_waiting())?;
+        e2e::sleep(STOP_TIME);
+        members.iter().try_for_each(|at| self.cluster.kill(*at))
     }
 
     fn end_step(&mut self, step: &Step) -> anyhow::Result<()> {
@@ -164,7 +183,6 @@ impl Run<'_> {
                     self.cluster.restart_without_waiting(at)?;
                 }
                 Fault::FlipBit => {
-                    self.cluster.kill(at)?;
                     self.cluster.flip_bit(at, Files::Db, LISTED_VALUE)?;
                     self.cluster.restart_without_waiting(at)?;
                 }

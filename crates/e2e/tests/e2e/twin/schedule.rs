@@ -33,7 +33,7 @@ pub(super) const ROLES: [Role; 3] = [Role::Leader, Role::FirstFollower, Role::Se
 pub(super) enum Fault {
     /// SIGKILL, and a start at the end.
     Kill,
-    /// SIGTERM, and a start at the end.
+    /// SIGTERM, SIGKILL soon after it, and a start at the end.
     Stop,
     /// Like `Stop`, but pintle returns as etcd and etcd as pintle. In etcd's run, it stays etcd.
     Swap,
