@@ -48,6 +48,8 @@ pub(crate) struct Driver {
     pub(crate) slow_request_log: SlowRequestLog,
     /// Permits for long reads and other work on blocking threads.
     blocking_permits: Arc<Semaphore>,
+    /// Permits for short reads that wait for a stalled disk.
+    stalled_read_permits: Arc<Semaphore>,
     /// The moving average of the duration of steps.
     step_micros: AtomicU64,
     /// The time in nanoseconds until which the raft thread sleeps.
@@ -69,6 +71,7 @@ impl Driver {
             workers,
             slow_request_log: SlowRequestLog::default(),
             blocking_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
+            stalled_read_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
             step_micros: AtomicU64::new(0),
             wake_at_nanos: AtomicU64::new(0),
             inline_step: InlineStep::default(),

@@ -128,7 +128,7 @@ impl<'a> Reads<'a> {
             Some(outcome) => outcome?,
             None => {
                 let log = self.context.slow_apply_log.clone();
-                self.driver.run_blocking(move || read(&log)).await??
+                self.driver.run_read(is_short, move || read(&log)).await??
             }
         };
         Ok(RangeRead { reply: result.into(), remaining })
@@ -164,7 +164,7 @@ impl<'a> Reads<'a> {
         }
         let (views, request) = (views.clone(), request.clone());
         let metrics = Arc::clone(&self.context.metrics);
-        self.driver.run_blocking(move || read_and_count(&views, &request, &metrics)).await?
+        self.driver.run_read(is_short, move || read_and_count(&views, &request, &metrics)).await?
     }
 }
 

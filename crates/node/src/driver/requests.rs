@@ -174,7 +174,18 @@ impl Driver {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let permit = Arc::clone(&self.blocking_permits).acquire_owned().await;
+        self.run_read(false, work).await
+    }
+
+    /// Runs a read on a blocking thread. A short one has come here because the disk is stalled, so
+    /// it takes no permit from the long reads, which may need no disk.
+    pub(crate) async fn run_read<T: Send + 'static>(
+        &self,
+        is_short: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let permits = if is_short { &self.stalled_read_permits } else { &self.blocking_permits };
+        let permit = Arc::clone(permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::Stopped)?;
         let work = move || {
             // The permit is held until the work is done, even if the caller has gone away.
