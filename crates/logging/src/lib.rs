@@ -135,7 +135,7 @@ impl Logger {
             .location()
             .map_or_else(|| "undefined".to_owned(), |at| layer::caller(at.file(), at.line()));
         LogLine::new(self, Level::Panic, message, caller).send();
-        self.flush();
+        self.flush_after_failure();
         std::process::exit(PANIC_EXIT_CODE);
     }
 
