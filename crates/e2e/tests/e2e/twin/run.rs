@@ -47,7 +47,8 @@ pub(super) fn run(
         let first_term = run.term();
         run.apply_schedule()?;
         let outcome = run.finish(clients)?;
-        Ok(Outcome { had_election: run.term() != first_term, ..outcome })
+        let had_election = first_term.zip(run.term()).is_some_and(|(first, last)| first < last);
+        Ok(Outcome { had_election, ..outcome })
     });
     run.copy_logs(logs).context("copying the logs")?;
     outcome
