@@ -563,7 +563,7 @@ impl RaftLoop {
             if now < self.next_tick {
                 break;
             }
-            if !self.pause_election() {
+            if !self.pause_election() && !self.is_muted() {
                 self.parts.raft.tick();
             }
             self.next_tick += self.options.tick;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use raft::{Body, EntryId, NodeId, StateRole};
 
-use super::{RaftLoop, RaftLoopOptions};
+use super::RaftLoop;
 
 /// Longest random delay of a campaign, so that members that lose the leader together do not all
 /// start at the same moment.
@@ -97,23 +97,22 @@ impl RaftLoop {
     /// Gives the election in which this member has just voted, maybe for itself, time to finish.
     pub(super) fn on_voted(&mut self) {
         self.election_grace_until = self.now + self.options.election_timeout;
+        self.time_for_voters = self.options.election_timeout;
     }
 
     /// Stops the clock of an election for one tick if the election waits for disks, and returns
     /// whether it has. Otherwise slow disks would let each election time out.
     ///
-    /// As in etcd, the time of the own sync does not count. A candidate then waits as long again
-    /// for the syncs of the voters, but at most for an election timeout.
+    /// As in etcd, the time of the own sync does not count. A candidate then gives the syncs of the
+    /// voters one more election timeout, unless the votes are split.
     pub(super) fn pause_election(&mut self) -> bool {
-        let RaftLoopOptions { tick, election_timeout, .. } = self.options;
+        let tick = self.options.tick;
         let is_candidate = self.parts.raft.status().soft_state.role == StateRole::Candidate;
         let is_syncing = self.leader().is_none() && self.pending_appends.is_syncing();
         let is_paused = is_syncing || (is_candidate && !self.time_for_voters.is_zero());
-        self.time_for_voters = match (is_candidate, is_syncing) {
-            (true, true) => election_timeout.min(self.time_for_voters + tick),
-            (true, false) => self.time_for_voters.saturating_sub(tick),
-            (false, _) => Duration::ZERO,
-        };
+        if !is_syncing {
+            self.time_for_voters = self.time_for_voters.saturating_sub(tick);
+        }
         if is_paused {
             self.election_grace_until += tick;
         }
@@ -125,6 +124,7 @@ impl RaftLoop {
         let syncs = self.context.member_status.sync_duration() * 2;
         let end = self.now + RETRY_INTERVAL * 2 + syncs;
         self.election_grace_until = self.election_grace_until.min(end);
+        self.time_for_voters = Duration::ZERO;
         self.schedule_campaign(2);
     }
 

@@ -127,6 +127,10 @@ impl RaftLoop {
 
     /// Sends messages, and leaves the list empty. A snapshot waits until its db file is committed.
     pub(super) fn send(&mut self, messages: &mut Vec<Message<Payload>>) {
+        if self.is_muted() {
+            // Raft repeats these, and they would restart the election timeouts of the others.
+            messages.retain(|it| !matches!(it.body, Body::Heartbeat { .. } | Body::Append { .. }));
+        }
         if messages.is_empty() {
             return;
         }

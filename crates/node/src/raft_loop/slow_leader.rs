@@ -4,8 +4,9 @@
 //! long as a quorum of the other voters needs to acknowledge the same entries, hands over within
 //! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
-//! A leader whose log stalls also hands over if it misses only voters that do not answer it at all.
-//! They may still reach the others, and etcd's leader would lose its place as well.
+//! If that quorum needs voters that do not answer the leader at all, these may be down, or may still
+//! reach the others. A stalled leader then only mutes itself for a moment, as etcd's does for the
+//! whole stall. The others elect a successor if they can, and otherwise it goes on.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
@@ -25,7 +26,8 @@ const SLOW_FACTOR: u32 = 4;
 /// The number of slow syncs in a row, and the time that they must span, before a transfer.
 const MIN_SLOW_SAMPLES: u32 = 3;
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
-/// The least time between two transfers for slow syncs, in case that each leader looks slow.
+/// The least time between two transfers for slow syncs, in case that each leader looks slow. A
+/// leader mutes itself again after the same time.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 
 /// Returns whether a member with such syncs might hand over as the leader, beside members with
@@ -82,6 +84,8 @@ pub(super) struct SyncComparison {
     /// The start of the slow samples in a row, and their number.
     slow: Option<(Duration, u32)>,
     next_transfer: Duration,
+    /// The time since which only silent voters have stood in the way of a transfer.
+    blocked_since: Option<Duration>,
 }
 
 impl SyncComparison {
@@ -133,9 +137,19 @@ impl RaftLoop {
         most_advanced(&self.parts.raft.status(), |_| false).map(|(_, index)| index)
     }
 
+    /// Returns whether this leader sends no heartbeats or entries and stops its clock, so that the
+    /// others can elect a successor. The longest election timeout is twice the configured one.
+    pub(super) fn is_muted(&self) -> bool {
+        self.sync_comparison.blocked_since.is_some_and(|since| {
+            let elapsed = self.now.saturating_sub(since).as_millis() % TRANSFER_PAUSE.as_millis();
+            elapsed < self.options.election_timeout.as_millis() * 5 / 2
+        })
+    }
+
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
     /// has given raft any work.
     pub(super) fn transfer_if_slow(&mut self) -> bool {
+        let blocked_since = self.sync_comparison.blocked_since.take();
         let status = self.parts.raft.status();
         let is_leader = status.soft_state.role == StateRole::Leader;
         if !is_leader || status.transferee.is_some() {
@@ -159,6 +173,10 @@ impl RaftLoop {
             Some(Action::Probe) => {
                 self.propose_no_op();
                 return true;
+            }
+            Some(Action::Transfer(_)) if acknowledged < self.sync_comparison.probe_index => {
+                self.sync_comparison.blocked_since = blocked_since.or(Some(self.now));
+                return false;
             }
             Some(Action::Transfer(slow)) => slow,
         };

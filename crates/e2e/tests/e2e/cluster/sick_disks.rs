@@ -230,6 +230,31 @@ fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
 }
 
 #[test]
+fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
+    let mut cluster = start("stall-and-down", &Server::pintle(), &[]);
+    let term = cluster.status(0).unwrap().raft_term;
+    cluster.kill(2).unwrap();
+    cluster.stall_syncs(0, Files::Log);
+    start_put(&cluster, 0, 1);
+    wait_for_metric(&cluster, 1, "etcd_server_has_leader", 0);
+    let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
+    cluster.call_until_ok(1, &get).unwrap();
+    assert_eq!(cluster.status(1).unwrap().raft_term, term);
+}
+
+#[test]
+fn a_member_with_a_quick_disk_waits_for_the_vote_of_a_slow_one() {
+    let mut cluster = start("slow-voter", &Server::pintle(), &["--election-timeout=1000"]);
+    // Only the quick member has the last entry, so the slow one cannot win.
+    cluster.block(0, 2);
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    cluster.call_until_ok(1, &put).unwrap();
+    cluster.slow_syncs(2, Files::Log, Duration::from_millis(1700));
+    cluster.kill(0).unwrap();
+    cluster.call_until_ok(1, &put).unwrap();
+}
+
+#[test]
 fn a_leader_is_elected_if_each_sync_takes_most_of_an_election_timeout() {
     let mut cluster = start("slow-election", &Server::pintle(), &["--election-timeout=1000"]);
     (1..3).for_each(|at| cluster.slow_syncs(at, Files::Log, Duration::from_millis(900)));
