@@ -118,12 +118,22 @@ pub(crate) async fn transfer_during_stalls(driver: &Driver) {
 /// Returns whether a quorum of the others syncs a new entry within an election timeout. An idle
 /// member does not notice that its disk has stalled, but could not store its vote.
 async fn others_sync_a_new_entry(driver: &Driver) -> Result<bool, Error> {
-    let propose = |raft_loop: &mut RaftLoop| {
-        let index = raft_loop.status().last_index.0 + 1;
+    let last_index = |raft_loop: &mut RaftLoop| raft_loop.status().last_index.0;
+    // The entry costs this member another slow sync, so the others must first have all older ones.
+    let index = driver.with_raft_loop(last_index).await?;
+    if !others_sync(driver, index).await? || !Status::new(driver).is_disk_stalled() {
+        return Ok(false);
+    }
+    let propose = move |raft_loop: &mut RaftLoop| {
+        let index = last_index(raft_loop) + 1;
         raft_loop.propose_no_op();
         index
     };
-    let index = driver.with_raft_loop(propose).await?;
+    others_sync(driver, driver.with_raft_loop(propose).await?).await
+}
+
+/// Returns whether a quorum of the others syncs the log up to an index within an election timeout.
+async fn others_sync(driver: &Driver, index: u64) -> Result<bool, Error> {
     let deadline = driver.context.now() + driver.context.limits.election_timeout;
     while driver.context.now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;

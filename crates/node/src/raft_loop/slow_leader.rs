@@ -44,6 +44,8 @@ struct LogPositions {
     /// The highest index that a quorum has acknowledged without the leader, if silent voters count
     /// as having the longest log.
     others: u64,
+    /// Whether `others` rests on silent voters.
+    needs_silent_voters: bool,
     /// Whether a sync that is slow, but not stalled, can be a reason for a transfer.
     counts_slow_syncs: bool,
 }
@@ -69,6 +71,8 @@ struct SlowSync {
 enum Action {
     /// Append another entry, to see whether the disks of the others still work.
     Probe,
+    /// Let the others try an election. A probe would only cost this member another slow sync.
+    Mute,
     Transfer(SlowSync),
 }
 
@@ -107,6 +111,9 @@ impl SyncComparison {
         let slow = others.map(|others| SlowSync { own, others });
         if log.own < sample.index {
             let slow = slow.filter(|slow| own >= slow.others + stall)?;
+            if log.needs_silent_voters {
+                return Some(Action::Mute);
+            }
             let Some(probe_index) = self.probe_index else {
                 self.probe_index = Some(log.last + 1);
                 return Some(Action::Probe);
@@ -116,7 +123,7 @@ impl SyncComparison {
         self.probe_index = None;
         self.sample = self.next_sample.take().filter(|next| log.own < next.index);
         let (since, count) = self.slow.take().unwrap_or((sample.appended, 0));
-        let slow = slow.filter(|_| log.counts_slow_syncs)?;
+        let slow = slow.filter(|_| log.counts_slow_syncs && !log.needs_silent_voters)?;
         if count + 1 < MIN_SLOW_SAMPLES || now < self.next_transfer.max(since + MIN_SLOW_TIME) {
             self.slow = Some((since, count + 1));
             return None;
@@ -161,12 +168,12 @@ impl RaftLoop {
         let (Some((_, own)), Some((to, others))) = (own, most_advanced(&status, is_silent)) else {
             return false;
         };
-        let acknowledged = self.synced_by_others();
         let log = LogPositions {
             last: status.last_index.0,
             own: own.matched().0,
             others,
-            counts_slow_syncs: self.options.slow_leader_transfer && acknowledged == Some(others),
+            needs_silent_voters: self.synced_by_others() < Some(others),
+            counts_slow_syncs: self.options.slow_leader_transfer,
         };
         let slow = match self.sync_comparison.observe(self.now, log, stall) {
             None => return false,
@@ -174,7 +181,7 @@ impl RaftLoop {
                 self.propose_no_op();
                 return true;
             }
-            Some(Action::Transfer(_)) if acknowledged < self.sync_comparison.probe_index => {
+            Some(Action::Mute) => {
                 self.sync_comparison.blocked_since = blocked_since.or(Some(self.now));
                 return false;
             }
@@ -221,7 +228,7 @@ mod tests {
     const STALL: Duration = Duration::from_secs(1);
 
     fn positions(last: u64, own: u64, others: u64) -> LogPositions {
-        LogPositions { last, own, others, counts_slow_syncs: true }
+        LogPositions { last, own, others, needs_silent_voters: false, counts_slow_syncs: true }
     }
 
     /// Writes one entry after the other, whose syncs take these times in milliseconds on the leader
@@ -259,6 +266,19 @@ mod tests {
         };
         assert_eq!([observe(0, 1, 0, 0), observe(1, 2, 0, 1), observe(2, 2, 1, 2)], [None; 3]);
         assert_eq!(observe(1002, 2, 1, 2), Some(Action::Probe));
+    }
+
+    #[test]
+    fn silent_voters_are_no_reason_for_a_probe_or_a_transfer() {
+        let mut comparison = SyncComparison::default();
+        for last in 1..10 {
+            let mut observe = |ms, own| {
+                let log = LogPositions { needs_silent_voters: true, ..positions(last, own, last) };
+                comparison.observe(Duration::from_millis(last * 2000 + ms), log, STALL)
+            };
+            let actions = [observe(0, last - 1), observe(1500, last - 1), observe(1900, last)];
+            assert_eq!(actions, [None, Some(Action::Mute), None]);
+        }
     }
 
     #[test]

@@ -232,14 +232,22 @@ fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
 #[test]
 fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
     let mut cluster = start("stall-and-down", &Server::pintle(), &[]);
-    let term = cluster.status(0).unwrap().raft_term;
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    // The entry with the cluster version is the last one that the members add themselves.
+    let has_version = || cluster.member(0).get("/version").unwrap().1.contains(r#"cluster":"3.7"#);
+    e2e::wait_until(TIMEOUT, || has_version().then_some(())).unwrap();
+    let before = cluster.status(0).unwrap();
     cluster.kill(2).unwrap();
     cluster.stall_syncs(0, Files::Log);
     start_put(&cluster, 0, 1);
     wait_for_metric(&cluster, 1, "etcd_server_has_leader", 0);
     let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
     cluster.call_until_ok(1, &get).unwrap();
-    assert_eq!(cluster.status(1).unwrap().raft_term, term);
+    // Any entry beside the put would make the next write wait for two syncs.
+    cluster.heal_syncs(0);
+    cluster.call(0, &put).unwrap();
+    let after = cluster.status(0).unwrap();
+    assert_eq!((after.raft_term, after.raft_index), (before.raft_term, before.raft_index + 2));
 }
 
 #[test]
