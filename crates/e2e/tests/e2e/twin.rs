@@ -19,7 +19,7 @@ use e2e::{Server, TempDir};
 
 use crate::clients::find_client;
 use judge::{Margins, Pair, Verdict};
-use schedule::{Fault, Schedule};
+use schedule::{Fault, Role, Schedule};
 
 /// The seeds without a long run. Their schedules need little CPU time and memory.
 const FIXED_SEEDS: [u64; 2] = [1, 6];
@@ -104,7 +104,9 @@ fn run_pair(programs: &Programs, schedule: &Schedule, logs: &Path) -> anyhow::Re
         });
         threads.map(|thread| thread.join().unwrap_or_else(|_| Err(anyhow!("the run panicked"))))
     });
-    let was_fully_split =
-        schedule.steps.iter().any(|step| step.fault == Fault::Isolate && step.target.is_none());
-    Ok(Pair { pintle: pintle.context("pintle")?, etcd: etcd.context("etcd")?, was_fully_split })
+    let was_leader_cut_off = schedule.steps.iter().any(|step| {
+        matches!(step.fault, Fault::Isolate | Fault::CutIncoming | Fault::CutOutgoing)
+            && step.target.is_none_or(|role| role == Role::Leader)
+    });
+    Ok(Pair { pintle: pintle.context("pintle")?, etcd: etcd.context("etcd")?, was_leader_cut_off })
 }

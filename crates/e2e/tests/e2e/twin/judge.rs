@@ -9,6 +9,9 @@ pub(super) const MEMBERS_DOWN: &str = "members down";
 /// The measure of the time that a job takes.
 pub(super) const JOB_TIME: &str = "time ms";
 
+/// The start of the names of the clients behind a balancer.
+const BALANCER: &str = "balancer";
+
 const LOST_LEASES: &str = "lost leases";
 const UNANSWERED: &str = "unanswered calls";
 
@@ -40,8 +43,8 @@ pub(super) enum Margins {
 pub(super) struct Pair {
     pub(super) pintle: Outcome,
     pub(super) etcd: Outcome,
-    /// Whether all links were cut at once.
-    pub(super) was_fully_split: bool,
+    /// Whether the first leader was cut off from both other members.
+    pub(super) was_leader_cut_off: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -95,9 +98,11 @@ impl Pair {
             // etcd has refused calls at once because it has lost a leader that pintle has kept.
             UNANSWERED if self.etcd.had_election && !self.pintle.had_election => return false,
             // A leader of etcd renews leases for up to 2 s without a quorum, although a successor
-            // may let them expire. So its clients are compared with those of the other members.
-            LOST_LEASES if self.was_fully_split => {
-                let clients = self.etcd.measures.keys();
+            // may let them expire.
+            LOST_LEASES if self.was_leader_cut_off && subject.ends_with("Leader") => return false,
+            // After a restart, chance decides to which member a balancer passes a client.
+            _ if subject.starts_with(BALANCER) => {
+                let clients = self.etcd.measures.keys().filter(|it| it.starts_with(BALANCER));
                 clients.map(|client| self.etcd.get(client, measure)).max().unwrap_or(0)
             }
             _ => etcd,
@@ -157,16 +162,25 @@ mod tests {
     #[test]
     fn quick_errors_and_renewals_of_etcd_count_unless_its_own_faults_cause_them() {
         let mut pair = Pair::default();
-        pair.pintle.set("a", UNANSWERED, 30);
-        pair.pintle.set("a", LOST_LEASES, 4);
-        pair.etcd.set("b", LOST_LEASES, 4);
-        let losses = |pair: &Pair| [UNANSWERED, LOST_LEASES].map(|it| pair.is_worse("a", it, 2));
-        assert_eq!(losses(&pair), [true, true]);
-        (pair.etcd.had_election, pair.was_fully_split) = (true, true);
-        assert_eq!(losses(&pair), [false, false]);
+        for client in ["a at Leader", "a at FirstFollower"] {
+            pair.pintle.set(client, UNANSWERED, 30);
+            pair.pintle.set(client, LOST_LEASES, 4);
+        }
+        let losses = |pair: &Pair, at| [UNANSWERED, LOST_LEASES].map(|it| pair.is_worse(at, it, 2));
+        assert_eq!(losses(&pair, "a at Leader"), [true, true]);
+        (pair.etcd.had_election, pair.was_leader_cut_off) = (true, true);
+        assert_eq!(losses(&pair, "a at Leader"), [false, false]);
         pair.pintle.had_election = true;
-        pair.etcd.set("b", LOST_LEASES, 0);
-        assert_eq!(losses(&pair), [true, true]);
+        assert_eq!(losses(&pair, "a at FirstFollower"), [true, true]);
+    }
+
+    #[test]
+    fn clients_behind_a_balancer_are_compared_with_the_worst_of_their_kind() {
+        let mut pair = failed_writes("balancer at Leader", 30, 0);
+        pair.etcd.set("one-endpoint at FirstFollower", "failed writes", 30);
+        assert!(pair.is_worse("balancer at Leader", "failed writes", 8));
+        pair.etcd.set("balancer at FirstFollower", "failed writes", 30);
+        assert!(!pair.is_worse("balancer at Leader", "failed writes", 8));
     }
 
     #[test]
