@@ -553,25 +553,20 @@ impl RaftLoop {
 
     fn advance_time(&mut self) {
         let now = self.now;
+        let had_leader = self.leader().is_some();
         if now >= self.next_tick {
             self.serve_lessor(true);
             self.context.member_status.ticked.notify_waiters();
-        }
-        let had_leader = self.leader().is_some();
-        // Catches up on ticks, but not on all of them after the machine was suspended.
-        for _ in 0..10 {
-            if now < self.next_tick {
-                break;
-            }
             if !self.pause_election() && !self.is_muted() {
                 self.parts.raft.tick();
             }
+            // Missed ticks are dropped, as in etcd: the others may have been suspended too.
             self.next_tick += self.options.tick;
+            if self.next_tick <= now {
+                self.next_tick = now + self.options.tick;
+            }
         }
         self.has_leader_timed_out = had_leader && self.leader().is_none();
-        if self.next_tick <= now {
-            self.next_tick = now + self.options.tick;
-        }
         self.campaign_if_due();
         self.give_up_if_due();
         if self.pending_reads.tick(now) {

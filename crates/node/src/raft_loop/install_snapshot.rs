@@ -94,7 +94,7 @@ impl RaftLoop {
         self.context.member_status.set_applied(index);
         self.leases.checkpoints_stored();
         self.update_peers();
-        self.propose_marker();
+        self.give_up_after_snapshot();
         self.context.metrics.snapshot_applying.set(0);
         tracing::info!("snapshot-index" = index, "applied snapshot");
         // The caller may have gone away.

@@ -126,14 +126,8 @@ impl RaftLoop {
     /// Writes and syncs the log on this thread, and reports all appends as done.
     pub(super) fn sync_now(&mut self) -> Result<(), Fatal> {
         if self.pending_appends.waiting.iter().any(PendingAppend::needs_sync) {
-            let started = self.context.now();
             self.write_now()?;
             self.parts.log.sync()?;
-            let took = self.context.now().saturating_sub(started);
-            if took > self.options.tick {
-                // No message was read meanwhile, so this time says nothing about other members.
-                self.next_tick += took;
-            }
         }
         // This covers all that a sync on the other thread would.
         self.pending_appends.syncing = None;

@@ -1,5 +1,6 @@
 //! Proposes requests of callers and of the member itself.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -14,8 +15,8 @@ use crate::{Error, Fatal};
 
 /// Limit on requests that wait for a leader.
 const HELD_LIMIT: usize = 5000;
-/// Time after the first entry of a new leader in which a request of an earlier term may still be
-/// committed, because the previous leader may have forwarded it.
+/// Time after the first entry of a new leader in which a request of an earlier term may still reach
+/// it, because the previous leader may have forwarded it.
 const LATE_ENTRY_GRACE: Duration = Duration::from_millis(100);
 
 /// A change of the members whose caller waits for the result.
@@ -25,11 +26,11 @@ pub(super) struct MemberChangeProposal {
     answer: ResponseSender,
 }
 
-/// A request that this member has proposed after it has installed a snapshot.
+/// A request without an effect, which follows pending requests whose fate is unknown into the log.
 pub(super) struct Marker {
     id: u64,
-    /// The requests that were pending then.
-    earlier: Vec<u64>,
+    /// The ids of these requests, each with its error for the case that the marker overtakes it.
+    earlier: BTreeMap<u64, Error>,
 }
 
 impl RaftLoop {
@@ -180,29 +181,33 @@ impl RaftLoop {
         }
         self.give_up_at = None;
         let term = self.parts.state.applied().term;
-        let lost = self.pending_requests.extract_if(|_, pending| pending.term < term);
-        for (_, pending) in lost {
-            let _ = pending.answer.send(Err(Error::LeaderLost));
-        }
+        let old = self.pending_requests.iter().filter(|(_, pending)| pending.term < term);
+        self.propose_marker(old.map(|(id, _)| (*id, Error::LeaderLost)).collect());
     }
 
     /// Finds out which pending requests were inside a snapshot that was just installed, and will
-    /// therefore never be applied here. Others may still follow in the log. So a request without an
-    /// effect takes the same way behind them all, and [`RaftLoop::check_marker`] waits for it.
-    pub(super) fn propose_marker(&mut self) {
-        if self.pending_requests.is_empty() {
-            return;
+    /// therefore never be applied here. Others may still follow in the log.
+    pub(super) fn give_up_after_snapshot(&mut self) {
+        self.propose_marker(self.pending_requests.keys().map(|id| (*id, Error::Timeout)).collect());
+    }
+
+    /// Proposes a marker behind these requests. It also replaces an earlier one, which may be lost.
+    fn propose_marker(&mut self, mut earlier: BTreeMap<u64, Error>) {
+        earlier.extend(self.marker.take().into_iter().flat_map(|marker| marker.earlier));
+        earlier.retain(|id, _| self.pending_requests.contains_key(id));
+        if !earlier.is_empty() {
+            self.marker = Some(Marker { id: self.propose_no_op(), earlier });
         }
-        let id = self.propose_no_op();
-        self.marker = Some(Marker { id, earlier: self.pending_requests.keys().copied().collect() });
     }
 
     /// Fails the requests that the marker has overtaken, if this is its id. Their results are
     /// unknown, as after a timeout.
     pub(super) fn check_marker(&mut self, applied_id: u64) {
         let Some(marker) = self.marker.take_if(|marker| marker.id == applied_id) else { return };
-        for pending in marker.earlier.iter().filter_map(|id| self.pending_requests.remove(id)) {
-            let _ = pending.answer.send(Err(Error::Timeout));
+        for (id, error) in marker.earlier {
+            if let Some(pending) = self.pending_requests.remove(&id) {
+                let _ = pending.answer.send(Err(error));
+            }
         }
     }
 

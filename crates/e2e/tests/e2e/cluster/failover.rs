@@ -37,6 +37,24 @@ fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)
     assert!(gap < MAX_GAP, "no writes for {gap:?}");
 }
 
+#[test]
+fn the_leader_stays_if_all_members_are_suspended() {
+    let pintle = Server::pintle();
+    // Connections that time out would start an election at once.
+    let flags = ["--heartbeat-interval=500", "--election-timeout=2500", "--raft-read-timeout=60s"];
+    let mut cluster = Cluster::start("suspended", &[&pintle; 3], &flags).unwrap();
+    let leader = cluster.wait_for_leader().unwrap();
+    let put = PutRequest { key: "k".into(), ..PutRequest::default() };
+    (0..3).for_each(|at| drop(cluster.call_until_ok(at, &put).unwrap()));
+    let losses = |cluster: &Cluster, at| cluster.member(at).log().matches("lost leader").count();
+    let before = [0, 1, 2].map(|at| losses(&cluster, at));
+    (0..3).for_each(|at| cluster.pause(at).unwrap());
+    e2e::sleep(Duration::from_secs(6));
+    (1..=3).for_each(|offset| cluster.resume((leader + offset) % 3).unwrap());
+    (0..3).for_each(|at| drop(cluster.call(at, &put).unwrap()));
+    assert_eq!([0, 1, 2].map(|at| losses(&cluster, at)), before);
+}
+
 /// Watches of kube-apiserver require a leader, and its controllers start again when one is refused.
 /// A short election must not cause that.
 #[test]

@@ -272,6 +272,26 @@ fn a_leader_is_elected_if_each_sync_takes_most_of_an_election_timeout() {
 }
 
 #[test]
+fn a_write_that_the_previous_leader_forwards_succeeds_although_commits_are_slow() {
+    let cluster = start("late-entry", &Server::pintle(), &["--election-timeout=5000"]);
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    (0..3).for_each(|at| drop(cluster.call(at, &put).unwrap()));
+    (0..3).for_each(|at| cluster.slow_syncs(at, Files::Log, SLOW));
+    // The put stays on its way to the first leader until the last member knows the second one.
+    cluster.block(2, 0);
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| cluster.call(2, &put));
+        wait_for_metric(&cluster, 2, "etcd_server_proposals_pending", 1);
+        let leader = cluster.status(2).unwrap().leader;
+        scope.spawn(|| cluster.move_leader(1).unwrap());
+        let has_changed = || cluster.status(2).filter(|it| ![0, leader].contains(&it.leader));
+        e2e::wait_until(TIMEOUT, has_changed).unwrap();
+        cluster.heal();
+        write.join().unwrap().unwrap();
+    });
+}
+
+#[test]
 fn reads_are_answered_if_a_round_trip_takes_most_of_a_second() {
     let cluster = start("far-reads", &Server::pintle(), &["--election-timeout=5000"]);
     cluster.delay_all(Duration::from_millis(350));
