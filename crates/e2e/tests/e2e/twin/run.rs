@@ -210,20 +210,23 @@ impl Run<'_> {
 
     /// Stops the clients and jobs, and checks the reports against the keys of the members.
     fn finish(&mut self, clients: RunningCommand) -> anyhow::Result<Outcome> {
+        // pintle stops a member with a flipped bit, and etcd serves the wrong value.
+        let flipped = self.schedule.steps.iter().find(|step| step.fault == Fault::FlipBit);
+        let flipped = flipped.and_then(|step| step.target);
         let mut outcome = Outcome::default();
         for (command, job) in std::mem::take(&mut self.loads) {
             let output = job.interrupt()?;
             let time_ms = output.stdout.trim().parse();
-            outcome.set(command, JOB_TIME, time_ms.with_context(|| format!("{output:?}"))?);
+            let time_ms = time_ms.with_context(|| format!("{output:?}"))?;
+            if flipped.is_none() {
+                outcome.set(command, JOB_TIME, time_ms);
+            }
         }
         let output = clients.interrupt()?;
         ensure!(output.code == 0, "the clients exit with {}: {}", output.code, output.stderr);
         self.assign_roles();
         let stored: Vec<_> = ROLES.iter().filter_map(|role| self.stored_keys(*role)).collect();
         ensure!(!stored.is_empty(), "no member serves in the end");
-        // pintle stops a member with a flipped bit, and etcd serves the wrong value.
-        let flipped = self.schedule.steps.iter().find(|step| step.fault == Fault::FlipBit);
-        let flipped = flipped.and_then(|step| step.target);
         let down = ROLES.len() - stored.len();
         outcome.set("cluster", MEMBERS_DOWN, down.saturating_sub(flipped.iter().len()) as u64);
         for line in output.stdout.lines().skip(1) {
