@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::cluster_info::get;
 use crate::codec::{Decoder, StreamType};
@@ -117,7 +117,7 @@ async fn dial_stream(
         }
         Ok(response.into_body())
     };
-    tokio::time::timeout(dial_timeout * 2, connecting).await.unwrap_or(Err(RequestError::Timeout))
+    timeout(dial_timeout * 2, connecting).await.unwrap_or(Err(RequestError::Timeout))
 }
 
 /// Passes the stream's messages to the node until the stream ends. Returns the reason for its end.
@@ -134,7 +134,12 @@ async fn read_messages(
     let mut uncounted_bytes = 0;
     let read_timeout = shared.identity.read_timeout;
     loop {
-        let frame = match tokio::time::timeout(read_timeout, body.frame()).await {
+        // The timeout has two halves, of which a suspension of this process uses up only one.
+        let mut read = timeout(read_timeout / 2, body.frame()).await;
+        if read.is_err() {
+            read = timeout(read_timeout / 2, body.frame()).await;
+        }
+        let frame = match read {
             Ok(Some(Ok(frame))) => frame,
             Ok(Some(Err(error))) => return http_client::error_text(&error),
             Ok(None) => return "EOF".to_owned(),
