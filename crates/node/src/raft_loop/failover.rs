@@ -3,7 +3,8 @@
 //!
 //! A pre-vote changes no term, and members that still hear from the leader reject it. So a broken
 //! link to a live leader costs a few messages. When the leader's process dies, the connections of
-//! all members break, and a new leader is elected within some ten milliseconds.
+//! all members break, and a new leader is elected within some ten milliseconds. A pre-vote of the
+//! leader itself, which has stepped down, has the same effect.
 //!
 //! Three rules keep votes from being split repeatedly:
 //!

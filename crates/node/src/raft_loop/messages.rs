@@ -99,6 +99,14 @@ impl RaftLoop {
         if matches!(vote_message, Some(VoteMessage::PreVote(_))) && self.is_election_pending() {
             return;
         }
+        let is_for_next_term = || message.term > self.parts.raft.status().hard_state.term;
+        if matches!(vote_message, Some(VoteMessage::PreVote(_)))
+            && self.leader() == Some(from)
+            && is_for_next_term()
+        {
+            // The leader has stepped down, so nobody needs to wait for its heartbeats.
+            self.parts.raft.forget_leader();
+        }
         match self.parts.raft.step(message) {
             Ok(()) | Err(StepError::Dropped(_)) => {}
             Err(error) => {

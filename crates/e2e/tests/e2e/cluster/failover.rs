@@ -24,6 +24,19 @@ fn a_stopped_leader_hands_over_before_the_election_timeout() {
     });
 }
 
+#[test]
+fn a_leader_that_steps_down_and_campaigns_is_replaced_before_the_election_timeout() {
+    assert_writes_resume(&[], |cluster, leader| {
+        cluster.add_flag(leader, "--election-timeout=1000");
+        cluster.stop(leader).unwrap();
+        cluster.restart(leader).unwrap();
+        cluster.move_leader(leader).unwrap();
+        (1..3).for_each(|other| cluster.block(other, leader));
+        cluster.wait_for_leader_among(&[1, 2]).unwrap();
+        cluster.heal();
+    });
+}
+
 fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)) {
     let pintle = Server::pintle();
     let flags = [flags, &["--unsafe-no-fsync"]].concat();
@@ -40,8 +53,7 @@ fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)
 #[test]
 fn the_leader_stays_if_all_members_are_suspended() {
     let pintle = Server::pintle();
-    // Connections that time out would start an election at once.
-    let flags = ["--heartbeat-interval=500", "--election-timeout=2500", "--raft-read-timeout=60s"];
+    let flags = ["--heartbeat-interval=500", "--election-timeout=2500"];
     let mut cluster = Cluster::start("suspended", &[&pintle; 3], &flags).unwrap();
     let leader = cluster.wait_for_leader().unwrap();
     let put = PutRequest { key: "k".into(), ..PutRequest::default() };
@@ -49,6 +61,7 @@ fn the_leader_stays_if_all_members_are_suspended() {
     let losses = |cluster: &Cluster, at| cluster.member(at).log().matches("lost leader").count();
     let before = [0, 1, 2].map(|at| losses(&cluster, at));
     (0..3).for_each(|at| cluster.pause(at).unwrap());
+    // This is longer than all election timeouts, and than the read timeout of the connections.
     e2e::sleep(Duration::from_secs(6));
     (1..=3).for_each(|offset| cluster.resume((leader + offset) % 3).unwrap());
     (0..3).for_each(|at| drop(cluster.call(at, &put).unwrap()));
