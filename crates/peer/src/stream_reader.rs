@@ -117,7 +117,10 @@ async fn dial_stream(
         }
         Ok(response.into_body())
     };
-    timeout(dial_timeout * 2, connecting).await.unwrap_or(Err(RequestError::Timeout))
+    // As long as etcd waits: the other member may have written messages into the stream already.
+    timeout(dial_timeout + shared.identity.read_timeout, connecting)
+        .await
+        .unwrap_or(Err(RequestError::Timeout))
 }
 
 /// Passes the stream's messages to the node until the stream ends. Returns the reason for its end.
