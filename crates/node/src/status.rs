@@ -123,12 +123,13 @@ impl<'a> Status<'a> {
         elected.await.map_err(|_| Error::NoLeader)
     }
 
-    /// Returns when there has been no leader for three election timeouts, or there is none and
-    /// clients should move.
+    /// Returns when no leader has been expected for two and a half election timeouts, which is the
+    /// mean of etcd's time. Also returns when there is no leader and clients should move.
     pub async fn leaderless(self) {
         let (mut leaders, mut moves) = (self.context.member_status.leaders(), self.moves_clients());
-        let time_limit = self.context.limits.election_timeout * 3;
         while leaders.wait_for(|leader| *leader == 0).await.is_ok() {
+            let patience = self.context.member_status.leader_expected_for(self.context.now());
+            let time_limit = patience + self.context.limits.election_timeout * 5 / 2;
             let led = leaders.wait_for(|leader| *leader != 0);
             tokio::select! {
                 biased;
