@@ -9,7 +9,7 @@
 //! Three rules keep votes from being split repeatedly:
 //!
 //! - A member that has voted gives that election a whole election timeout beside the time of the
-//!   syncs, unless it sees that the votes are split.
+//!   syncs, and a candidate two, unless it sees that the votes are split.
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
 

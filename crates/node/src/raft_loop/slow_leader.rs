@@ -5,8 +5,8 @@
 //! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
 //! If that quorum needs voters that do not answer the leader at all, these may be down, or may still
-//! reach the others. A stalled leader then only mutes itself for a moment, as etcd's does for the
-//! whole stall. The others elect a successor if they can, and otherwise it goes on.
+//! reach the others. A leader then only mutes itself for parts of a long sync, as etcd's does for
+//! the whole sync. The others elect a successor if they can, and otherwise it goes on.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
@@ -26,8 +26,7 @@ const SLOW_FACTOR: u32 = 4;
 /// The number of slow syncs in a row, and the time that they must span, before a transfer.
 const MIN_SLOW_SAMPLES: u32 = 3;
 const MIN_SLOW_TIME: Duration = Duration::from_secs(2);
-/// The least time between two transfers for slow syncs, in case that each leader looks slow. A
-/// leader mutes itself again after the same time.
+/// The least time between two transfers for slow syncs, in case that each leader looks slow.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 
 /// Returns whether a member with such syncs might hand over as the leader, beside members with
@@ -41,11 +40,10 @@ pub(crate) fn may_look_slow(sync: Duration, others: Duration) -> bool {
 struct LogPositions {
     last: u64,
     own: u64,
-    /// The highest index that a quorum has acknowledged without the leader, if silent voters count
-    /// as having the longest log.
+    /// The highest index that a quorum has acknowledged without the leader.
+    acknowledged: u64,
+    /// The same if silent voters count as having the longest log.
     others: u64,
-    /// Whether `others` rests on silent voters.
-    needs_silent_voters: bool,
     /// Whether a sync that is slow, but not stalled, can be a reason for a transfer.
     counts_slow_syncs: bool,
 }
@@ -110,20 +108,26 @@ impl SyncComparison {
         let others = sample.others.filter(|others| own >= MIN_SLOW_SYNC.max(*others * SLOW_FACTOR));
         let slow = others.map(|others| SlowSync { own, others });
         if log.own < sample.index {
-            let slow = slow.filter(|slow| own >= slow.others + stall)?;
-            if log.needs_silent_voters {
-                return Some(Action::Mute);
+            let slow = slow?;
+            let awaited = self.probe_index.unwrap_or(sample.index);
+            if log.acknowledged < awaited {
+                let needs_silent_voters = log.others >= awaited;
+                return (needs_silent_voters && own >= slow.others + stall / 4)
+                    .then_some(Action::Mute);
             }
-            let Some(probe_index) = self.probe_index else {
-                self.probe_index = Some(log.last + 1);
-                return Some(Action::Probe);
-            };
-            return (log.others >= probe_index).then_some(Action::Transfer(slow));
+            if own < slow.others + stall {
+                return None;
+            }
+            if self.probe_index.is_some() {
+                return Some(Action::Transfer(slow));
+            }
+            self.probe_index = Some(log.last + 1);
+            return Some(Action::Probe);
         }
         self.probe_index = None;
         self.sample = self.next_sample.take().filter(|next| log.own < next.index);
         let (since, count) = self.slow.take().unwrap_or((sample.appended, 0));
-        let slow = slow.filter(|_| log.counts_slow_syncs && !log.needs_silent_voters)?;
+        let slow = slow.filter(|_| log.counts_slow_syncs && log.acknowledged >= sample.index)?;
         if count + 1 < MIN_SLOW_SAMPLES || now < self.next_transfer.max(since + MIN_SLOW_TIME) {
             self.slow = Some((since, count + 1));
             return None;
@@ -145,11 +149,12 @@ impl RaftLoop {
     }
 
     /// Returns whether this leader sends no heartbeats or entries and stops its clock, so that the
-    /// others can elect a successor. The longest election timeout is twice the configured one.
+    /// others can elect a successor. It does so for half of every five election timeouts, which is
+    /// longer than any member waits.
     pub(super) fn is_muted(&self) -> bool {
         self.sync_comparison.blocked_since.is_some_and(|since| {
-            let elapsed = self.now.saturating_sub(since).as_millis() % TRANSFER_PAUSE.as_millis();
-            elapsed < self.options.election_timeout.as_millis() * 5 / 2
+            let period = self.options.election_timeout.as_micros() * 5;
+            self.now.saturating_sub(since).as_micros() % period < period / 2
         })
     }
 
@@ -172,7 +177,7 @@ impl RaftLoop {
             last: status.last_index.0,
             own: own.matched().0,
             others,
-            needs_silent_voters: self.synced_by_others() < Some(others),
+            acknowledged: self.synced_by_others().unwrap_or(0),
             counts_slow_syncs: self.options.slow_leader_transfer,
         };
         let slow = match self.sync_comparison.observe(self.now, log, stall) {
@@ -182,6 +187,11 @@ impl RaftLoop {
                 return true;
             }
             Some(Action::Mute) => {
+                if blocked_since.is_none() {
+                    tracing::warn!(
+                        "pausing heartbeats because the log is slow and a member does not answer"
+                    );
+                }
                 self.sync_comparison.blocked_since = blocked_since.or(Some(self.now));
                 return false;
             }
@@ -228,7 +238,7 @@ mod tests {
     const STALL: Duration = Duration::from_secs(1);
 
     fn positions(last: u64, own: u64, others: u64) -> LogPositions {
-        LogPositions { last, own, others, needs_silent_voters: false, counts_slow_syncs: true }
+        LogPositions { last, own, others, acknowledged: others, counts_slow_syncs: true }
     }
 
     /// Writes one entry after the other, whose syncs take these times in milliseconds on the leader
@@ -273,7 +283,7 @@ mod tests {
         let mut comparison = SyncComparison::default();
         for last in 1..10 {
             let mut observe = |ms, own| {
-                let log = LogPositions { needs_silent_voters: true, ..positions(last, own, last) };
+                let log = LogPositions { acknowledged: 0, ..positions(last, own, last) };
                 comparison.observe(Duration::from_millis(last * 2000 + ms), log, STALL)
             };
             let actions = [observe(0, last - 1), observe(1500, last - 1), observe(1900, last)];

@@ -26,15 +26,16 @@ fn a_stopped_leader_hands_over_before_the_election_timeout() {
 
 #[test]
 fn a_leader_that_steps_down_and_campaigns_is_replaced_before_the_election_timeout() {
-    assert_writes_resume(&[], |cluster, leader| {
-        cluster.add_flag(leader, "--election-timeout=1000");
-        cluster.stop(leader).unwrap();
-        cluster.restart(leader).unwrap();
-        cluster.move_leader(leader).unwrap();
-        (1..3).for_each(|other| cluster.block(other, leader));
-        cluster.wait_for_leader_among(&[1, 2]).unwrap();
-        cluster.heal();
-    });
+    let (pintle, flags) = (Server::pintle(), ["--unsafe-no-fsync"]);
+    let mut cluster = Cluster::start_with_stable_leader("deaf", &[&pintle; 3], &flags).unwrap();
+    cluster.add_flag(0, "--election-timeout=2000");
+    cluster.stop(0).unwrap();
+    cluster.restart(0).unwrap();
+    cluster.move_leader(0).unwrap();
+    let begun = e2e::now();
+    (1..3).for_each(|other| cluster.block(other, 0));
+    cluster.wait_for_leader_among(&[1, 2]).unwrap();
+    assert!(e2e::now() - begun < MAX_GAP * 2, "the others have waited for their timeout");
 }
 
 fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)) {

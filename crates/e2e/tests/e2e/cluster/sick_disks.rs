@@ -236,11 +236,14 @@ fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
     // The entry with the cluster version is the last one that the members add themselves.
     let has_version = || cluster.member(0).get("/version").unwrap().1.contains(r#"cluster":"3.7"#);
     e2e::wait_until(TIMEOUT, || has_version().then_some(())).unwrap();
+    cluster.call_until_ok(0, &put).unwrap();
     let before = cluster.status(0).unwrap();
+    let losses = cluster.member(1).log().matches("lost leader").count();
     cluster.kill(2).unwrap();
     cluster.stall_syncs(0, Files::Log);
     start_put(&cluster, 0, 1);
-    wait_for_metric(&cluster, 1, "etcd_server_has_leader", 0);
+    let has_lost_leader = || cluster.member(1).log().matches("lost leader").count() > losses;
+    e2e::wait_until(TIMEOUT, || has_lost_leader().then_some(())).expect("the leader pauses");
     let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
     cluster.call_until_ok(1, &get).unwrap();
     // Any entry beside the put would make the next write wait for two syncs.
@@ -273,10 +276,10 @@ fn a_leader_is_elected_if_each_sync_takes_most_of_an_election_timeout() {
 
 #[test]
 fn a_write_that_the_previous_leader_forwards_succeeds_although_commits_are_slow() {
-    let cluster = start("late-entry", &Server::pintle(), &["--election-timeout=5000"]);
+    let cluster = start("late-entry", &Server::pintle(), &["--election-timeout=8000"]);
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
     (0..3).for_each(|at| drop(cluster.call(at, &put).unwrap()));
-    (0..3).for_each(|at| cluster.slow_syncs(at, Files::Log, SLOW));
+    (0..3).for_each(|at| cluster.slow_syncs(at, Files::Log, SLOW * 3));
     // The put stays on its way to the first leader until the last member knows the second one.
     cluster.block(2, 0);
     std::thread::scope(|scope| {
