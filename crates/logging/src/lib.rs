@@ -153,8 +153,8 @@ impl Logger {
         self.outputs().flush(output::FLUSH_TIMEOUT);
     }
 
-    /// Like [`Logger::flush`], but waits half a minute for the last lines. They have the reason of a
-    /// failure, and their reader may be restarting.
+    /// Like [`Logger::flush`], but waits half a minute for the last lines. They have the reason of
+    /// a failure, and their reader may be restarting.
     pub fn flush_after_failure(&self) {
         self.outputs().flush(std::time::Duration::from_secs(30));
     }

@@ -182,8 +182,8 @@ fn is_short(rows: usize, size: RangeSize) -> bool {
     rows <= INLINE_ROWS && size.copied_bytes <= INLINE_COPIED_BYTES
 }
 
-/// Returns whether the outcome of a read on the thread of its client stands. That thread gives up on
-/// a stalled disk, for which a blocking thread can wait.
+/// Returns whether the outcome of a read on the thread of its client stands. That thread gives up
+/// on a stalled disk, for which a blocking thread can wait.
 fn is_final<T>(outcome: &Result<T, Error>) -> bool {
     !matches!(outcome, Err(Error::Timeout))
 }

@@ -60,7 +60,7 @@ pub fn certificate_problems(
     for cert in trusted.iter().filter(|cert| !cert.may_sign(true)) {
         let text = format!(
             "{} lacks CA:TRUE or the key usage keyCertSign. As in etcd, it is trusted itself, but \
-             certificates that it has signed are refused; replace it if it is meant as an authority",
+             certificates that it has signed are refused; replace it if it is meant to sign",
             cert.title()
         );
         problems.push(CertificateProblem::new(&info.trusted_ca_file, text, false));

@@ -4,9 +4,9 @@
 //! long as a quorum of the other voters needs to acknowledge the same entries, hands over within
 //! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
-//! If that quorum needs voters that do not answer the leader at all, these may be down, or may still
-//! reach the others. A leader then only mutes itself for parts of a long sync, as etcd's does for
-//! the whole sync. The others elect a successor if they can, and otherwise it goes on.
+//! If that quorum needs voters that do not answer the leader at all, these may be down, or may
+//! still reach the others. A leader then only mutes itself for parts of a long sync, as etcd's does
+//! for the whole sync. The others elect a successor if they can, and otherwise it goes on.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
