@@ -67,7 +67,7 @@ impl VoterConnectivity {
 }
 
 impl Membership<'_> {
-    /// Warns when there was no leader for three election timeouts, once per loss of the leader.
+    /// Warns when there was no leader for about three election timeouts, once per loss.
     /// Never returns.
     pub(crate) async fn warn_without_leader(self) -> Infallible {
         loop {

@@ -78,6 +78,9 @@ enum Action {
 #[derive(Debug, Default)]
 pub(super) struct SyncComparison {
     last_index: u64,
+    /// The index that this member has synced, and the time since which it has.
+    synced_index: u64,
+    synced_at: Duration,
     /// The entry that is being timed, and the newest one after it, which is timed next.
     sample: Option<Sample>,
     next_sample: Option<Sample>,
@@ -97,6 +100,9 @@ impl SyncComparison {
         if std::mem::replace(&mut self.last_index, log.last) < log.last {
             self.next_sample = Some(Sample { index: log.last, appended: now, others: None });
         }
+        if std::mem::replace(&mut self.synced_index, log.own) != log.own {
+            self.synced_at = now;
+        }
         self.sample = self.sample.or_else(|| self.next_sample.take());
         for sample in self.sample.iter_mut().chain(&mut self.next_sample) {
             if log.others >= sample.index {
@@ -112,8 +118,9 @@ impl SyncComparison {
             let awaited = self.probe_index.unwrap_or(sample.index);
             if log.acknowledged < awaited {
                 let needs_silent_voters = log.others >= awaited;
-                return (needs_silent_voters && own >= slow.others + stall / 4)
-                    .then_some(Action::Mute);
+                // Each sync begins with heartbeats, also if its entries have waited for another.
+                let is_long = now >= self.synced_at.max(sample.appended + slow.others) + stall / 4;
+                return (needs_silent_voters && is_long).then_some(Action::Mute);
             }
             if own < slow.others + stall {
                 return None;
@@ -152,10 +159,11 @@ impl RaftLoop {
     /// others can elect a successor. It does so for half of every five election timeouts, which is
     /// longer than any member waits.
     pub(super) fn is_muted(&self) -> bool {
-        self.sync_comparison.blocked_since.is_some_and(|since| {
-            let period = self.options.election_timeout.as_micros() * 5;
-            self.now.saturating_sub(since).as_micros() % period < period / 2
-        })
+        let Some(since) = self.sync_comparison.blocked_since else { return false };
+        let period = self.options.election_timeout.as_micros() * 5;
+        // The end of a sync may commit entries, which the others must learn at once.
+        own_index(&self.parts.raft.status()) == Some(self.sync_comparison.synced_index)
+            && self.now.saturating_sub(since).as_micros() % period < period / 2
     }
 
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
@@ -169,13 +177,13 @@ impl RaftLoop {
         }
         let stall = self.options.election_timeout;
         let is_silent = |id| self.heartbeats.is_silent(id, self.now, stall);
-        let own = status.progress.iter().find(|(id, _)| *id == status.id);
-        let (Some((_, own)), Some((to, others))) = (own, most_advanced(&status, is_silent)) else {
+        let own = own_index(&status);
+        let (Some(own), Some((to, others))) = (own, most_advanced(&status, is_silent)) else {
             return false;
         };
         let log = LogPositions {
             last: status.last_index.0,
-            own: own.matched().0,
+            own,
             others,
             acknowledged: self.synced_by_others().unwrap_or(0),
             counts_slow_syncs: self.options.slow_leader_transfer,
@@ -208,6 +216,11 @@ impl RaftLoop {
         self.transfer_leader(to);
         true
     }
+}
+
+/// Returns the highest index that a leader has synced itself.
+fn own_index(status: &raft::Status<'_>) -> Option<u64> {
+    status.progress.iter().find(|(id, _)| *id == status.id).map(|(_, own)| own.matched().0)
 }
 
 /// Returns the other voter with the longest log, and the highest index that a quorum of all voters
@@ -289,6 +302,18 @@ mod tests {
             let actions = [observe(0, last - 1), observe(1500, last - 1), observe(1900, last)];
             assert_eq!(actions, [None, Some(Action::Mute), None]);
         }
+    }
+
+    #[test]
+    fn a_leader_is_not_mute_at_the_start_of_a_sync_whose_entries_have_waited() {
+        let mut comparison = SyncComparison::default();
+        let mut is_mute = |ms, last, own| {
+            let log = LogPositions { acknowledged: 0, ..positions(last, own, last) };
+            comparison.observe(Duration::from_millis(ms), log, STALL) == Some(Action::Mute)
+        };
+        let first_sync = [is_mute(0, 1, 0), is_mute(10, 2, 0), is_mute(250, 2, 0)];
+        let second_sync = [is_mute(700, 2, 1), is_mute(949, 2, 1), is_mute(950, 2, 1)];
+        assert_eq!([first_sync, second_sync], [[false, false, true]; 2]);
     }
 
     #[test]
