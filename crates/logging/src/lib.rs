@@ -135,7 +135,8 @@ impl Logger {
             .location()
             .map_or_else(|| "undefined".to_owned(), |at| layer::caller(at.file(), at.line()));
         LogLine::new(self, Level::Panic, message, caller).send();
-        self.flush_after_failure();
+        // The other threads go on meanwhile, so this must not wait as long as other failures.
+        self.flush();
         std::process::exit(PANIC_EXIT_CODE);
     }
 
@@ -156,7 +157,7 @@ impl Logger {
     /// Like [`Logger::flush`], but waits half a minute for the last lines. They have the reason of
     /// a failure, and their reader may be restarting.
     pub fn flush_after_failure(&self) {
-        self.outputs().flush(std::time::Duration::from_secs(30));
+        self.outputs().flush(output::FAILURE_FLUSH_TIMEOUT);
     }
 
     /// Writes plain text to standard error, after the lines so far.

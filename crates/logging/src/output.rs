@@ -22,6 +22,8 @@ use crate::rotation::RotatingFile;
 
 /// The time that an exit waits for all queued lines, before it skips to the last ones.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The time that an exit after a fatal error waits for these last lines.
+pub(crate) const FAILURE_FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between writes to a full pipe that does not block.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
