@@ -89,8 +89,8 @@ pub(super) struct SyncComparison {
     /// The start of the slow samples in a row, and their number.
     slow: Option<(Duration, u32)>,
     next_transfer: Duration,
-    /// The time since which only silent voters have stood in the way of a transfer.
-    blocked_since: Option<Duration>,
+    /// The time since which each step has asked for [`Action::Mute`].
+    muting_since: Option<Duration>,
 }
 
 impl SyncComparison {
@@ -159,7 +159,7 @@ impl RaftLoop {
     /// others can elect a successor. It does so for half of every five election timeouts, which is
     /// longer than any member waits.
     pub(super) fn is_muted(&self) -> bool {
-        let Some(since) = self.sync_comparison.blocked_since else { return false };
+        let Some(since) = self.sync_comparison.muting_since else { return false };
         let period = self.options.election_timeout.as_micros() * 5;
         // The end of a sync may commit entries, which the others must learn at once.
         own_index(&self.parts.raft.status()) == Some(self.sync_comparison.synced_index)
@@ -169,7 +169,7 @@ impl RaftLoop {
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
     /// has given raft any work.
     pub(super) fn transfer_if_slow(&mut self) -> bool {
-        let blocked_since = self.sync_comparison.blocked_since.take();
+        let muting_since = self.sync_comparison.muting_since.take();
         let status = self.parts.raft.status();
         let is_leader = status.soft_state.role == StateRole::Leader;
         if !is_leader || status.transferee.is_some() {
@@ -195,12 +195,12 @@ impl RaftLoop {
                 return true;
             }
             Some(Action::Mute) => {
-                if blocked_since.is_none() {
+                if muting_since.is_none() {
                     tracing::warn!(
                         "pausing heartbeats because the log is slow and a member does not answer"
                     );
                 }
-                self.sync_comparison.blocked_since = blocked_since.or(Some(self.now));
+                self.sync_comparison.muting_since = muting_since.or(Some(self.now));
                 return false;
             }
             Some(Action::Transfer(slow)) => slow,
