@@ -6,6 +6,8 @@ use std::time::Duration;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use proto::raftpb::MessageType;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster_info::get;
@@ -18,6 +20,12 @@ use crate::transport::Shared;
 /// Pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The body of a stream, and the state of its decoding.
+struct IncomingStream {
+    body: Incoming,
+    decoder: Decoder,
+}
+
 /// Connects to a stream of another member and reads it, and connects again whenever it ends.
 pub(crate) async fn read_streams(
     shared: Arc<Shared>,
@@ -25,6 +33,7 @@ pub(crate) async fn read_streams(
     stream_type: StreamType,
 ) {
     let mut logged_error = None;
+    let mut silent_stream = JoinSet::new();
     loop {
         let url = peer.url();
         match dial_stream(&shared, &peer, stream_type, &url).await {
@@ -41,7 +50,17 @@ pub(crate) async fn read_streams(
                 if let Some(node) = shared.node() {
                     node.peer_events().report_connected(peer.id);
                 }
-                let reason = read_messages(&shared, &peer, stream_type, body).await;
+                let decoder = Decoder::new(stream_type, peer.id, shared.identity.member_id);
+                let mut stream = IncomingStream { body, decoder };
+                let reason = read_messages(&shared, &peer, &mut stream).await;
+                let reason = reason.unwrap_or_else(|| {
+                    if stream_type == StreamType::Message {
+                        // This also closes the stream that was silent before.
+                        silent_stream = JoinSet::new();
+                        silent_stream.spawn(read_late_proposals(Arc::clone(&shared), stream));
+                    }
+                    format!("nothing was heard for {:?}", shared.identity.read_timeout)
+                });
                 peer.stream_disconnected(&reason);
                 if let Some(node) = shared.node() {
                     node.peer_events().report_disconnected(peer.id);
@@ -123,49 +142,65 @@ async fn dial_stream(
         .unwrap_or(Err(RequestError::Timeout))
 }
 
-/// Passes the stream's messages to the node until the stream ends. Returns the reason for its end.
+/// Passes the stream's messages to the node until the stream ends. Returns the reason for its end,
+/// or `None` if the stream has become silent.
 async fn read_messages(
     shared: &Shared,
     peer: &RemotePeer,
-    stream_type: StreamType,
-    mut body: Incoming,
-) -> String {
+    stream: &mut IncomingStream,
+) -> Option<String> {
     let received = shared.metrics.received_bytes.with_label_values(&[peer.id_text.as_str()]);
-    let mut decoder = Decoder::new(stream_type, peer.id, shared.identity.member_id);
     let mut messages = Vec::new();
     // The size of the messages that are not complete yet.
     let mut uncounted_bytes = 0;
     let read_timeout = shared.identity.read_timeout;
     loop {
         // The timeout has two halves, of which a suspension of this process uses up only one.
-        let mut read = timeout(read_timeout / 2, body.frame()).await;
+        let mut read = timeout(read_timeout / 2, stream.body.frame()).await;
         if read.is_err() {
-            read = timeout(read_timeout / 2, body.frame()).await;
+            read = timeout(read_timeout / 2, stream.body.frame()).await;
         }
-        let frame = match read {
-            Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(error))) => return http_client::error_text(&error),
-            Ok(None) => return "EOF".to_owned(),
-            Err(_) => return format!("nothing was heard for {read_timeout:?}"),
+        let frame = match read.ok()? {
+            Some(Ok(frame)) => frame,
+            Some(Err(error)) => return Some(http_client::error_text(&error)),
+            None => return Some("EOF".to_owned()),
         };
         let Ok(data) = frame.into_data() else { continue };
         received.inc_by(data.len() as u64);
-        let decoded = decoder.feed(&data, &mut messages);
+        let decoded = stream.decoder.feed(&data, &mut messages);
         uncounted_bytes += data.len();
         if let Some(counter) = peer.append_counter.as_ref().filter(|_| !messages.is_empty()) {
             counter.received(&messages, std::mem::take(&mut uncounted_bytes));
         }
-        let Some(node) = shared.node() else { return "server stopped".to_owned() };
+        let Some(node) = shared.node() else { return Some("server stopped".to_owned()) };
         // Messages to other members do not belong on this stream.
         messages.retain(|message| message.to() == shared.identity.member_id);
         let delivered = node.peer_events().deliver(messages.drain(..));
         if let Err(error) = decoded {
             shared.metrics.received_failures.with_label_values(&[peer.id_text.as_str()]).inc();
-            return error.to_string();
+            return Some(error.to_string());
         }
         if let Err(error) = delivered {
             shared.metrics.received_failures.with_label_values(&[peer.id_text.as_str()]).inc();
-            return error.to_string();
+            return Some(error.to_string());
+        }
+    }
+}
+
+/// Passes on the proposals that still arrive on a stream that was given up for its silence.
+///
+/// The other member writes into that stream until it sees the new one, and then closes it. Raft
+/// sends every other message again, but a lost proposal is a failed write.
+async fn read_late_proposals(shared: Arc<Shared>, mut stream: IncomingStream) {
+    while let Some(Ok(frame)) = stream.body.frame().await {
+        let (Ok(data), Some(node)) = (frame.into_data(), shared.node()) else { return };
+        let mut messages = Vec::new();
+        let decoded = stream.decoder.feed(&data, &mut messages);
+        messages.retain(|message| {
+            message.r#type() == MessageType::MsgProp && message.to() == shared.identity.member_id
+        });
+        if node.peer_events().deliver(messages.into_iter()).is_err() || decoded.is_err() {
+            return;
         }
     }
 }

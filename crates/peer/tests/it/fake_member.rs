@@ -88,13 +88,18 @@ impl FakeMember {
     pub(crate) fn send_bytes(&self, stream_type: &'static str, bytes: &[u8]) -> bool {
         let mut state = self.state();
         let Some(stream) = state.streams.get_mut(stream_type) else { return false };
-        let chunk = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
-        stream.write_all(&chunk).is_ok()
+        stream.write_all(&chunk(bytes)).is_ok()
     }
 
     pub(crate) fn send_message(&self, message: &raftpb::Message) -> bool {
-        let message = message.encode_to_vec();
-        self.send_bytes("message", &[&(message.len() as u64).to_be_bytes()[..], &message].concat())
+        self.send_bytes("message", &with_length(message))
+    }
+
+    /// Returns a function that writes into the current stream of messages, also after the member
+    /// has requested another one.
+    pub(crate) fn keep_stream(&self) -> impl Fn(&raftpb::Message) + use<> {
+        let stream = self.state().streams.remove("message").expect("there is a stream");
+        move |message| (&stream).write_all(&chunk(&with_length(message))).expect("it is open")
     }
 
     /// Closes a stream.
@@ -119,6 +124,15 @@ impl Drop for FakeMember {
             let _ = thread.join();
         }
     }
+}
+
+fn chunk(bytes: &[u8]) -> Vec<u8> {
+    [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
+}
+
+fn with_length(message: &raftpb::Message) -> Vec<u8> {
+    let message = message.encode_to_vec();
+    [&(message.len() as u64).to_be_bytes()[..], &message].concat()
 }
 
 fn serve(stream: &TcpStream, shared: &Mutex<State>) {

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use node::{Bootstrap, PeerTransport as _};
 use proto::Message as _;
-use proto::raftpb::{Message, MessageType};
+use proto::raftpb::{Entry, Message, MessageType};
 use testkit::TempDir;
 use tokio::time::Instant;
 
@@ -214,11 +214,7 @@ fn appends_in_the_compact_format_are_acknowledged() {
     let mut stream = StreamClient::dial(&cluster.member, "message", cluster.ids[0]);
     wait_until("a stream", || cluster.fakes[0].has_stream("msgapp"));
     // The log of a new cluster has three entries of term 1.
-    let entry = |index: u64| proto::raftpb::Entry {
-        term: Some(7),
-        index: Some(index),
-        ..Default::default()
-    };
+    let entry = |index: u64| Entry { term: Some(7), index: Some(index), ..Default::default() };
     let full_message = Message {
         r#type: Some(MessageType::MsgApp as i32),
         to: Some(cluster.member.node().member_id()),
@@ -304,7 +300,7 @@ fn a_closed_or_malformed_stream_is_connected_again() {
 }
 
 #[test]
-fn a_stream_without_heartbeats_is_closed_after_the_read_timeout() {
+fn a_stream_without_heartbeats_is_replaced_after_the_read_timeout() {
     let started = Instant::now();
     let cluster = FakeCluster::with(Settings::with_short_timeout());
     let fake = &cluster.fakes[0];
@@ -317,6 +313,26 @@ fn a_stream_without_heartbeats_is_closed_after_the_read_timeout() {
     });
     assert!(started.elapsed() >= SHORT_TIMEOUT, "{:?}", started.elapsed());
     assert_eq!(dial_count("msgapp"), 1);
+}
+
+#[test]
+fn a_proposal_on_a_stream_that_was_silent_is_not_lost() {
+    let cluster = FakeCluster::with(Settings::with_short_timeout());
+    let (leader, follower) = (&cluster.fakes[0], &cluster.fakes[1]);
+    wait_until("a stream", || follower.has_stream("message"));
+    let send_late = follower.keep_stream();
+    wait_until("a new stream", || follower.has_stream("message"));
+    cluster.make_leader(5);
+    let entries = vec![Entry { data: Some("late".into()), ..Entry::default() }];
+    let r#type = Some(MessageType::MsgProp as i32);
+    send_late(&cluster.heartbeat(1, 9));
+    send_late(&Message { r#type, term: None, entries, ..cluster.heartbeat(1, 0) });
+    wait_until("the proposal at the leader", || {
+        leader.send_message(&cluster.heartbeat(0, 5));
+        let mut entries = leader.posted_messages().into_iter().flat_map(|message| message.entries);
+        entries.any(|entry| entry.data() == b"late")
+    });
+    assert_eq!(cluster.member.node().header().raft_term, 5, "other late messages are dropped");
 }
 
 #[test]
