@@ -211,7 +211,7 @@ impl RaftLoop {
         let keep_from = if storage.bytes() > limit {
             // Drops half of them, so that this is not due again soon.
             first + applied.index.saturating_sub(first) / 2
-        } else if sending {
+        } else if sending || self.awaits_first_acknowledgement() {
             return Ok(());
         } else {
             applied.index.saturating_sub(kept)
@@ -220,6 +220,15 @@ impl RaftLoop {
             return Ok(());
         }
         self.compact_log_to(LogIndex(keep_from))
+    }
+
+    /// Returns whether this leader is about to learn how far the log of a member reaches. A new
+    /// leader can commit many entries before a distant member answers, and a snapshot would leave
+    /// the writes of that member's clients without a result.
+    fn awaits_first_acknowledgement(&self) -> bool {
+        let is_silent = |id| self.heartbeats.is_silent(id, self.now, self.options.election_timeout);
+        let progress = self.parts.raft.status().progress;
+        self.leads() && progress.iter().any(|(id, it)| it.matched().0 == 0 && !is_silent(*id))
     }
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {

@@ -1,7 +1,7 @@
 //! Members join, catch up, are promoted and are removed under load.
 
 use e2e::{Cluster, Server};
-use proto::etcdserverpb::{MemberRemoveRequest, PutRequest};
+use proto::etcdserverpb::{MemberRemoveRequest, MoveLeaderRequest, PutRequest};
 
 use super::load::Load;
 use super::{FLAGS, MAX_GAP};
@@ -99,6 +99,22 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
         let after = newest_snapshot(&cluster, lagging);
         assert!(after > before, "no snapshot was received: {before:?}, {after:?}");
     }
+}
+
+#[test]
+fn a_new_leader_keeps_its_log_until_a_distant_member_has_answered() {
+    let flags =
+        ["--snapshot-catchup-entries=5", "--election-timeout=8000", "--raft-read-timeout=1m"];
+    let cluster = Cluster::start("distant", &[&Server::pintle(); 3], &flags).unwrap();
+    cluster.move_leader(0).unwrap();
+    cluster.block(1, 2);
+    cluster.call(0, &MoveLeaderRequest { target_id: cluster.id(1).unwrap() }).unwrap();
+    let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+    (0..30).for_each(|_| drop(cluster.call(1, &put).unwrap()));
+    cluster.heal();
+    cluster.check_equal_hashes().unwrap();
+    let log = cluster.member(2).log();
+    assert!(!log.contains("applied snapshot"), "{log}");
 }
 
 #[test]
