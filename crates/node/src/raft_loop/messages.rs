@@ -96,16 +96,16 @@ impl RaftLoop {
         self.note_confirmation(&message);
         let (from, name) = (message.from, message.body.name());
         let vote_message = VoteMessage::of(&message.body);
-        if matches!(vote_message, Some(VoteMessage::PreVote(_))) && self.is_election_pending() {
-            return;
-        }
-        let is_for_next_term = || message.term > self.parts.raft.status().hard_state.term;
-        if matches!(vote_message, Some(VoteMessage::PreVote(_)))
-            && self.leader() == Some(from)
-            && is_for_next_term()
-        {
-            // The leader has stepped down, so nobody needs to wait for its heartbeats.
-            self.parts.raft.forget_leader();
+        if matches!(vote_message, Some(VoteMessage::PreVote(_))) {
+            if self.is_election_pending() {
+                return;
+            }
+            self.note_pre_vote(from);
+            let is_for_next_term = message.term > self.parts.raft.status().hard_state.term;
+            if self.leader() == Some(from) && is_for_next_term {
+                // The leader has stepped down, so nobody needs to wait for its heartbeats.
+                self.parts.raft.forget_leader();
+            }
         }
         match self.parts.raft.step(message) {
             Ok(()) | Err(StepError::Dropped(_)) => {}

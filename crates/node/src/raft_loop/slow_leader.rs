@@ -4,9 +4,9 @@
 //! long as a quorum of the other voters needs to acknowledge the same entries, hands over within
 //! 5 s. If the others are about as slow, or have stalled a moment later, it keeps leading.
 //!
-//! If that quorum needs voters that do not answer the leader at all, these may be down, or may
-//! still reach the others. A leader then only mutes itself for parts of a long sync, as etcd's does
-//! for the whole sync. The others elect a successor if they can, and otherwise it goes on.
+//! If that quorum needs voters that the leader's entries do not reach, these may be down, or may
+//! still reach the others. A leader then mutes itself until the others have tried an election, as
+//! etcd's does for the whole sync. They elect a successor if they can, and otherwise it goes on.
 //!
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
@@ -89,8 +89,14 @@ pub(super) struct SyncComparison {
     /// The start of the slow samples in a row, and their number.
     slow: Option<(Duration, u32)>,
     next_transfer: Duration,
-    /// The time since which each step has asked for [`Action::Mute`].
-    muting_since: Option<Duration>,
+    /// Set while each step asks for [`Action::Mute`].
+    muting: Option<Muting>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Muting {
+    /// The time of the first pre-vote of a member that hears this leader.
+    election_at: Option<Duration>,
 }
 
 impl SyncComparison {
@@ -114,14 +120,14 @@ impl SyncComparison {
         let others = sample.others.filter(|others| own >= MIN_SLOW_SYNC.max(*others * SLOW_FACTOR));
         let slow = others.map(|others| SlowSync { own, others });
         if log.own < sample.index {
-            let slow = slow?;
             let awaited = self.probe_index.unwrap_or(sample.index);
             if log.acknowledged < awaited {
                 let needs_silent_voters = log.others >= awaited;
                 // Each sync begins with heartbeats, also if its entries have waited for another.
-                let is_long = now >= self.synced_at.max(sample.appended + slow.others) + stall / 4;
+                let is_long = now >= self.synced_at.max(sample.appended) + stall / 4;
                 return (needs_silent_voters && is_long).then_some(Action::Mute);
             }
+            let slow = slow?;
             if own < slow.others + stall {
                 return None;
             }
@@ -152,31 +158,43 @@ impl SyncComparison {
 impl RaftLoop {
     /// Returns the highest index that a quorum has acknowledged to this leader without it.
     pub(crate) fn synced_by_others(&self) -> Option<u64> {
-        most_advanced(&self.parts.raft.status(), |_| false).map(|(_, index)| index)
+        most_advanced(&self.parts.raft.status(), |_, _| false).map(|(_, index)| index)
     }
 
     /// Returns whether this leader sends no heartbeats or entries and stops its clock, so that the
-    /// others can elect a successor. It does so for half of every five election timeouts, which is
-    /// longer than any member waits.
+    /// others can elect a successor.
     pub(super) fn is_muted(&self) -> bool {
-        let Some(since) = self.sync_comparison.muting_since else { return false };
-        let period = self.options.election_timeout.as_micros() * 5;
+        let Some(muting) = self.sync_comparison.muting else { return false };
+        // A pre-vote that succeeds leads to a new term within a round trip.
+        let has_failed = |election| self.now >= election + self.options.election_timeout / 2;
         // The end of a sync may commit entries, which the others must learn at once.
         own_index(&self.parts.raft.status()) == Some(self.sync_comparison.synced_index)
-            && self.now.saturating_sub(since).as_micros() % period < period / 2
+            && !muting.election_at.is_some_and(has_failed)
+    }
+
+    /// Notes the pre-vote of another member, whose election timeout may be longer than the own one.
+    pub(super) fn note_pre_vote(&mut self, from: NodeId) {
+        let is_silent = self.heartbeats.is_silent(from, self.now, self.options.election_timeout);
+        if let Some(muting) = self.sync_comparison.muting.as_mut().filter(|_| !is_silent) {
+            muting.election_at.get_or_insert(self.now);
+        }
     }
 
     /// Starts a transfer of the leadership if the log of this leader is slow. Returns whether it
     /// has given raft any work.
     pub(super) fn transfer_if_slow(&mut self) -> bool {
-        let muting_since = self.sync_comparison.muting_since.take();
+        let muting = self.sync_comparison.muting.take();
         let status = self.parts.raft.status();
         let is_leader = status.soft_state.role == StateRole::Leader;
         if !is_leader || status.transferee.is_some() {
             return false;
         }
         let stall = self.options.election_timeout;
-        let is_silent = |id| self.heartbeats.is_silent(id, self.now, stall);
+        // Raft probes a member after a loss of entries, even if heartbeats still arrive.
+        let is_silent = |id, progress: &Progress| {
+            progress.state() == ProgressState::Probe
+                || self.heartbeats.is_silent(id, self.now, stall)
+        };
         let own = own_index(&status);
         let (Some(own), Some((to, others))) = (own, most_advanced(&status, is_silent)) else {
             return false;
@@ -195,12 +213,16 @@ impl RaftLoop {
                 return true;
             }
             Some(Action::Mute) => {
-                if muting_since.is_none() {
+                if muting.is_none() {
                     tracing::warn!(
                         "pausing heartbeats because the log is slow and a member does not answer"
                     );
                 }
-                self.sync_comparison.muting_since = muting_since.or(Some(self.now));
+                // After a failed election, it serves reads for a while before the next attempt.
+                let is_over =
+                    |it: &Muting| it.election_at.is_some_and(|at| self.now >= at + stall * 3);
+                self.sync_comparison.muting =
+                    Some(muting.filter(|it| !is_over(it)).unwrap_or_default());
                 return false;
             }
             Some(Action::Transfer(slow)) => slow,
@@ -228,15 +250,15 @@ fn own_index(status: &raft::Status<'_>) -> Option<u64> {
 /// having that longest log.
 fn most_advanced(
     status: &raft::Status<'_>,
-    is_silent: impl Fn(NodeId) -> bool,
+    is_silent: impl Fn(NodeId, &Progress) -> bool,
 ) -> Option<(NodeId, u64)> {
     let others = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
     let needed = quorum(others.clone().count() + 1);
-    let answering = others.clone().filter(|(id, _)| !is_silent(*id));
+    let answering = others.clone().filter(|(id, progress)| !is_silent(*id, progress));
     let (longest, progress) = answering.max_by_key(|(_, progress)| progress.matched())?;
     let index_of = |id: NodeId, other: &Progress| {
         // A member that waits for a snapshot would get it from the next leader.
-        let may_follow = other.state() == ProgressState::Snapshot || is_silent(id);
+        let may_follow = other.state() == ProgressState::Snapshot || is_silent(id, other);
         if may_follow { progress.matched().0 } else { other.matched().0 }
     };
     let indexes = || others.clone().map(|(id, other)| index_of(*id, other));
@@ -302,6 +324,16 @@ mod tests {
             let actions = [observe(0, last - 1), observe(1500, last - 1), observe(1900, last)];
             assert_eq!(actions, [None, Some(Action::Mute), None]);
         }
+    }
+
+    #[test]
+    fn a_leader_is_mute_as_soon_as_a_voter_turns_out_to_be_silent() {
+        let mut comparison = SyncComparison::default();
+        let mut observe = |ms, others| {
+            let log = LogPositions { acknowledged: 0, ..positions(1, 0, others) };
+            comparison.observe(Duration::from_millis(ms), log, STALL)
+        };
+        assert_eq!([observe(0, 0), observe(1000, 1)], [None, Some(Action::Mute)]);
     }
 
     #[test]

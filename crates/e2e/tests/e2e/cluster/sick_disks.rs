@@ -230,6 +230,20 @@ fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
 }
 
 #[test]
+fn a_stalled_leader_waits_for_members_with_a_longer_election_timeout() {
+    let mut cluster = start("stall-and-patience", &Server::pintle(), &[]);
+    for at in 1..3 {
+        cluster.add_flag(at, "--election-timeout=3000");
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
+    cluster.move_leader(0).unwrap();
+    cut(&cluster, 0, 2);
+    cluster.stall_syncs(0, Files::Log);
+    cluster.call_until_ok(1, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
+}
+
+#[test]
 fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
     let mut cluster = start("stall-and-down", &Server::pintle(), &[]);
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
