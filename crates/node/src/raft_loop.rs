@@ -188,6 +188,8 @@ pub(crate) struct RaftLoop {
     stop_at: Option<Duration>,
     /// The term of this member as leader, once it has applied the first entry of that term.
     leader_term: Option<u64>,
+    /// The time at which this member has last become the leader.
+    elected_at: Duration,
     /// A hard state that is not in the log yet. It has no new term or vote.
     unwritten_hard_state: Option<HardState>,
     now: Duration,
@@ -248,6 +250,7 @@ impl RaftLoop {
             received_snapshot: None,
             stop_at: None,
             leader_term: None,
+            elected_at: now,
             // The commit index comes from the db file, and the one in the log may be older. The
             // next start would ignore a snapshot beyond the one in the log, though its entries are
             // gone.
@@ -417,6 +420,7 @@ impl RaftLoop {
             self.heartbeats.forget();
             self.sync_comparison.reset();
         } else {
+            self.elected_at = self.now;
             // A member that is needed for the quorum may be too far behind for the log, so the
             // snapshot is needed before anything can be committed.
             self.create_raft_snapshot()?;

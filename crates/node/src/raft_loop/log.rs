@@ -226,9 +226,9 @@ impl RaftLoop {
     /// leader can commit many entries before a distant member answers, and a snapshot would leave
     /// the writes of that member's clients without a result.
     fn awaits_first_acknowledgement(&self) -> bool {
-        let is_silent = |id| self.heartbeats.is_silent(id, self.now, self.options.election_timeout);
+        let is_new = self.now < self.elected_at + self.options.election_timeout;
         let progress = self.parts.raft.status().progress;
-        self.leads() && progress.iter().any(|(id, it)| it.matched().0 == 0 && !is_silent(*id))
+        self.leads() && is_new && progress.iter().any(|(_, member)| member.matched().0 == 0)
     }
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {

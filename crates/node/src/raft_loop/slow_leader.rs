@@ -11,6 +11,7 @@
 //! Acknowledgements are part of etcd's protocol, so this also works if the others run etcd. Their
 //! time includes the round trip, which only makes the leader look better.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft::{NodeId, Progress, ProgressState, StateRole};
@@ -93,9 +94,11 @@ pub(super) struct SyncComparison {
     muting: Option<Muting>,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct Muting {
-    /// The time of the first pre-vote of a member that hears this leader.
+    /// The members that have sent a pre-vote since this leader is mute.
+    candidates: BTreeSet<NodeId>,
+    /// The time since which these are all voters that hear this leader.
     election_at: Option<Duration>,
 }
 
@@ -164,7 +167,7 @@ impl RaftLoop {
     /// Returns whether this leader sends no heartbeats or entries and stops its clock, so that the
     /// others can elect a successor.
     pub(super) fn is_muted(&self) -> bool {
-        let Some(muting) = self.sync_comparison.muting else { return false };
+        let Some(muting) = &self.sync_comparison.muting else { return false };
         // A pre-vote that succeeds leads to a new term within a round trip.
         let has_failed = |election| self.now >= election + self.options.election_timeout / 2;
         // The end of a sync may commit entries, which the others must learn at once.
@@ -172,10 +175,16 @@ impl RaftLoop {
             && !muting.election_at.is_some_and(has_failed)
     }
 
-    /// Notes the pre-vote of another member, whose election timeout may be longer than the own one.
+    /// Notes the pre-vote of another member. Each member refuses pre-votes until its own election
+    /// timeout has passed, which may be longer than those of the others.
     pub(super) fn note_pre_vote(&mut self, from: NodeId) {
-        let is_silent = self.heartbeats.is_silent(from, self.now, self.options.election_timeout);
-        if let Some(muting) = self.sync_comparison.muting.as_mut().filter(|_| !is_silent) {
+        let Some(muting) = &mut self.sync_comparison.muting else { return };
+        muting.candidates.insert(from);
+        let status = self.parts.raft.status();
+        let is_silent = |id| self.heartbeats.is_silent(id, self.now, self.options.election_timeout);
+        let mut voters =
+            status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
+        if voters.all(|(id, _)| muting.candidates.contains(id) || is_silent(*id)) {
             muting.election_at.get_or_insert(self.now);
         }
     }

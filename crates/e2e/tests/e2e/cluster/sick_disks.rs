@@ -230,15 +230,15 @@ fn a_stalled_leader_that_reaches_only_one_member_lets_the_others_write() {
 }
 
 #[test]
-fn a_stalled_leader_waits_for_members_with_a_longer_election_timeout() {
-    let mut cluster = start("stall-and-patience", &Server::pintle(), &[]);
-    for at in 1..3 {
-        cluster.add_flag(at, "--election-timeout=3000");
-        cluster.stop(at).unwrap();
-        cluster.restart(at).unwrap();
-    }
+fn a_stalled_leader_waits_for_a_member_with_a_longer_election_timeout() {
+    let pintle = Server::pintle();
+    let mut cluster = Cluster::start_with_sync_faults("patience", &[&pintle; 5], &[]).unwrap();
+    cluster.add_flag(2, "--election-timeout=3000");
+    cluster.stop(2).unwrap();
+    cluster.restart(2).unwrap();
     cluster.move_leader(0).unwrap();
-    cut(&cluster, 0, 2);
+    cluster.kill(4).unwrap();
+    cut(&cluster, 0, 3);
     cluster.stall_syncs(0, Files::Log);
     cluster.call_until_ok(1, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
 }
