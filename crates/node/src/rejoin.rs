@@ -6,11 +6,14 @@
 //! 1. A member that has lost data never uses its id again: it has forgotten votes and
 //!    acknowledgements.
 //! 2. A quorum of the others commits its removal. Without one, it waits.
-//! 3. It removes only the entry with its own name and peer URLs, and only if these reach it.
+//! 3. It removes only the entry with its own name and peer URLs, and only if a quorum of the
+//!    others looks for that member at this very process.
 //! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
 //! 5. Silence never means that there is no cluster: one is formed only if all initial members
 //!    answer that they are empty.
-//! 6. A member that an operator has removed stays out.
+//! 6. A member that an operator has removed stays out. One that finds its name and peer URLs under
+//!    another id was replaced while its files were away, and joins again.
+//! 7. It copies no data while a `CORRUPT` alarm names another member.
 //!
 //! ```text
 //!   lost data --> Removing --> remove the old id --> move the files --> Joining --> add a learner
@@ -35,7 +38,7 @@ use std::time::Duration;
 
 use state::MemberId;
 
-pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum};
+pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest};
 pub use decision::{Action, Policy};
 
 use crate::context::Context;
@@ -118,9 +121,31 @@ impl Rejoin {
             );
             return false;
         }
-        let ((cluster_id, old_id), reason) = (self.files.ids_in_log().unzip(), failure.to_string());
-        self.marker = Some(Marker { phase: Phase::Lost, cluster_id, old_id, time, reason });
+        self.note_loss(failure.to_string());
         true
+    }
+
+    /// Notes that the cluster has removed the id of this member. Returns whether it joins again,
+    /// because another id has run with its name and peer URLs since.
+    pub fn note_removal(&mut self, peer_urls: &[String], answers: &[Answer]) -> bool {
+        let Some((cluster_id, old_id)) = self.files.ids_in_log() else { return false };
+        let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
+        let lists = lists.filter(|list| list.cluster_id == cluster_id);
+        let mut entries = lists.filter_map(|list| list.member_at(peer_urls));
+        let newer = entries.find(|it| it.id.0 != old_id && it.name == self.options.name);
+        let Some(newer) = newer.filter(|_| self.options.auto_rejoin) else { return false };
+        self.note_loss(format!(
+            "its files belong to the id {}, which the id {} has replaced",
+            MemberId(old_id),
+            newer.id
+        ));
+        true
+    }
+
+    fn note_loss(&mut self, reason: String) {
+        let (cluster_id, old_id) = self.files.ids_in_log().unzip();
+        let time = self.environment.clock.unix().as_secs();
+        self.marker = Some(Marker { phase: Phase::Lost, cluster_id, old_id, time, reason });
     }
 
     /// Reads the marker again, which the raft loop writes when it finds its log rolled back.

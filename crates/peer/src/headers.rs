@@ -1,6 +1,8 @@
 //! Headers of requests between members: sender, recipient, cluster and versions.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
+use node::MemberId;
+use node::rejoin::StreamRequest;
 
 use crate::rejection::Rejection;
 
@@ -59,6 +61,13 @@ pub(crate) fn insert_id(headers: &mut HeaderMap, name: HeaderName, id: u64) {
     let value = HeaderValue::from_str(&format!("{id:x}"))
         .expect("hexadecimal digits are a valid header value");
     headers.insert(name, value);
+}
+
+/// Returns sender and addressee if this is a request for a stream.
+pub fn stream_request<B>(request: &http::Request<B>) -> Option<StreamRequest> {
+    let (_, from) = request.uri().path().strip_prefix("/raft/stream/")?.split_once('/')?;
+    let from = MemberId(u64::from_str_radix(from, 16).ok()?);
+    Some(StreamRequest { from, to: MemberId(get_id(request.headers(), &RAFT_TO)?) })
 }
 
 pub(crate) fn get_id(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {

@@ -57,6 +57,7 @@ mod url_mismatch;
 mod write_timeout;
 
 pub use authorizer::{AuthorizationFuture, Authorizer};
+pub use headers::stream_request;
 pub use http_client::{Dialer, RequestError};
 pub use server::Server;
 pub use transport::{Identity, Transport};

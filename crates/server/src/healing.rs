@@ -29,6 +29,7 @@ use admin::Admin;
 use initial_snapshot::InitialSnapshot;
 use questions::Questions;
 use running::HealingMetrics;
+pub(crate) use running::own_list;
 use waiting_room::WaitingRoom;
 
 /// The pause between two rounds of questions: short at first, and longer once a wait is logged.
@@ -103,6 +104,7 @@ impl Healer {
         let mut log = WaitLog::new(logger, "waiting to join the cluster");
         loop {
             let answers = questions.ask_all(&mut self.admin, self.rejoin.cluster_id()).await;
+            let answers = Answers { stream_requests: room.stream_requests(), ..answers };
             let action = self.rejoin.next_action(&policy, &answers)?;
             room.set_status(self.status(config, &policy));
             let reason = match action {

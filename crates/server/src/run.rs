@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::backups::Backups;
 use crate::error::as_kind;
 use crate::failure_log::log_start_failure;
-use crate::healing::Healer;
+use crate::healing::{Healer, own_list};
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
@@ -184,7 +184,13 @@ fn run_parts(
     transport.stop();
     log_for_each_address(logger, "stopped serving peer traffic", &peer_addresses);
     drop((peers, services, audit_log, spans));
-    let end = stop_node(running, reason, healer);
+    let members = own_list(running.node());
+    let mut end = stop_node(running, reason, healer.as_deref_mut());
+    if let (Ok(End::Stop(StopReason::Removed)), Some(healer)) = (&end, healer)
+        && runtime.block_on(healer.rejoins_after_removal(config, dialer, &members))
+    {
+        end = Ok(End::Rejoin);
+    }
     with_member_urls(config, logger.info("closed etcd server")).send();
     if let Ok(End::Stop(StopReason::Failed(error))) = &end {
         logger.line(Level::Fatal, "member failed").error(error).send();

@@ -3,6 +3,7 @@
 //!
 //! Guarantee: the member stops only if, twice in a row, a majority of the voters has one hash of
 //! the keys and this member another, for the same revision and compaction. It raises no alarm.
+//! While a `CORRUPT` alarm stands, nobody is outvoted: the others may have copied from each other.
 //!
 //! Members of etcd are never asked, because they apply nothing while they compute a hash. So the
 //! comparison waits until most voters run pintle.
@@ -10,6 +11,7 @@
 use std::time::Duration;
 
 use mvcc::HashKv;
+use proto::etcdserverpb::AlarmType;
 use state::MemberId;
 
 use super::Maintenance;
@@ -98,7 +100,11 @@ impl Maintenance<'_> {
             let hashes: Vec<_> = others.chain([(local_id, own)]).collect();
             let reader = views.reader.clone();
             let has_keys = blocking(move || Ok(reader.has_keys_at(own.revision)?)).await?;
-            judge(own, has_keys, &hashes, &voters)
+            let has_alarm = !views.alarms.get(AlarmType::Corrupt).is_empty();
+            match judge(own, has_keys, &hashes, &voters) {
+                Verdict::Outvoted { revision } if has_alarm => Verdict::Disputed { revision },
+                verdict => verdict,
+            }
         };
         if verdict == Verdict::Equal {
             blocking(move || {

@@ -1,6 +1,6 @@
 //! The answers of other members, from which a member without data takes its decisions.
 
-use state::Member;
+use state::{Member, MemberId};
 
 use crate::quorum::quorum;
 
@@ -76,6 +76,18 @@ pub struct Quorum {
     pub list: MemberList,
     /// The reason why this member may not change the members: rights, versions or disk space.
     pub obstacle: Option<String>,
+    /// The ids that `CORRUPT` alarms name. Zero stands for a member that is not known.
+    pub corrupt: Vec<MemberId>,
+}
+
+/// A request for a stream that has arrived at this process. Members of both pintle and etcd repeat
+/// such requests at the peer URLs of each member to which they have no connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StreamRequest {
+    /// The member that has sent it.
+    pub from: MemberId,
+    /// The member that it was meant for.
+    pub to: MemberId,
 }
 
 /// The answers of one round of questions. A URL that has not answered is missing.
@@ -85,6 +97,8 @@ pub struct Answers {
     pub at_urls: Vec<Answer>,
     /// The current member list, or the reason why there is none.
     pub quorum: Result<Quorum, String>,
+    /// The requests that have arrived since this process began to wait.
+    pub stream_requests: Vec<StreamRequest>,
 }
 
 impl Answers {
@@ -110,6 +124,27 @@ impl Answers {
             "there is no place for a learner: the limit is {limit}, and the learners are [{}]. \
              Promote or remove one, or raise --max-learners on all members",
             learners.join(", ")
+        ))
+    }
+
+    /// Checks that a quorum of the other voters looks for a member at this very process. They do
+    /// not while they are connected to it elsewhere, as when this machine is a copy of a running one.
+    pub(super) fn check_reached(&self, list: &MemberList, entry: &Member) -> Result<(), String> {
+        let to = entry.id;
+        let has_called =
+            |voter: &&Member| self.stream_requests.contains(&StreamRequest { from: voter.id, to });
+        let others = list.voters().filter(|voter| voter.id != to);
+        let (callers, missing): (Vec<_>, Vec<_>) = others.partition(has_called);
+        if callers.len() >= quorum(list.voters().count()) {
+            return Ok(());
+        }
+        let missing: Vec<_> = missing.iter().map(|voter| voter.name.as_str()).collect();
+        Err(format!(
+            "no connection from {} has arrived at {}, so the member {to} may still run on another \
+             machine. If this machine is a copy of that one, give it its own --name and URLs. \
+             Otherwise make sure that the other members can reach it",
+            missing.join(", "),
+            entry.peer_urls.join(",")
         ))
     }
 

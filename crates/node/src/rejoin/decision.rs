@@ -130,6 +130,12 @@ impl Round<'_> {
                 marker.reason,
                 self.policy.peer_urls.join(",")
             ))),
+            (Phase::Lost, None) if let Some(newer) = entry.filter(|it| it.is_started()) => {
+                // This member was replaced while its files were away. They stay in their place
+                // until it is certain that it can replace the newer id in turn.
+                self.check_replacement(newer, quorum)?;
+                Ok(Step::Record(Marker { phase: Phase::Removing, ..marker.clone() }))
+            }
             _ => Ok(Step::MoveFiles(Marker { phase: Phase::Joining, ..marker.clone() })),
         }
     }
@@ -164,7 +170,8 @@ impl Round<'_> {
                 entry.peer_urls.join(",")
             )));
         }
-        self.check_addition(quorum, &entry.peer_urls)
+        self.check_addition(quorum, &entry.peer_urls)?;
+        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
@@ -188,14 +195,14 @@ impl Round<'_> {
                 urls.join(",")
             )));
         }
-        check_no_obstacle(quorum)?;
+        self.check_no_obstacle(quorum)?;
         let own_id = quorum.list.member_at(urls).map_or(0, |own| own.id.0);
         self.answers.check_learner_place(&quorum.list, own_id).map_err(Action::Wait)
     }
 
     /// Starts with the id of an entry that has never served.
     fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
-        check_no_obstacle(quorum)?;
+        self.check_no_obstacle(quorum)?;
         if !entry.is_learner && self.local.updated != Some(entry.id) {
             return Ok(Step::Act(Action::Update(entry.clone())));
         }
@@ -315,8 +322,22 @@ impl Round<'_> {
             None => Ok(()),
         }
     }
-}
 
-fn check_no_obstacle(quorum: &Quorum) -> Result<(), Action> {
-    quorum.obstacle.clone().map_or(Ok(()), |obstacle| Err(Action::Wait(obstacle)))
+    /// Checks that this member may change the members, and would get data that nobody doubts. Two
+    /// equal copies of wrong data could outvote the last right one.
+    fn check_no_obstacle(&self, quorum: &Quorum) -> Result<(), Action> {
+        if let Some(obstacle) = &quorum.obstacle {
+            return Err(Action::Wait(obstacle.clone()));
+        }
+        let own_id = quorum.list.member_at(&self.policy.peer_urls).map(|own| own.id);
+        let is_listed = |id: MemberId| quorum.list.members.iter().any(|member| member.id == id);
+        let may_send_data = |id: &&MemberId| id.0 == 0 || (is_listed(**id) && Some(**id) != own_id);
+        match quorum.corrupt.iter().find(may_send_data) {
+            Some(id) => Err(Action::Wait(format!(
+                "a CORRUPT alarm names the member {id}, so this one might copy wrong data: find \
+                 the right data with `pintle ctl diagnose`, then disarm the alarm"
+            ))),
+            None => Ok(()),
+        }
+    }
 }

@@ -28,6 +28,9 @@ struct Case {
     policy: Policy,
     list: MemberList,
     at_urls: Vec<Answer>,
+    /// The positions in the list of the members that reach this process.
+    callers: Vec<usize>,
+    corrupt: Vec<MemberId>,
 }
 
 impl Case {
@@ -53,7 +56,8 @@ impl Case {
         };
         let list = MemberList { cluster_id: cluster_id.unwrap(), members };
         let (disk, clock) = (SimDisk::new(1), ManualClock::default());
-        Self { disk, clock, policy, list, at_urls: (1..=3).map(answer).collect() }
+        let at_urls = (1..=3).map(answer).collect();
+        Self { disk, clock, policy, list, at_urls, callers: vec![1, 2], corrupt: Vec::new() }
     }
 
     fn environment(&self) -> Environment {
@@ -81,15 +85,17 @@ impl Case {
     }
 
     fn act(&self, rejoin: &mut Rejoin) -> Action {
-        let quorum = Ok(Quorum { list: self.list.clone(), obstacle: None });
-        rejoin
-            .next_action(&self.policy, &Answers { at_urls: self.at_urls.clone(), quorum })
-            .unwrap()
+        let (list, corrupt) = (self.list.clone(), self.corrupt.clone());
+        let callers = self.callers.iter().filter_map(|at| list.members.get(*at));
+        let requests = callers.map(|it| StreamRequest { from: it.id, to: list.members[0].id });
+        let (at_urls, stream_requests) = (self.at_urls.clone(), requests.collect());
+        let quorum = Ok(Quorum { list, obstacle: None, corrupt });
+        rejoin.next_action(&self.policy, &Answers { at_urls, quorum, stream_requests }).unwrap()
     }
 
     fn act_without_quorum(&self) -> Action {
-        let answers =
-            Answers { at_urls: self.at_urls.clone(), quorum: Err("no quorum".to_owned()) };
+        let (at_urls, quorum) = (self.at_urls.clone(), Err("no quorum".to_owned()));
+        let answers = Answers { at_urls, quorum, stream_requests: Vec::new() };
         self.open().next_action(&self.policy, &answers).unwrap()
     }
 
@@ -116,10 +122,14 @@ fn only_the_own_entry_is_removed_and_only_by_the_process_at_its_urls() {
         (case.act(&mut case.open()), case.has("/data/member/pintle/rejoin"))
     };
     assert_eq!(change_and_act(|_| {}), (Action::Remove(Case::new().list.members[0].id), true));
-    let cases: [(fn(&mut Case), _, _); 7] = [
+    let cases: [(fn(&mut Case), _, _); 11] = [
         (|case| case.set_status(0, |it| it.process_id = 99), "Refuse", "another process"),
         (|case| case.at_urls[0].status = None, "Refuse", "another process"),
         (|case| drop(case.at_urls.remove(0)), "Wait", "does not reach itself"),
+        (|case| case.callers.clear(), "Wait", "no connection from m2, m3 has arrived"),
+        (|case| case.callers = vec![0, 2], "Wait", "no connection from m2 has arrived"),
+        (|case| case.corrupt = vec![case.list.members[1].id], "Wait", "CORRUPT alarm"),
+        (|case| case.corrupt = vec![MemberId(0)], "Wait", "CORRUPT alarm"),
         (|case| case.policy.name = "m9".to_owned(), "Refuse", "belongs to the member"),
         (|case| case.list.members[0].peer_urls.push(url(9)), "Refuse", "belongs to the member"),
         (|case| case.policy.name = "m2".to_owned(), "Refuse", "is in use"),
@@ -133,9 +143,49 @@ fn only_the_own_entry_is_removed_and_only_by_the_process_at_its_urls() {
 }
 
 #[test]
+fn alarms_of_the_own_id_and_of_removed_ones_do_not_stop_a_replacement() {
+    let mut case = Case::new();
+    case.corrupt = vec![case.list.members[0].id, MemberId(99)];
+    assert_says(&case.act(&mut case.open()), "Remove", "");
+}
+
+#[test]
+fn a_removed_member_joins_again_only_if_it_was_replaced_and_the_newer_id_is_gone() {
+    let mut case = Case::new();
+    case.start(&Case::options()).unwrap().close().unwrap();
+    let note_removal = |case: &Case, change: fn(&mut MemberList)| {
+        let (mut rejoin, mut list) = (case.open(), case.list.clone());
+        change(&mut list);
+        let answer = Answer { url: url(2), status: None, list: Some(list) };
+        rejoin.note_removal(&[url(1)], &[answer]).then_some(rejoin)
+    };
+    assert!(note_removal(&case, |_| {}).is_none(), "the list is outdated");
+    case.list.members[0].id = MemberId(99);
+    let others: [fn(&mut MemberList); 3] = [
+        |list| drop(list.members.remove(0)),
+        |list| list.members[0].name.clear(),
+        |list| list.cluster_id += 1,
+    ];
+    assert!(others.into_iter().all(|change| note_removal(&case, change).is_none()));
+
+    let mut rejoin = note_removal(&case, |_| {}).unwrap();
+    let callers = std::mem::take(&mut case.callers);
+    assert_says(&case.act(&mut rejoin), "Wait", "may still run on another machine");
+    assert!(case.open().can_restart().unwrap());
+    case.callers = callers;
+    assert_eq!(case.act(&mut rejoin), Action::Remove(MemberId(99)));
+    case.list.members.remove(0);
+    assert_eq!(case.act(&mut case.open()), Action::AddLearner);
+    assert!(case.open().finish().unwrap());
+    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs())));
+}
+
+#[test]
 fn a_second_learner_needs_a_limit_of_two_on_every_member() {
     let mut case = Case::new();
-    case.list.members[2].is_learner = true;
+    let learner = Member { id: MemberId(4), is_learner: true, ..Member::default() };
+    case.list.members.push(Member { peer_urls: vec![url(4)], ..learner });
+    case.at_urls.push(Answer { url: url(4), ..case.at_urls[2].clone() });
     let with_limits = case.at_urls.clone();
     let changes: [fn(&mut Case); 3] = [
         |case| case.set_status(1, |status| status.max_learners = 1),

@@ -7,13 +7,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use client::{Client, Error, User};
 use config::MemberConfig;
-use net::{ClientTls, TlsInfo};
+use net::{ClientTls, TlsInfo, Url};
 use node::rejoin::MemberList;
 use node::{Member, MemberId};
 use proto::Rpc;
 use proto::etcdserverpb::{
-    AuthUserListRequest, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
-    MemberRemoveRequest, MemberUpdateRequest, RangeRequest, StatusRequest,
+    AlarmRequest, AlarmType, AuthUserListRequest, MemberAddRequest, MemberListRequest,
+    MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest, StatusRequest,
 };
 use tokio::task::JoinSet;
 
@@ -27,6 +27,8 @@ pub(super) struct Admin {
     /// Without endpoints and user.
     options: client::Options,
     user: Option<(String, PathBuf)>,
+    /// Whether this member has TLS for its own clients. It then sends no password in clear text.
+    has_client_tls: bool,
     /// The client of the member that has last confirmed the list.
     session: Option<Session>,
 }
@@ -52,7 +54,8 @@ impl Admin {
             // No proxy: one that is set for backups or discovery may not reach the client URLs.
             tls: client::Tls { client: Some(tls), ..client::Tls::default() },
         };
-        Ok(Self { options, user: config.healing.user.clone(), session: None })
+        let has_client_tls = config.advertise.client.iter().any(|url| url.scheme().is_secure());
+        Ok(Self { options, user: config.healing.user.clone(), has_client_tls, session: None })
     }
 
     /// Reads the password anew, so that it can be changed while the member runs.
@@ -61,18 +64,33 @@ impl Admin {
         Ok(Some(User { name: name.clone(), password: read_password(file)? }))
     }
 
-    fn client_of(&self, url: String) -> Result<Client, String> {
-        let (endpoints, user) = (vec![url], self.read_user()?);
+    fn client_of(&self, url: String, user: Option<User>) -> Result<Client, String> {
+        let endpoints = vec![url];
         Client::new(client::Options { endpoints, user, ..self.options.clone() }).map_err(explain)
     }
 
-    /// Returns the member list at a client URL, which may be outdated.
+    /// Returns the user with which this member may log in at a URL.
+    fn user_at(&self, url: &str) -> Result<Option<User>, String> {
+        let is_private = |url: Url| url.scheme().is_secure() || url.scheme().is_unix();
+        let may_log_in = !self.has_client_tls || Url::parse(url).is_ok_and(is_private);
+        Ok(self.read_user()?.filter(|_| may_log_in))
+    }
+
+    /// Returns the member list at a URL of `--join`, which may be outdated. The URL may lead to
+    /// any program, so this member logs in only after an answer that asks for that as etcd does.
     pub(super) fn list_at(
         &self,
         url: String,
     ) -> impl Future<Output = Result<MemberList, String>> + use<> {
-        let client = self.client_of(url);
-        async move { list(&mut client?, false).await.map_err(explain) }
+        let logged_in = self.user_at(&url).and_then(|user| self.client_of(url.clone(), user));
+        let anonymous = self.client_of(url, None);
+        async move {
+            match list(&mut anonymous?, false).await {
+                Err(error) if error.needs_new_token() => list(&mut logged_in?, false).await,
+                listed => listed,
+            }
+            .map_err(explain)
+        }
     }
 
     /// Returns the current member list from one of these members. Later calls go to that one.
@@ -94,7 +112,7 @@ impl Admin {
         let urls = members.filter(is_other_voter).flat_map(|member| &member.client_urls);
         let mut asking = JoinSet::new();
         for url in urls.cloned().collect::<BTreeSet<_>>() {
-            let mut client = self.client_of(url.clone())?;
+            let mut client = self.client_of(url.clone(), self.user_at(&url)?)?;
             asking.spawn(async move { (confirm(&mut client, cluster_id).await, client, url) });
         }
         let mut errors = BTreeSet::new();
@@ -119,6 +137,13 @@ impl Admin {
         }
         let status = self.call("report its status", &StatusRequest {}).await?;
         Ok(status.db_size.try_into().unwrap_or_default())
+    }
+
+    /// Returns the ids that `CORRUPT` alarms name.
+    pub(super) async fn corrupt_members(&mut self) -> Result<Vec<MemberId>, String> {
+        let alarms = self.call("list its alarms", &AlarmRequest::default()).await?.alarms;
+        let corrupt = alarms.iter().filter(|alarm| alarm.alarm == AlarmType::Corrupt as i32);
+        Ok(corrupt.map(|alarm| MemberId(alarm.member_id)).collect())
     }
 
     /// Closes the connection, so that the next one checks the credentials again.
@@ -177,7 +202,8 @@ fn explain(error: Error) -> String {
     match &error {
         _ if is_denied => {
             format!(
-                "{error}: --join-user and --join-password-file must fit a user with the role root"
+                "{error}: --join-user and --join-password-file must fit a user with the role root. \
+                 A member with TLS for its clients sends the password only over TLS"
             )
         }
         Error::Unreachable { endpoint, .. } if endpoint.starts_with("https:") => {

@@ -57,7 +57,12 @@ impl<'a> Questions<'a> {
             Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,
             Err(reason) => Err(reason),
         };
-        Answers { at_urls, quorum }
+        Answers { at_urls, quorum, stream_requests: Vec::new() }
+    }
+
+    /// Returns the answers at the known URLs of other members.
+    pub(super) async fn ask_others(&self, admin: &Admin) -> Vec<Answer> {
+        self.ask(admin, self.other_urls.clone()).await.0
     }
 
     /// Asks some URLs at once. Returns the answers, and the errors at the other URLs.
@@ -119,8 +124,11 @@ impl<'a> Questions<'a> {
     ) -> Result<Quorum, String> {
         let members = lists.iter().flat_map(|list| &list.members);
         let list = admin.confirm_members(cluster_id, members, &self.own_urls).await?;
-        let obstacle = self.check_fit(admin, &list, answers).await.err();
-        Ok(Quorum { list, obstacle })
+        let corrupt = match self.check_fit(admin, &list, answers).await {
+            Ok(()) => admin.corrupt_members().await,
+            Err(obstacle) => Err(obstacle),
+        };
+        Ok(Quorum { list, obstacle: corrupt.clone().err(), corrupt: corrupt.unwrap_or_default() })
     }
 
     /// Checks what would keep this member from getting a new id and its data.

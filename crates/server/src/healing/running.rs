@@ -174,6 +174,25 @@ impl Healer {
         }
     }
 
+    /// Returns whether a member that the cluster has removed joins again. `members` is its own
+    /// list, which may be outdated.
+    pub(crate) async fn rejoins_after_removal(
+        &mut self,
+        config: &MemberConfig,
+        dialer: Dialer,
+        members: &MemberList,
+    ) -> bool {
+        if !config.healing.auto_rejoin {
+            return false;
+        }
+        self.seen_urls = members.members.iter().flat_map(|it| it.peer_urls.clone()).collect();
+        let join_urls = config.healing.join.iter().map(ToString::to_string);
+        let questions = Questions::new(config, dialer, join_urls.chain(self.seen_urls.clone()));
+        let answers = questions.ask_others(&self.admin).await;
+        let own_urls: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
+        self.rejoin.note_removal(&own_urls, &answers)
+    }
+
     async fn check_credentials(&mut self, node: &Node) -> Result<(), String> {
         let checked = match self.connect_to_others(node).await {
             Ok(_) => self.admin.check_rights().await.map(drop),
@@ -200,7 +219,7 @@ impl Healer {
             return Ok(());
         }
         let (at_urls, _) = questions.ask(&self.admin, self.seen_urls.clone()).await;
-        let answers = Answers { at_urls, quorum: Err(String::new()) };
+        let answers = Answers { at_urls, quorum: Err(String::new()), stream_requests: Vec::new() };
         answers.check_learner_place(list, node.member_id())?;
         match answers.others_are_quorum(list, node.member_id()) {
             true => Ok(()),
@@ -209,7 +228,7 @@ impl Healer {
     }
 }
 
-fn own_list(node: &Node) -> MemberList {
+pub(crate) fn own_list(node: &Node) -> MemberList {
     member_list(node.cluster_id(), node.membership().list())
 }
 

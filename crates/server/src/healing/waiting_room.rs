@@ -9,7 +9,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use net::{BoundSocket, Connection, ConnectionLimit, Security};
-use node::rejoin::PeerStatus;
+use node::rejoin::{PeerStatus, StreamRequest};
 use peer::member_status;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,6 +20,8 @@ use crate::listeners::{MemberListeners, SocketKind};
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The query with which `/readyz` passes while the member waits only for members that do not run.
 const UNFORMED_QUERY: &str = "allow_unformed=true";
+/// The number of different requests for streams that are remembered.
+const MAX_STREAM_REQUESTS: usize = 256;
 const METRICS: &str = "# HELP pintle_member_waiting Whether this member waits to join its cluster.
 # TYPE pintle_member_waiting gauge
 pintle_member_waiting 1
@@ -32,18 +34,31 @@ pub(super) struct WaitingRoom {
     clients: JoinSet<()>,
 }
 
+#[derive(Default)]
 struct State {
     /// `None` once the member starts.
     status: Option<PeerStatus>,
     reason: String,
     /// Whether all initial members that run are empty, and another one does not run.
     is_unformed: bool,
+    /// The oldest comes first.
+    stream_requests: Vec<StreamRequest>,
+}
+
+impl State {
+    fn record(&mut self, request: StreamRequest) {
+        self.stream_requests.retain(|earlier| *earlier != request);
+        if self.stream_requests.len() == MAX_STREAM_REQUESTS {
+            self.stream_requests.remove(0);
+        }
+        self.stream_requests.push(request);
+    }
 }
 
 impl WaitingRoom {
     pub(super) fn open(listeners: &MemberListeners, status: PeerStatus) -> anyhow::Result<Self> {
         let reason = "it asks the other members".to_owned();
-        let state = watch::Sender::new(State { status: Some(status), reason, is_unformed: false });
+        let state = watch::Sender::new(State { status: Some(status), reason, ..State::default() });
         let mut room = Self { state, peers_and_metrics: JoinSet::new(), clients: JoinSet::new() };
         for (socket, security, kind) in listeners.sockets() {
             // Probes then use HTTP/1. gRPC clients get an error, and try another member.
@@ -63,7 +78,7 @@ impl WaitingRoom {
         kind: SocketKind,
     ) -> io::Result<()> {
         let listener = socket.listen_for_now(ConnectionLimit::new(u64::MAX))?;
-        let state = self.state.subscribe();
+        let state = self.state.clone();
         let serve = move |connection| {
             let serving = serve_connection(connection, security.clone(), kind, state.clone());
             tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, serving));
@@ -87,11 +102,16 @@ impl WaitingRoom {
         });
     }
 
+    /// Returns the requests of other members that have looked for a member at this process.
+    pub(super) fn stream_requests(&self) -> Vec<StreamRequest> {
+        self.state.borrow().stream_requests.clone()
+    }
+
     /// Leaves the other sockets to the member, which serves clients only when it has its data.
     pub(super) fn keep_client_urls(mut self) -> Self {
         self.peers_and_metrics.abort_all();
         let reason = "it is starting".to_owned();
-        self.state.send_replace(State { status: None, reason, is_unformed: false });
+        self.state.send_replace(State { reason, ..State::default() });
         self
     }
 }
@@ -100,10 +120,13 @@ async fn serve_connection(
     connection: Connection,
     security: Security,
     kind: SocketKind,
-    state: watch::Receiver<State>,
+    state: watch::Sender<State>,
 ) {
     let Some(accepted) = security.secure(connection.stream, connection.peer).await else { return };
     let service = service_fn(|request| {
+        if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
+            state.send_modify(|state| state.record(request));
+        }
         std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
     });
     let mut builder = http1::Builder::new();

@@ -5,7 +5,8 @@
 
 use e2e::{ClientOptions, Cluster, Files, Server};
 use env::{Clock as _, RealClock};
-use proto::etcdserverpb::{HashRequest, PutRequest};
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest};
 
 use super::FLAGS;
 use super::sick_disks::{metric, wait_for_metric};
@@ -161,6 +162,37 @@ fn a_rolled_back_member_replaces_itself_while_it_runs() {
 }
 
 /// Rolls the second member back behind writes that needed it, and waits until it has healed.
+#[test]
+fn a_member_whose_volume_was_missing_once_joins_again_and_a_removed_one_stays_out() {
+    let mut cluster = start("volume", 3, &[AT_ONCE]);
+    cluster.stop(1).unwrap();
+    cluster.save_data(1).unwrap();
+    cluster.restart_empty(1).unwrap();
+    cluster.wait_until_voter(1).unwrap();
+    cluster.stop(1).unwrap();
+    cluster.roll_back(1).unwrap();
+    cluster.restart_without_waiting(1).unwrap();
+    assert_whole(&cluster);
+
+    cluster.remove(1).unwrap();
+    assert!(cluster.wait_for_exit(1).unwrap().success());
+    cluster.roll_back(1).unwrap();
+    cluster.restart_without_waiting(1).unwrap();
+    assert!(cluster.wait_for_exit(1).unwrap().success());
+}
+
+#[test]
+fn a_wiped_member_waits_while_an_alarm_names_another_one() {
+    let mut cluster = start("alarm", 3, &[AT_ONCE]);
+    let (member_id, alarm) = (cluster.id(0).unwrap(), AlarmType::Corrupt as i32);
+    let request = |action: AlarmAction| AlarmRequest { action: action as i32, member_id, alarm };
+    cluster.call_until_ok(0, &request(AlarmAction::Activate)).unwrap();
+    cluster.restart_empty(1).unwrap();
+    cluster.wait_for_reason(1, "a CORRUPT alarm names").unwrap();
+    cluster.call_until_ok(0, &request(AlarmAction::Deactivate)).unwrap();
+    assert_whole(&cluster);
+}
+
 fn roll_back_follower(cluster: &mut Cluster) {
     cluster.save_data(1).unwrap();
     cluster.pause(2).unwrap();

@@ -130,3 +130,23 @@ fn with_auth_and_tls_nothing_changes_without_the_password_of_root() {
     wait_for_log(&cluster, 0, "this member has replaced itself");
     wait_for_metric(&cluster, 0, CAN_REJOIN, 1);
 }
+
+#[test]
+fn a_member_with_client_tls_sends_the_password_only_over_tls() {
+    let mut cluster = start("clear-text", 3, &[AT_ONCE]);
+    for command in ["user add root:secret", "auth enable"] {
+        ctl(&cluster, 1, &command.split(' ').collect::<Vec<_>>());
+    }
+    let (file, endpoint) = (cluster.temp_dir().join("password"), cluster.member(0).endpoint());
+    std::fs::write(&file, "secret").unwrap();
+    cluster.add_flag(0, "--auto-tls");
+    cluster.add_flag(0, &format!("--advertise-client-urls=https://{endpoint}"));
+    cluster.add_flag(0, "--join-user=root");
+    cluster.add_flag(0, &format!("--join-password-file={}", file.display()));
+    cluster.restart_empty(0).unwrap();
+    cluster.wait_for_reason(0, "sends the password only over TLS").unwrap();
+
+    cluster.add_flag(0, &format!("--advertise-client-urls=http://{endpoint}"));
+    cluster.restart_without_waiting(0).unwrap();
+    wait_for_log(&cluster, 0, "this member has replaced itself");
+}

@@ -1,6 +1,6 @@
 //! The steps that `server` takes around the decisions of [`Rejoin`], one per round.
 
-use node::rejoin::{Action, Answer, Answers, DataState, PeerStatus, Quorum, Rejoin};
+use node::rejoin::{Action, Answer, Answers, DataState, PeerStatus, Quorum, Rejoin, StreamRequest};
 use node::{Bootstrap, Fatal, Member, MemberId};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
@@ -117,8 +117,18 @@ impl Run {
         }
         match self.call_voter(at, node::Stepped::read) {
             Some(call) => Task::Confirm(at_urls, call),
-            None => Task::Decide(Answers { at_urls, quorum: Err("no voter answers".to_owned()) }),
+            None => self.answers(at, at_urls, Err("no voter answers".to_owned())),
         }
+    }
+
+    /// Returns the task to decide. Each member that reaches the site asks it for streams.
+    fn answers(&self, at: usize, at_urls: Vec<Answer>, quorum: Result<Quorum, String>) -> Task {
+        let callers = (0..self.sites.len()).filter(|other| self.reaches(*other, at));
+        let requests = callers.filter_map(|other| {
+            let to = self.sites[other].list()?.member_at(&[url(at)])?.id;
+            Some(StreamRequest { from: MemberId(self.sites[other].host.id), to })
+        });
+        Task::Decide(Answers { at_urls, quorum, stream_requests: requests.collect() })
     }
 
     fn status_of_silent_member(&self, at: usize) -> Option<PeerStatus> {
@@ -179,8 +189,8 @@ impl Run {
                         .flat_map(|it| &mut it.members)
                         .for_each(|it| it.client_urls.clear());
                 }
-                let quorum = list.map(|list| Quorum { list, obstacle: None });
-                return Task::Decide(Answers { at_urls, quorum: quorum.ok_or("no quorum".into()) });
+                let quorum = list.map(|list| Quorum { list, obstacle: None, corrupt: Vec::new() });
+                return self.answers(at, at_urls, quorum.ok_or("no quorum".into()));
             }
             (Task::Change(MemberChange::Update(id, _), _), true) => {
                 self.report.late_voters += 1;
