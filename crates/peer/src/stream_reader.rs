@@ -81,22 +81,31 @@ pub(crate) async fn read_streams(
             Err(error) => {
                 peer.url_failed(&url);
                 shared.stop_if_removed(&error);
-                // There are ten attempts per second, so an error is logged only if it differs from
-                // the previous one. The prober warns of unreachable members.
-                if !peer.warn_if_rejected(&error, shared.identity.cluster_id)
-                    && logged_error.as_ref() != Some(&error)
-                {
-                    tracing::info!(
-                        "stream-reader-type" = stream_type.log_name(),
-                        "remote-peer-id" = peer.id_text,
-                        %error,
-                        "failed to dial stream of remote peer"
-                    );
-                    logged_error = Some(error);
+                if !peer.warn_if_rejected(&error, shared.identity.cluster_id) {
+                    log_dial_error(&peer, stream_type, error, &mut logged_error);
                 }
             }
         }
         tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Logs an error unless it is the previous one, since there are ten attempts per second. The prober
+/// warns of unreachable members.
+fn log_dial_error(
+    peer: &RemotePeer,
+    stream_type: StreamType,
+    error: RequestError,
+    previous: &mut Option<RequestError>,
+) {
+    if previous.as_ref() != Some(&error) {
+        tracing::info!(
+            "stream-reader-type" = stream_type.log_name(),
+            "remote-peer-id" = peer.id_text,
+            %error,
+            "failed to dial stream of remote peer"
+        );
+        *previous = Some(error);
     }
 }
 
@@ -199,7 +208,7 @@ async fn read_late_proposals(shared: Arc<Shared>, mut stream: IncomingStream) {
         messages.retain(|message| {
             message.r#type() == MessageType::MsgProp && message.to() == shared.identity.member_id
         });
-        if node.peer_events().deliver(messages.into_iter()).is_err() || decoded.is_err() {
+        if node.peer_events().deliver(messages).is_err() || decoded.is_err() {
             return;
         }
     }

@@ -29,7 +29,6 @@ use admin::Admin;
 use initial_snapshot::InitialSnapshot;
 use questions::Questions;
 use running::HealingMetrics;
-pub(crate) use running::own_list;
 use waiting_room::WaitingRoom;
 
 /// The pause between two rounds of questions: short at first, and longer once a wait is logged.

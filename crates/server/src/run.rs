@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use crate::backups::Backups;
 use crate::error::as_kind;
 use crate::failure_log::log_start_failure;
-use crate::healing::{Healer, own_list};
+use crate::healing::Healer;
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
@@ -87,8 +87,14 @@ fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<St
         let auth = auth(&member.config).map_err(as_kind(Error::Config))?;
         match Running::start(environment(), node_options(&member, bootstrap)) {
             Ok(running) => {
-                let parts = Parts { running, dialer, auth };
-                match run_parts(&runtime, &mut member, parts, healer.as_mut(), owner)? {
+                let parts = Parts { running, dialer: dialer.clone(), auth };
+                let mut end = run_parts(&runtime, &mut member, parts, healer.as_mut(), owner)?;
+                if let (End::Stop(StopReason::Removed), Some(healer)) = (&end, &mut healer)
+                    && runtime.block_on(healer.rejoins_after_removal(&member.config, dialer))
+                {
+                    end = End::Rejoin;
+                }
+                match end {
                     End::Stop(reason) => return Ok(reason),
                     End::Rejoin => owner.phase.send_replace(Phase::Opening),
                 };
@@ -184,13 +190,7 @@ fn run_parts(
     transport.stop();
     log_for_each_address(logger, "stopped serving peer traffic", &peer_addresses);
     drop((peers, services, audit_log, spans));
-    let members = own_list(running.node());
-    let mut end = stop_node(running, reason, healer.as_deref_mut());
-    if let (Ok(End::Stop(StopReason::Removed)), Some(healer)) = (&end, healer)
-        && runtime.block_on(healer.rejoins_after_removal(config, dialer, &members))
-    {
-        end = Ok(End::Rejoin);
-    }
+    let end = stop_node(running, reason, healer);
     with_member_urls(config, logger.info("closed etcd server")).send();
     if let Ok(End::Stop(StopReason::Failed(error))) = &end {
         logger.line(Level::Fatal, "member failed").error(error).send();
@@ -202,8 +202,9 @@ fn run_parts(
 fn stop_node(
     running: Running,
     end: Result<End, Error>,
-    healer: Option<&mut Healer>,
+    mut healer: Option<&mut Healer>,
 ) -> Result<End, Error> {
+    healer.iter_mut().for_each(|healer| healer.remember_members(running.node()));
     let failure = running.failure();
     let stopped = running.stop();
     let failure = failure.borrow().clone();

@@ -128,7 +128,7 @@ impl Answers {
     }
 
     /// Checks that a quorum of the other voters looks for a member at this very process. They do
-    /// not while they are connected to it elsewhere, as when this machine is a copy of a running one.
+    /// not if this machine is a copy, and its URLs lead them to the original.
     pub(super) fn check_reached(&self, list: &MemberList, entry: &Member) -> Result<(), String> {
         let to = entry.id;
         let has_called =

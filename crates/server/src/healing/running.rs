@@ -144,7 +144,7 @@ impl Healer {
         let mut log_at = Some(Instant::now() + QUIET_TIME);
         loop {
             let (list, is_rolled_back) = (own_list(node), node.status().has_lost_log());
-            self.seen_urls = list.members.iter().flat_map(|it| it.peer_urls.clone()).collect();
+            self.remember_members(node);
             if Instant::now() >= next_check {
                 credentials = self.check_credentials(node).await;
                 pause = match credentials {
@@ -174,18 +174,20 @@ impl Healer {
         }
     }
 
-    /// Returns whether a member that the cluster has removed joins again. `members` is its own
-    /// list, which may be outdated.
+    /// Remembers the peer URLs of the members, to ask them after this one has stopped.
+    pub(crate) fn remember_members(&mut self, node: &Node) {
+        self.seen_urls = own_list(node).members.into_iter().flat_map(|it| it.peer_urls).collect();
+    }
+
+    /// Returns whether a member that the cluster has removed joins again.
     pub(crate) async fn rejoins_after_removal(
         &mut self,
         config: &MemberConfig,
         dialer: Dialer,
-        members: &MemberList,
     ) -> bool {
         if !config.healing.auto_rejoin {
             return false;
         }
-        self.seen_urls = members.members.iter().flat_map(|it| it.peer_urls.clone()).collect();
         let join_urls = config.healing.join.iter().map(ToString::to_string);
         let questions = Questions::new(config, dialer, join_urls.chain(self.seen_urls.clone()));
         let answers = questions.ask_others(&self.admin).await;
@@ -228,7 +230,7 @@ impl Healer {
     }
 }
 
-pub(crate) fn own_list(node: &Node) -> MemberList {
+fn own_list(node: &Node) -> MemberList {
     member_list(node.cluster_id(), node.membership().list())
 }
 
