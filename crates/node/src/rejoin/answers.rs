@@ -97,7 +97,7 @@ pub struct Answers {
     pub at_urls: Vec<Answer>,
     /// The current member list, or the reason why there is none.
     pub quorum: Result<Quorum, String>,
-    /// The requests that have arrived since this process began to wait.
+    /// The requests that have arrived in the last seconds.
     pub stream_requests: Vec<StreamRequest>,
 }
 

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use env::{Access, Clock as _, Disk as _, ManualClock, SimDisk};
-use state::Member;
 
 use super::*;
 use crate::{Bootstrap, Stepped};
@@ -122,13 +121,12 @@ fn only_the_own_entry_is_removed_and_only_by_the_process_at_its_urls() {
         (case.act(&mut case.open()), case.has("/data/member/pintle/rejoin"))
     };
     assert_eq!(change_and_act(|_| {}), (Action::Remove(Case::new().list.members[0].id), true));
-    let cases: [(fn(&mut Case), _, _); 11] = [
+    let cases: [(fn(&mut Case), _, _); 10] = [
         (|case| case.set_status(0, |it| it.process_id = 99), "Refuse", "another process"),
         (|case| case.at_urls[0].status = None, "Refuse", "another process"),
         (|case| drop(case.at_urls.remove(0)), "Wait", "does not reach itself"),
         (|case| case.callers.clear(), "Wait", "no connection from m2, m3 has arrived"),
         (|case| case.callers = vec![0, 2], "Wait", "no connection from m2 has arrived"),
-        (|case| case.corrupt = vec![case.list.members[1].id], "Wait", "CORRUPT alarm"),
         (|case| case.corrupt = vec![MemberId(0)], "Wait", "CORRUPT alarm"),
         (|case| case.policy.name = "m9".to_owned(), "Refuse", "belongs to the member"),
         (|case| case.list.members[0].peer_urls.push(url(9)), "Refuse", "belongs to the member"),
@@ -143,10 +141,26 @@ fn only_the_own_entry_is_removed_and_only_by_the_process_at_its_urls() {
 }
 
 #[test]
-fn alarms_of_the_own_id_and_of_removed_ones_do_not_stop_a_replacement() {
+fn an_alarm_stops_a_replacement_only_if_its_member_may_run() {
     let mut case = Case::new();
-    case.corrupt = vec![case.list.members[0].id, MemberId(99)];
+    case.corrupt = vec![case.list.members[0].id, case.list.members[1].id, MemberId(99)];
     assert_says(&case.act(&mut case.open()), "Remove", "");
+    case.at_urls[1].list = Some(case.list.clone());
+    assert_says(&case.act(&mut case.open()), "Wait", "CORRUPT alarm");
+    case.at_urls.remove(1);
+    assert_says(&case.act(&mut case.open()), "Wait", "CORRUPT alarm");
+}
+
+#[test]
+fn a_removed_member_takes_the_learner_that_it_has_added_while_its_files_were_away() {
+    let mut case = Case::new();
+    case.start(&Case::options()).unwrap().close().unwrap();
+    case.list.members[0] =
+        Member { id: MemberId(99), peer_urls: vec![url(1)], is_learner: true, ..Member::default() };
+    let mut rejoin = case.open();
+    let answer = Answer { url: url(2), status: None, list: Some(case.list.clone()) };
+    assert!(rejoin.note_removal(&[url(1)], &[answer]));
+    assert_says(&case.act(&mut rejoin), "Start(Join", "member_id: 99");
 }
 
 #[test]

@@ -13,6 +13,7 @@ use node::rejoin::{PeerStatus, StreamRequest};
 use peer::member_status;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::listeners::{MemberListeners, SocketKind};
 
@@ -22,6 +23,9 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const UNFORMED_QUERY: &str = "allow_unformed=true";
 /// The number of different requests for streams that are remembered.
 const MAX_STREAM_REQUESTS: usize = 256;
+/// The time for which such a request counts. Members repeat it ten times per second, for as long as
+/// they look for the member here.
+const STREAM_REQUEST_TIME: Duration = Duration::from_secs(5);
 const METRICS: &str = "# HELP pintle_member_waiting Whether this member waits to join its cluster.
 # TYPE pintle_member_waiting gauge
 pintle_member_waiting 1
@@ -42,16 +46,21 @@ struct State {
     /// Whether all initial members that run are empty, and another one does not run.
     is_unformed: bool,
     /// The oldest comes first.
-    stream_requests: Vec<StreamRequest>,
+    stream_requests: Vec<(StreamRequest, Instant)>,
 }
 
 impl State {
-    fn record(&mut self, request: StreamRequest) {
-        self.stream_requests.retain(|earlier| *earlier != request);
+    fn record(&mut self, request: StreamRequest, now: Instant) {
+        self.stream_requests.retain(|(earlier, _)| *earlier != request);
         if self.stream_requests.len() == MAX_STREAM_REQUESTS {
             self.stream_requests.remove(0);
         }
-        self.stream_requests.push(request);
+        self.stream_requests.push((request, now));
+    }
+
+    fn recent_requests(&self, now: Instant) -> Vec<StreamRequest> {
+        let recent = self.stream_requests.iter().filter(|(_, at)| now < *at + STREAM_REQUEST_TIME);
+        recent.map(|(request, _)| *request).collect()
     }
 }
 
@@ -102,9 +111,9 @@ impl WaitingRoom {
         });
     }
 
-    /// Returns the requests of other members that have looked for a member at this process.
+    /// Returns the requests of other members that look for a member at this process.
     pub(super) fn stream_requests(&self) -> Vec<StreamRequest> {
-        self.state.borrow().stream_requests.clone()
+        self.state.borrow().recent_requests(Instant::now())
     }
 
     /// Leaves the other sockets to the member, which serves clients only when it has its data.
@@ -125,7 +134,7 @@ async fn serve_connection(
     let Some(accepted) = security.secure(connection.stream, connection.peer).await else { return };
     let service = service_fn(|request| {
         if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
-            state.send_modify(|state| state.record(request));
+            state.send_modify(|state| state.record(request, Instant::now()));
         }
         std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
     });
@@ -158,4 +167,23 @@ fn respond<B>(request: &Request<B>, kind: SocketKind, state: &State) -> Response
     let response = Response::builder().status(code).header("x-content-type-options", "nosniff");
     let response = response.header(http::header::CONTENT_TYPE, "text/plain; charset=utf-8");
     response.body(body).expect("the headers are valid")
+}
+
+#[cfg(test)]
+mod tests {
+    use node::MemberId;
+
+    use super::*;
+
+    #[test]
+    fn a_request_for_a_stream_counts_only_while_it_is_repeated() {
+        let [repeated, ended] =
+            [1, 2].map(|id| StreamRequest { from: MemberId(id), to: MemberId(3) });
+        let (mut state, start) = (State::default(), Instant::now());
+        state.record(repeated, start);
+        state.record(ended, start);
+        assert_eq!(state.recent_requests(start), [repeated, ended]);
+        state.record(repeated, start + STREAM_REQUEST_TIME / 2);
+        assert_eq!(state.recent_requests(start + STREAM_REQUEST_TIME), [repeated]);
+    }
 }
