@@ -36,7 +36,7 @@ mod tests;
 
 use std::time::Duration;
 
-use state::{Member, MemberId};
+use state::MemberId;
 
 pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest};
 pub use decision::{Action, Policy};
@@ -126,16 +126,14 @@ impl Rejoin {
     }
 
     /// Notes that the cluster has removed the id of this member. Returns whether it joins again,
-    /// because another id has taken its place.
+    /// because another id has run with its name and peer URLs since. An entry without a name may be
+    /// meant for another machine.
     pub fn note_removal(&mut self, peer_urls: &[String], answers: &[Answer]) -> bool {
         let Some((cluster_id, old_id)) = self.files.ids_in_log() else { return false };
         let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
         let lists = lists.filter(|list| list.cluster_id == cluster_id);
         let mut entries = lists.filter_map(|list| list.member_at(peer_urls));
-        // A learner has no name until it starts.
-        let is_own =
-            |it: &Member| it.name == self.options.name || (it.is_learner && !it.is_started());
-        let newer = entries.find(|it| it.id.0 != old_id && is_own(it));
+        let newer = entries.find(|it| it.id.0 != old_id && it.name == self.options.name);
         let Some(newer) = newer.filter(|_| self.options.auto_rejoin) else { return false };
         self.note_loss(format!(
             "its files belong to the id {}, which the id {} has replaced",

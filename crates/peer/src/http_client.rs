@@ -54,7 +54,7 @@ pub enum RequestError {
 
 impl RequestError {
     /// Returns whether the response had this status.
-    pub(crate) fn is_status(&self, expected: StatusCode) -> bool {
+    pub fn is_status(&self, expected: StatusCode) -> bool {
         matches!(self, Self::Status { status, .. } if *status == expected.as_u16())
     }
 }

@@ -130,15 +130,10 @@ impl Round<'_> {
                 marker.reason,
                 self.policy.peer_urls.join(",")
             ))),
-            (Phase::Lost, None) if let Some(newer) = entry => {
-                // Another id has taken the place of this member. The files stay where they are
-                // until it is certain that it can take or replace that id.
-                match newer.is_started() {
-                    true => self.check_replacement(newer, quorum)?,
-                    false => {
-                        self.answers.check_reached(&quorum.list, newer).map_err(Action::Wait)?
-                    }
-                }
+            (Phase::Lost, None) if let Some(newer) = entry.filter(|it| it.is_started()) => {
+                // This member was replaced while its files were away. They stay in their place
+                // until it is certain that it can replace the newer id in turn.
+                self.check_replacement(newer, quorum)?;
                 Ok(Step::Record(Marker { phase: Phase::Removing, ..marker.clone() }))
             }
             _ => Ok(Step::MoveFiles(Marker { phase: Phase::Joining, ..marker.clone() })),
@@ -336,7 +331,9 @@ impl Round<'_> {
         }
         // A member that waits, as this one does, has a status but no list.
         let waits = |member: &Member| {
-            self.answers.at(&member.peer_urls).any(|it| it.status.is_some() && it.list.is_none())
+            let answers = || self.answers.at(&member.peer_urls);
+            answers().next().is_some()
+                && answers().all(|it| it.status.is_some() && it.list.is_none())
         };
         let may_run = |id| quorum.list.members.iter().any(|it| it.id == id && !waits(it));
         let may_send_data = |id: &&MemberId| id.0 == 0 || may_run(**id);

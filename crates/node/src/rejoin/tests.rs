@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use env::{Access, Clock as _, Disk as _, ManualClock, SimDisk};
+use state::Member;
 
 use super::*;
 use crate::{Bootstrap, Stepped};
@@ -149,18 +150,6 @@ fn an_alarm_stops_a_replacement_only_if_its_member_may_run() {
     assert_says(&case.act(&mut case.open()), "Wait", "CORRUPT alarm");
     case.at_urls.remove(1);
     assert_says(&case.act(&mut case.open()), "Wait", "CORRUPT alarm");
-}
-
-#[test]
-fn a_removed_member_takes_the_learner_that_it_has_added_while_its_files_were_away() {
-    let mut case = Case::new();
-    case.start(&Case::options()).unwrap().close().unwrap();
-    case.list.members[0] =
-        Member { id: MemberId(99), peer_urls: vec![url(1)], is_learner: true, ..Member::default() };
-    let mut rejoin = case.open();
-    let answer = Answer { url: url(2), status: None, list: Some(case.list.clone()) };
-    assert!(rejoin.note_removal(&[url(1)], &[answer]));
-    assert_says(&case.act(&mut rejoin), "Start(Join", "member_id: 99");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::MemberConfig;
 use env::{Disk as _, RealDisk};
+use http::StatusCode;
 use net::Url;
 use node::rejoin::{Answer, Answers, DataState, MemberList, Quorum};
 use peer::{Dialer, cluster_info, member_status};
@@ -177,7 +178,8 @@ async fn ask_peer(dialer: &Dialer, url: &str, timeout: Duration) -> Result<Answe
     let status = status.map_err(|error| format!("{url}: {error}"))?;
     let list = match list {
         Ok((cluster_id, members)) => Some(member_list(cluster_id, members)),
-        Err(_) if status.is_some() => None,
+        // The member waits. After any other error, it may just as well run.
+        Err(error) if status.is_some() && error.is_status(StatusCode::SERVICE_UNAVAILABLE) => None,
         Err(error) => return Err(format!("{url}: {error}")),
     };
     Ok(Answer { url: url.to_owned(), status, list })
