@@ -101,10 +101,7 @@ impl Maintenance<'_> {
             let reader = views.reader.clone();
             let has_keys = blocking(move || Ok(reader.has_keys_at(own.revision)?)).await?;
             let has_alarm = !views.alarms.get(AlarmType::Corrupt).is_empty();
-            match judge(own, has_keys, &hashes, &voters) {
-                Verdict::Outvoted { revision } if has_alarm => Verdict::Disputed { revision },
-                verdict => verdict,
-            }
+            judge(own, has_keys, has_alarm, &hashes, &voters)
         };
         if verdict == Verdict::Equal {
             blocking(move || {
@@ -135,6 +132,7 @@ impl Maintenance<'_> {
 fn judge(
     own: HashKv,
     has_keys: bool,
+    has_alarm: bool,
     hashes: &[(MemberId, HashKv)],
     voters: &[MemberId],
 ) -> Verdict {
@@ -147,6 +145,7 @@ fn judge(
         Some(hash) if *hash == own.hash => Verdict::Equal,
         // Without any key, etcd's hash depends on the progress of its compaction.
         _ if !has_keys => Verdict::Unknown,
+        Some(_) if has_alarm => Verdict::Disputed { revision: own.revision },
         Some(_) => Verdict::Outvoted { revision: own.revision },
         None if count(own.hash) < comparable.len() => Verdict::Disputed { revision: own.revision },
         None => Verdict::Unknown,
@@ -162,7 +161,16 @@ mod tests {
         let hash = |&(hash, compact_revision)| HashKv { hash, compact_revision, revision: 9 };
         let hashes: Vec<_> = (1..).map(MemberId).zip(answers.iter().map(hash)).collect();
         let voters: Vec<_> = voters.iter().copied().map(MemberId).collect();
-        judge(hashes[0].1, has_keys, &hashes, &voters)
+        judge(hashes[0].1, has_keys, false, &hashes, &voters)
+    }
+
+    #[test]
+    fn nobody_is_outvoted_while_a_corrupt_alarm_stands() {
+        let hash = |hash| HashKv { hash, compact_revision: 2, revision: 9 };
+        let voters = [1, 2, 3].map(MemberId);
+        let hashes = [(voters[0], hash(7)), (voters[1], hash(8)), (voters[2], hash(8))];
+        assert_eq!(judge(hash(7), true, true, &hashes, &voters), Verdict::Disputed { revision: 9 });
+        assert_eq!(judge(hash(8), true, true, &hashes, &voters), Verdict::Equal);
     }
 
     #[test]
