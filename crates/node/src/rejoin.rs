@@ -13,7 +13,7 @@
 //!    answer that they are empty.
 //! 6. A member that an operator has removed stays out. One that finds its name and peer URLs under
 //!    another id was replaced while its files were away, and joins again.
-//! 7. It copies no data while a `CORRUPT` alarm names another member.
+//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
 //!
 //! ```text
 //!   lost data --> Removing --> remove the old id --> move the files --> Joining --> add a learner

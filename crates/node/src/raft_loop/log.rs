@@ -227,8 +227,9 @@ impl RaftLoop {
     /// the writes of that member's clients without a result.
     fn awaits_first_acknowledgement(&self) -> bool {
         let is_new = self.now < self.elected_at + self.options.election_timeout;
-        let progress = self.parts.raft.status().progress;
-        self.leads() && is_new && progress.iter().any(|(_, member)| member.matched().0 == 0)
+        is_new
+            && self.leads()
+            && self.parts.raft.status().progress.iter().any(|(_, member)| member.matched().0 == 0)
     }
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {

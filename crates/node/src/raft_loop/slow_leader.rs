@@ -94,11 +94,12 @@ pub(super) struct SyncComparison {
     muting: Option<Muting>,
 }
 
+/// The progress of the election that the others try while this leader is mute.
 #[derive(Debug, Default)]
 struct Muting {
     /// The members that have sent a pre-vote since this leader is mute.
     candidates: BTreeSet<NodeId>,
-    /// The time since which these are all voters that hear this leader.
+    /// The time at which the last voter that hears this leader has sent its pre-vote.
     election_at: Option<Duration>,
 }
 
