@@ -104,7 +104,7 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
 #[test]
 fn a_new_leader_keeps_its_log_until_a_distant_member_has_answered() {
     let flags =
-        ["--snapshot-catchup-entries=5", "--election-timeout=8000", "--raft-read-timeout=1m"];
+        ["--snapshot-catchup-entries=5", "--election-timeout=20000", "--raft-read-timeout=1m"];
     let cluster = Cluster::start("distant", &[&Server::pintle(); 3], &flags).unwrap();
     cluster.move_leader(0).unwrap();
     cluster.block(1, 2);
