@@ -4,11 +4,12 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
-//! `read_index`, `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`,
+//! `read_index`, `catch_up`, `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`,
 //! `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
 
 mod apply;
 pub(crate) mod batch;
+mod catch_up;
 mod failover;
 mod heartbeats;
 mod history;
@@ -48,6 +49,7 @@ use crate::transport::Peer;
 use crate::wire::{self, Payload};
 pub use apply::Tap;
 use batch::Batch;
+use catch_up::CatchUp;
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
 use history::History;
@@ -159,7 +161,8 @@ pub(crate) struct RaftLoop {
     follow_up: FollowUp,
     pending_requests: HashMap<u64, PendingRequest>,
     batch: Batch,
-    /// Requests that wait for a leader.
+    catch_up: CatchUp,
+    /// Requests that wait for a leader, or for this member to catch up.
     held_proposals: Vec<Proposal>,
     /// Changes of the members that wait for a leader.
     held_changes: Vec<MemberChangeProposal>,
@@ -230,6 +233,7 @@ impl RaftLoop {
             follow_up: FollowUp::default(),
             pending_requests: HashMap::new(),
             batch: Batch::default(),
+            catch_up: CatchUp::new(now),
             held_proposals: Vec::new(),
             held_changes: Vec::new(),
             held_forwarded: Vec::new(),
@@ -298,6 +302,7 @@ impl RaftLoop {
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         self.now = now;
         self.pending_reads.applied(self.parts.state.applied().index);
+        self.check_contact();
         // Messages come first: a member that was suspended must not act on an outdated state.
         for event in input.peer_events.drain(..) {
             self.handle_peer_event(event)?;
@@ -331,6 +336,7 @@ impl RaftLoop {
         self.report_lost_log()?;
         self.snapshot_if_due()?;
         self.seal_if_due()?;
+        self.context.member_status.syncs_log.set(self.pending_appends.is_syncing());
         Ok(std::mem::take(&mut self.follow_up))
     }
 

@@ -47,6 +47,8 @@ pub(crate) struct MemberStatus {
     pub(crate) reads_without_quorum: Flag,
     /// Whether the next batch of proposals is delayed, so that a new one needs no step of its own.
     pub(crate) delays_proposals: Flag,
+    /// Whether a sync of the log is in progress on its thread.
+    pub(crate) syncs_log: Flag,
     /// This member has lost a part of its raft log, and does not vote until it is restarted.
     pub(crate) log_lost: Flag,
     /// This member is a learner.

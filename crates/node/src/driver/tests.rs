@@ -5,6 +5,7 @@
 //! `PINTLE_OVERLAP_SEEDS` sets the number of runs for each ordered pair.
 
 mod batches;
+mod catch_up;
 pub(super) mod cluster;
 
 use std::cell::{RefCell, RefMut};

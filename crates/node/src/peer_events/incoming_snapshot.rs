@@ -42,13 +42,15 @@ pub(crate) struct ReceivedFile {
 }
 
 impl PeerEvents<'_> {
-    /// Starts to receive the db file of a `MsgSnap`. Fails while another one is being received.
+    /// Starts to receive the db file of a `MsgSnap`. Fails while another one is being received, or
+    /// the log is stalled.
     pub async fn begin_snapshot(self, message: raftpb::Message) -> Result<IncomingSnapshot, Error> {
         let permit = Arc::clone(&self.driver.snapshot_permit).try_acquire_owned();
         let permit = permit.map_err(|_| Error::TooManyRequests)?;
         let message = snapshot_message(message)?;
         let index = snapshot_index(&message);
         let context = Arc::clone(&self.driver.context);
+        wait_for_log(&context).await?;
         let file = blocking(move || ReceivedFile::create(context, index)).await?;
         Ok(IncomingSnapshot { driver: Arc::clone(self.driver), message, file, _permit: permit })
     }
@@ -73,6 +75,19 @@ impl IncomingSnapshot {
         driver.context.wake();
         done.await.map_err(|_| Error::Stopped)
     }
+}
+
+/// Waits for the end of a sync of the log. During a stall this member could not install a snapshot,
+/// and the leader would keep all new entries in memory for it.
+async fn wait_for_log(context: &Context) -> Result<(), Error> {
+    let status = &context.member_status;
+    let synced = async {
+        while status.syncs_log.is_set() {
+            status.ticked.notified().await;
+        }
+    };
+    let synced = tokio::time::timeout(context.limits.election_timeout, synced).await;
+    synced.map_err(|_| Error::Storage("a sync of the log is stalled".to_owned()))
 }
 
 /// Decodes a `MsgSnap`.

@@ -58,6 +58,7 @@ impl RaftLoop {
                 if matches!(message.body, Body::HeartbeatResp { .. }) {
                     self.heartbeats.heard(message.from);
                 }
+                self.catch_up.note_message(self.now, &message.body);
                 if self.check_history(&message)? {
                     self.check_follower_log(&message)?;
                     match message.body {

@@ -71,7 +71,9 @@ impl RaftLoop {
         let Proposal { request, encoded, answer } = proposal;
         let id = request.header.as_ref().map_or(request.id, |header| header.id);
         let term = self.parts.raft.status().hard_state.term.0;
-        if !self.accepts_proposals() && !self.is_sole_voter() {
+        // A request of the leader itself must never be held: it could reach the next leader.
+        let is_too_early = answer.is_some() && self.catch_up.is_pending();
+        if is_too_early || (!self.accepts_proposals() && !self.is_sole_voter()) {
             self.hold(Proposal { request, encoded, answer });
             return;
         }
@@ -132,7 +134,7 @@ impl RaftLoop {
         }
     }
 
-    /// Keeps a request until there is a leader.
+    /// Keeps a request until there is a leader, and this member has caught up.
     fn hold(&mut self, proposal: Proposal) {
         if self.held_proposals.len() >= HELD_LIMIT {
             self.held_proposals
@@ -147,9 +149,9 @@ impl RaftLoop {
 
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
-        let nothing_held = self.held_proposals.is_empty()
-            && self.held_changes.is_empty()
-            && self.held_forwarded.is_empty();
+        let has_proposals = !self.held_proposals.is_empty() && !self.catch_up.is_pending();
+        let nothing_held =
+            !has_proposals && self.held_changes.is_empty() && self.held_forwarded.is_empty();
         if nothing_held || !self.accepts_proposals() {
             return false;
         }

@@ -154,7 +154,9 @@ pub(in crate::driver) struct Cluster {
     pub(in crate::driver) members: [Member; 3],
     pub(in crate::driver) clock: ManualClock,
     network: Arc<Network>,
-    isolated: Option<usize>,
+    pub(super) isolated: Option<usize>,
+    /// Whether the raft loop of the tested member runs no steps.
+    pub(super) is_suspended: bool,
     /// Whether the other members finish their compactions, or send snapshots with unfinished ones.
     pub(super) others_compact: bool,
     /// Whether the next snapshot is kept for the test. The tested member does not get it then.
@@ -173,6 +175,7 @@ impl Cluster {
             clock,
             network,
             isolated: None,
+            is_suspended: false,
             others_compact: true,
             keeps_snapshot: false,
             kept_snapshot: None,
@@ -197,7 +200,7 @@ impl Cluster {
     /// Lets one heartbeat interval pass, and delivers all messages.
     pub(super) fn tick(&mut self) {
         self.clock.advance(Duration::from_millis(100));
-        self.members.iter().for_each(Member::step_raft_loop);
+        self.members[usize::from(self.is_suspended)..].iter().for_each(Member::step_raft_loop);
         let snapshots = std::mem::take(&mut *self.network.snapshots.lock().unwrap());
         for (message, db) in snapshots {
             let to = self.number_of(message.to());
@@ -230,6 +233,18 @@ impl Cluster {
         !messages.is_empty()
     }
 
+    /// Returns a heartbeat for the tested member from a leader with a higher term.
+    pub(super) fn heartbeat_of_next_term(&self) -> raftpb::Message {
+        let [to, from] = [TESTED, 1].map(|number| &self.members[number].node);
+        raftpb::Message {
+            r#type: Some(raftpb::MessageType::MsgHeartbeat as i32),
+            from: Some(from.member_id()),
+            to: Some(to.member_id()),
+            term: Some(to.context.member_status.term.read() + 1),
+            ..Default::default()
+        }
+    }
+
     /// Drops the waiting messages. Returns their number.
     pub(super) fn lose_messages(&self) -> usize {
         self.network.messages.lock().unwrap().drain(..).count()
@@ -250,9 +265,8 @@ impl Cluster {
     /// Returns the leader, after an election if necessary.
     pub(super) fn leader(&mut self) -> Node {
         for _ in 0..1000 {
-            if let Some(leader) =
-                self.members.iter().find(|member| member.node.status().is_leader())
-            {
+            let running = &self.members[usize::from(self.is_suspended)..];
+            if let Some(leader) = running.iter().find(|member| member.node.status().is_leader()) {
                 return leader.node.clone();
             }
             self.tick();

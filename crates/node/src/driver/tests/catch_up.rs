@@ -1,0 +1,63 @@
+//! Checks the guarantee of `raft_loop/catch_up.rs`, and that a stalled member takes no snapshot.
+
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
+
+use super::cluster::{Cluster, TESTED};
+use crate::raft_loop::queue::Proposal;
+use crate::{Error, Node};
+
+/// Queues a put at the tested member, brings that back into the cluster, and returns the result.
+fn put_at_return(cluster: &mut Cluster) -> Result<(), Error> {
+    let Node { context, driver } = &cluster.members[TESTED].node;
+    let put = Some(PutRequest { key: "k".into(), ..Default::default() });
+    let request = InternalRaftRequest { put, ..Default::default() };
+    let mut proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+    let (answer, mut result) = oneshot::channel();
+    proposal.answer = Some(answer);
+    assert!(driver.queue.push_proposal(proposal, usize::MAX));
+    (cluster.isolated, cluster.is_suspended) = (None, false);
+    cluster.settle();
+    result.try_recv().expect("the put is answered").map(drop)
+}
+
+/// Cuts the tested member off for several election timeouts, while the others make these puts.
+fn miss_puts(leader: usize, is_suspended: bool, count: usize) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.make_leader(leader);
+    cluster.settle();
+    (cluster.isolated, cluster.is_suspended) = (Some(TESTED), is_suspended);
+    (0..100).for_each(|_| cluster.tick());
+    (0..count).for_each(|_| _ = cluster.put());
+    cluster
+}
+
+#[test]
+fn a_write_at_a_member_that_returns_gets_its_result() {
+    for leader in [TESTED, 1] {
+        // With ten puts it needs a snapshot.
+        for (is_suspended, puts) in [(false, 0), (false, 10), (true, 0), (true, 10)] {
+            let result = put_at_return(&mut miss_puts(leader, is_suspended, puts));
+            assert_eq!(result, Ok(()), "leader {leader}, suspended {is_suspended}, {puts} puts");
+        }
+    }
+}
+
+#[test]
+fn a_member_whose_log_is_stalled_refuses_a_snapshot() {
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let mut cluster = Cluster::new(1);
+    cluster.make_leader(1);
+    cluster.leave_behind(TESTED);
+    cluster.settle();
+    let message = cluster.kept_snapshot.take().unwrap().0.encode();
+    let node = cluster.members[TESTED].node.clone();
+    let begin = || runtime.block_on(node.peer_events().begin_snapshot(message.clone())).map(drop);
+
+    // A new term needs a sync, which only a tick of the cluster runs.
+    node.peer_events().deliver([cluster.heartbeat_of_next_term()]).unwrap();
+    assert!(matches!(begin(), Err(Error::Storage(_))));
+    cluster.tick();
+    assert_eq!(begin(), Ok(()));
+}

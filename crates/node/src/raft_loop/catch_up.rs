@@ -1,0 +1,63 @@
+//! Writes at a member that was suspended, cut off or down.
+//!
+//! The guarantee: after an election timeout without contact, a member proposes the writes of its
+//! callers only when a quorum has confirmed its leader, and it has applied what was committed then.
+//! Earlier, a write could land in the log of a deposed leader, or inside a snapshot that the member
+//! is about to get. Either way its caller would never learn the result.
+//!
+//! The wait costs one linearizable read. The writes could not have been answered before it.
+
+use std::time::Duration;
+
+use raft::Body;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::RaftLoop;
+use crate::Error;
+
+/// The last contact of a member, and the read that shows that it is current again.
+#[derive(Debug)]
+pub(super) struct CatchUp {
+    /// The time of the last message between this member and its leader or one of its followers.
+    contact_at: Duration,
+    read: Option<oneshot::Receiver<Result<(), Error>>>,
+}
+
+impl CatchUp {
+    pub(super) fn new(now: Duration) -> Self {
+        Self { contact_at: now, read: None }
+    }
+
+    /// Notes a message of another member.
+    pub(super) fn note_message<P>(&mut self, now: Duration, body: &Body<P>) {
+        if let Body::Heartbeat { .. }
+        | Body::HeartbeatResp { .. }
+        | Body::Append { .. }
+        | Body::AppendResp { .. } = body
+        {
+            self.contact_at = now;
+        }
+    }
+
+    /// Returns whether the writes of callers must wait.
+    pub(super) fn is_pending(&mut self) -> bool {
+        self.read.take_if(|read| read.try_recv() != Err(TryRecvError::Empty));
+        self.read.is_some()
+    }
+}
+
+impl RaftLoop {
+    /// Begins to catch up if the contact is lost. Call it before the messages of a step, which may
+    /// have waited during a suspension.
+    pub(super) fn check_contact(&mut self) {
+        if !self.has_other_voters() {
+            self.catch_up = CatchUp::new(self.now);
+        } else if self.now >= self.catch_up.contact_at + self.options.election_timeout
+            && !self.catch_up.is_pending()
+        {
+            let (read, result) = oneshot::channel();
+            self.catch_up.read = Some(result);
+            self.pending_reads.add(&mut vec![read]);
+        }
+    }
+}
