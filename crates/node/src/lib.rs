@@ -28,7 +28,8 @@
 //! | `driver` | runs the raft loop for requests, and passes work to other threads |
 //! | `status`, `reads`, `leases`, `auth` | one topic each, with its handle, such as [`Leases`] |
 //! | `membership`, `maintenance`, `v2`, `peer_events` | further topics with their handles |
-//! | `monitor` | tasks that watch the disk, whether the member can serve, and who should lead |
+//! | `supervisor` | the pure decisions when a leader hands over, and to which member |
+//! | `monitor` | tasks that watch the disk, and whether the member can serve |
 //! | `node` | [`Node`], which takes proposals and gives out the handles |
 //! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
@@ -54,6 +55,7 @@ mod running;
 mod status;
 mod stepped;
 mod storage;
+mod supervisor;
 mod transport;
 mod v2;
 mod wire;
@@ -79,10 +81,11 @@ pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
+pub use supervisor::PeerReport;
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
-    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerPriority, PeerResponse,
-    PeerTransport, PeerVersion,
+    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerResponse, PeerTransport,
+    PeerVersion,
 };
 pub use v2::V2;
 pub use v2::member_stats::MemberStats;

@@ -1,38 +1,43 @@
-//! The tasks that watch the disk of a member, whether it can serve its clients, and whether another
-//! member should lead.
+//! The tasks that watch the disk of a member and whether it can serve its clients, and that ask the
+//! other members for the [supervisor](crate::supervisor).
 //!
-//! Each file has the guarantee of one task and its decisions as pure code: `stall`, `move_clients`,
-//! `space`, `leader_priority`. The first three wait neither for the disk nor for the raft loop, so
-//! they go on during a stall.
+//! `stall`, `move_clients` and `space` each have the guarantee of one task, and its decisions as
+//! pure code. They wait neither for the disk nor for the raft loop, so they go on during a stall.
 
-mod leader_priority;
 mod move_clients;
 mod space;
 mod stall;
 
 use tokio::task::JoinSet;
 
-use crate::PeerHealth;
 use crate::driver::Driver;
-pub(crate) use leader_priority::follow_priorities;
+use crate::raft_loop::RaftLoop;
+use crate::raft_loop::queue::Command;
+use crate::supervisor::LOOK_INTERVAL;
 pub(crate) use move_clients::move_clients_while_unavailable;
 pub(crate) use space::watch_space;
-pub(crate) use stall::{transfer_during_stalls, watch_stalls};
+pub(crate) use stall::watch_stalls;
 
 /// The interval at which the tasks look at the state of the member.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Asks all other voters for a linearizable read. Each task ends within two election timeouts, with
-/// the id and the health of its voter if that has served the read.
-fn probe_other_voters(driver: &Driver) -> JoinSet<Option<(u64, PeerHealth)>> {
-    let context = &driver.context;
-    let Some(transport) = context.peers.get() else { return JoinSet::new() };
-    let members = driver.views().members.list().into_iter();
-    let others = members.filter(|it| !it.is_learner && it.id.0 != context.member_id);
-    let time_limit = context.limits.election_timeout * 2;
-    let probes = others.map(|member| {
-        let probe = tokio::time::timeout(time_limit, transport.probe_read(member.id.0));
-        async move { Some((member.id.0, probe.await.ok()?.ok()?)) }
-    });
-    probes.collect()
+/// Gets the reports that the supervisor asks for. Never returns.
+pub(crate) async fn fetch_reports(driver: &Driver) {
+    let (context, mut requests) = (&driver.context, JoinSet::new());
+    loop {
+        tokio::select! {
+            () = context.peers.wait_for_question() => {}
+            Some(finished) = requests.join_next() => {
+                let Ok((asked_at, id, report)) = finished else { continue };
+                let note = move |it: &mut RaftLoop| it.note_report(asked_at, id, report);
+                driver.queue.push_command(Command::Call(Box::new(note)));
+            }
+        }
+        let Some(transport) = context.peers.get() else { continue };
+        for id in context.peers.take_questions() {
+            let report = tokio::time::timeout(LOOK_INTERVAL * 2, transport.report(id));
+            let asked_at = context.now();
+            requests.spawn(async move { (asked_at, id, report.await.ok().and_then(Result::ok)) });
+        }
+    }
 }

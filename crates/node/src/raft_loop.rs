@@ -4,7 +4,7 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
-//! `read_index`, `catch_up`, `messages`, `failover`, `slow_leader`, `leases`, `unrenewed_file`,
+//! `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`, `unrenewed_file`,
 //! `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
 
 mod apply;
@@ -23,7 +23,7 @@ mod messages;
 mod propose;
 pub(crate) mod queue;
 mod read_index;
-pub(crate) mod slow_leader;
+mod supervision;
 mod unrenewed_file;
 mod v2;
 
@@ -45,6 +45,7 @@ use crate::raft_loop::log_writer::{LogJob, LogWriter};
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::supervisor::{Settings, Supervisor};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
 pub use apply::Tap;
@@ -61,7 +62,6 @@ use messages::OutgoingSnapshots;
 pub(crate) use propose::no_space_alarm_request;
 use propose::{Marker, MemberChangeProposal};
 use read_index::PendingReads;
-use slow_leader::SyncComparison;
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
 const TICKS_TO_HEAR: u32 = 3;
@@ -182,7 +182,7 @@ pub(crate) struct RaftLoop {
     /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
-    sync_comparison: SyncComparison,
+    supervisor: Supervisor,
     leader_check: LeaderCheck,
     history: History,
     outgoing_snapshots: OutgoingSnapshots,
@@ -224,6 +224,13 @@ impl RaftLoop {
         let is_stored = (1..=parts.raft.storage().last_index().0).contains(&found.commit.0);
         let raft_loop = Self {
             seals: parts.state.views().backend.commits(),
+            supervisor: Supervisor::new(Settings {
+                id: context.member_id,
+                priority: context.leader_priority,
+                leaves_slow_disk: options.slow_leader_transfer,
+                tick: options.tick,
+                election_timeout: options.election_timeout,
+            }),
             context,
             parts,
             options,
@@ -247,7 +254,6 @@ impl RaftLoop {
             time_for_voters: Duration::ZERO,
             has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
-            sync_comparison: SyncComparison::default(),
             leader_check: LeaderCheck::default(),
             history: History::default(),
             outgoing_snapshots: OutgoingSnapshots::default(),
@@ -319,7 +325,7 @@ impl RaftLoop {
         let has_proposed = self.propose_batch();
         self.pending_reads.add(&mut input.reads);
         self.process_ready_states()?;
-        if self.propose_held() | self.transfer_if_slow() {
+        if self.propose_held() | self.supervise() {
             self.process_ready_states()?;
         }
         let role = self.parts.raft.status().soft_state.role;
@@ -416,6 +422,7 @@ impl RaftLoop {
         if leader != before {
             // The previous leader will not answer the requests for a read index.
             self.pending_reads.retry_unconfirmed();
+            self.supervisor.note_leader(self.now, leader);
         }
         self.context.member_status.set_role(soft_state.role);
         self.context.member_status.set_leader(leader, self.now);
@@ -424,7 +431,6 @@ impl RaftLoop {
             self.context.lessor.lock().demote();
             self.cancel_outgoing_snapshots();
             self.heartbeats.forget();
-            self.sync_comparison.reset();
         } else {
             self.elected_at = self.now;
             // A member that is needed for the quorum may be too far behind for the log, so the

@@ -72,13 +72,12 @@ impl Running {
         }
         // If most members are stopping, there is no quorum to answer.
         let election_timeout = self.options.tick * self.options.election_ticks;
-        let transferred = match node.membership().successor() {
-            Some(to) => tokio::time::timeout(election_timeout, node.membership().move_leader(to))
-                .await
-                .unwrap_or(Err(crate::Error::TransferTimeout)),
-            None => Err(crate::Error::Unhealthy),
+        let transfer = async {
+            let to = node.membership().successor_of(node.context.member_id).await;
+            node.membership().move_leader(to.ok_or(crate::Error::Unhealthy)?).await
         };
-        if let Err(failure) = transferred {
+        let transferred = tokio::time::timeout(election_timeout, transfer).await;
+        if let Err(failure) = transferred.unwrap_or(Err(crate::Error::TransferTimeout)) {
             log.transfer_failed(&failure);
         }
     }
@@ -136,18 +135,14 @@ impl Running {
         }
     }
 
-    /// Watches the disk for stalls and free space, also before the member is ready. Never returns.
+    /// Watches the disk for stalls and free space, and asks the other members whether they could
+    /// lead instead, also before the member is ready. Never returns.
     pub async fn watch_disk(&self) {
         let (driver, protections) = (&*self.node.driver, &self.options.protections);
-        let transfers = async {
-            if protections.slow_leader_transfer {
-                monitor::transfer_during_stalls(driver).await;
-            }
-        };
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),
-            transfers,
+            monitor::fetch_reports(driver),
         );
     }
 
@@ -161,7 +156,6 @@ impl Running {
         };
         tokio::join!(
             move_clients,
-            monitor::follow_priorities(&self.node.driver),
             self.watch_versions(),
             self.node.v2().watch_support(),
             self.watch_downgrade(),

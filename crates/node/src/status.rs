@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::context::member_status::DiskState;
 use crate::driver::Driver;
 use crate::rejoin::{DataState, PeerStatus};
-use crate::{Error, PeerPriority, SERVER_VERSION};
+use crate::{Error, PeerReport, SERVER_VERSION};
 
 /// The handle for the status of this member: leader, alarms and sizes.
 #[derive(Clone, Copy)]
@@ -50,12 +50,15 @@ impl<'a> Status<'a> {
     }
 
     /// Returns the `--leader-priority` of this member, and its fitness to lead.
-    pub fn priority(self) -> PeerPriority {
-        let status = &self.context.member_status;
-        PeerPriority {
+    pub fn report(self) -> PeerReport {
+        let (status, transport) = (&self.context.member_status, self.context.peers.get());
+        let ids = self.driver.views().members.list().into_iter().map(|member| member.id.0);
+        PeerReport {
             priority: self.context.leader_priority,
             declines: status.declines_leadership(self.context.now()),
-            sync_duration: status.sync_duration(),
+            has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
+            sync_duration: Some(status.sync_duration()),
+            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
         }
     }
 

@@ -4,7 +4,7 @@
 
 pub(crate) mod append_stats;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -13,7 +13,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::etcdserverpb::Member;
 use proto::raftpb;
+use tokio::sync::Notify;
 
+use crate::PeerReport;
 use crate::{AppendStats, DbSnapshot, HashKv, SnapshotMessage};
 
 /// A pending response of another member. It may be dropped at any time.
@@ -70,17 +72,6 @@ pub struct PeerVersion {
 pub struct PeerHealth {
     /// Whether it reports a slow or stalled disk, which members of etcd never do.
     pub has_slow_disk: bool,
-}
-
-/// The `--leader-priority` of a member, and its fitness to lead. The default stands for etcd.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PeerPriority {
-    /// The priority.
-    pub priority: i64,
-    /// Whether it should not get the leadership now, because of its disk or a lost log.
-    pub declines: bool,
-    /// The average duration of its recent syncs of the log.
-    pub sync_duration: Duration,
 }
 
 /// Sends messages and requests to the other members. Only `stop` may block.
@@ -140,9 +131,8 @@ pub trait PeerTransport: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 
-    /// Requests the priority of a member. Members of etcd answer with [`PeerError::NotFound`],
-    /// which is also the default.
-    fn priority(&self, _member: u64) -> PeerResponse<PeerPriority> {
+    /// Requests the report of a member on its fitness to lead. By default the request fails.
+    fn report(&self, _member: u64) -> PeerResponse<PeerReport> {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 
@@ -158,6 +148,9 @@ pub(crate) struct PeersHandle {
     peers: OnceLock<Arc<dyn PeerTransport>>,
     /// Members whose version could not be fetched the last time.
     without_version: Mutex<HashSet<u64>>,
+    /// Members whose reports the supervisor wants, and that have not been asked yet.
+    questions: Mutex<BTreeSet<u64>>,
+    question_added: Notify,
 }
 
 impl PeersHandle {
@@ -170,6 +163,19 @@ impl PeersHandle {
     pub(crate) fn record_version_result(&self, member: u64, is_known: bool) -> bool {
         let mut without = self.without_version.lock().unwrap_or_else(PoisonError::into_inner);
         if is_known { without.remove(&member) } else { without.insert(member) }
+    }
+
+    pub(crate) fn queue_question(&self, member: u64) {
+        self.questions.lock().unwrap_or_else(PoisonError::into_inner).insert(member);
+        self.question_added.notify_one();
+    }
+
+    pub(crate) async fn wait_for_question(&self) {
+        self.question_added.notified().await;
+    }
+
+    pub(crate) fn take_questions(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.questions.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Sets the transport. Later calls have no effect.

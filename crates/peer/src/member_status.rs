@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::PeerPriority;
+use node::PeerReport;
 use node::rejoin::{DataState, PeerStatus};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,11 @@ struct StatusJson {
     declines_leadership: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     log_sync_micros: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    has_slow_disk: Option<bool>,
+    /// The members to which it is connected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reaches: Option<Vec<String>>,
     /// Its role for each target of backups, by a hash of the target's URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     backups: BackupRoles,
@@ -46,10 +51,11 @@ pub fn encode(status: &PeerStatus) -> String {
 /// Like [`encode`], with the fitness of a running member to lead, and its part in backups.
 pub(crate) fn encode_with(
     status: &PeerStatus,
-    fitness: Option<PeerPriority>,
+    report: Option<&PeerReport>,
     backups: BackupRoles,
 ) -> String {
     let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners } = *status;
+    let reaches = report.and_then(|it| it.reaches.as_ref());
     let json = StatusJson {
         process_id: format!("{process_id:x}"),
         state: STATES.iter().filter(|it| it.0 == state).map(|it| it.1).collect(),
@@ -57,8 +63,10 @@ pub(crate) fn encode_with(
         has_keys,
         priority,
         max_learners,
-        declines_leadership: fitness.map(|it| it.declines),
-        log_sync_micros: fitness.and_then(|it| it.sync_duration.as_micros().try_into().ok()),
+        declines_leadership: report.map(|it| it.declines),
+        log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
+        has_slow_disk: report.and_then(|it| it.has_slow_disk),
+        reaches: reaches.map(|ids| ids.iter().map(|id| format!("{id:x}")).collect()),
         backups,
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
@@ -79,13 +87,18 @@ fn decode(body: &[u8]) -> Option<PeerStatus> {
     })
 }
 
-/// Returns the priority in a response, unless it is from another cluster.
-pub(crate) fn decode_priority(body: &[u8], cluster_id: u64) -> Option<PeerPriority> {
+/// Returns the report in a response, unless it is from another cluster.
+pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> {
     let json: StatusJson = serde_json::from_slice(body).ok()?;
-    (json.cluster_id? == format!("{cluster_id:x}")).then(|| PeerPriority {
+    let declines = json.declines_leadership.unwrap_or(true);
+    let parse = |ids: Vec<String>| ids.iter().map(|id| u64::from_str_radix(id, 16).ok()).collect();
+    (json.cluster_id? == format!("{cluster_id:x}")).then(|| PeerReport {
         priority: json.priority,
-        declines: json.declines_leadership.unwrap_or(true),
-        sync_duration: Duration::from_micros(json.log_sync_micros.unwrap_or_default()),
+        declines,
+        // Builds without this field decline whenever their disk is slow.
+        has_slow_disk: json.has_slow_disk.or((!declines).then_some(false)),
+        sync_duration: json.log_sync_micros.map(Duration::from_micros),
+        reaches: json.reaches.and_then(parse),
     })
 }
 
@@ -135,12 +148,17 @@ mod tests {
     fn only_a_running_member_of_the_same_cluster_accepts_the_leadership() {
         let text = r#"{"process-id":"f","state":"member","cluster-id":"a1","has-keys":true,"#;
         let waiting = format!("{text}\"priority\":3,\"max-learners\":1}}");
-        assert!(decode_priority(waiting.as_bytes(), 0xa1).unwrap().declines);
-        let sync_duration = Duration::from_micros(70);
-        let fitness = Some(PeerPriority { priority: 3, declines: false, sync_duration });
-        let running =
-            encode_with(&decode(waiting.as_bytes()).unwrap(), fitness, BackupRoles::new());
-        assert_eq!(decode_priority(running.as_bytes(), 0xa1), fitness);
-        assert_eq!(decode_priority(running.as_bytes(), 0xa2), None);
+        assert!(decode_report(waiting.as_bytes(), 0xa1).unwrap().declines);
+        let fitness = Some(PeerReport {
+            priority: 3,
+            declines: false,
+            has_slow_disk: Some(true),
+            sync_duration: Some(Duration::from_micros(70)),
+            reaches: Some(vec![1, u64::MAX]),
+        });
+        let status = decode(waiting.as_bytes()).unwrap();
+        let running = encode_with(&status, fitness.as_ref(), BackupRoles::new());
+        assert_eq!(decode_report(running.as_bytes(), 0xa1), fitness);
+        assert_eq!(decode_report(running.as_bytes(), 0xa2), None);
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
 use node::{
     AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, Node, Peer, PeerError, PeerHash, PeerHealth,
-    PeerPriority, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
+    PeerReport, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
 };
 use proto::Message as _;
 use proto::etcdserverpb::{LeaseTimeToLiveRequest, Member};
@@ -442,13 +442,23 @@ impl PeerTransport for Transport {
         Box::pin(probe::probe_read(Arc::clone(&self.shared), urls))
     }
 
-    fn priority(&self, member: u64) -> PeerResponse<PeerPriority> {
-        let shared = Arc::clone(&self.shared);
+    fn report(&self, member: u64) -> PeerResponse<PeerReport> {
+        let (shared, read) = (Arc::clone(&self.shared), self.probe_read(member));
         self.shared.spawn_request(async move {
             let response = shared.request(member, || get(crate::member_status::PATH)).await;
-            let cluster_id = shared.identity.cluster_id;
-            crate::member_status::decode_priority(&response.map_err(peer_error)?, cluster_id)
-                .ok_or_else(|| malformed_response(&"no status of a member of this cluster"))
+            match response.map_err(peer_error) {
+                Ok(body) => crate::member_status::decode_report(&body, shared.identity.cluster_id)
+                    .ok_or_else(|| malformed_response(&"no status of a member of this cluster")),
+                // It runs etcd, whose reads wait for a stalled disk. Before 3.5 it makes no read.
+                Err(PeerError::NotFound) => match read.await {
+                    Ok(PeerHealth { has_slow_disk }) => {
+                        Ok(PeerReport { has_slow_disk: Some(has_slow_disk), ..Default::default() })
+                    }
+                    Err(PeerError::NotFound) => Ok(PeerReport::default()),
+                    Err(error) => Err(error),
+                },
+                Err(error) => Err(error),
+            }
         })
     }
 

@@ -55,8 +55,6 @@ pub(crate) struct MemberStatus {
     pub(crate) learner: Flag,
     /// The member is stopping or has failed.
     pub(crate) stopped: Flag,
-    /// The voter that `--leader-priority` prefers as the next leader; zero if there is none.
-    pub(crate) successor: Number,
     /// The end of [`DECLINE_TIME`], in milliseconds of the member's clock.
     declines_until: Number,
     /// The moving average of the duration of log syncs.

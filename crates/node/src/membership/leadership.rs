@@ -62,31 +62,19 @@ impl Membership<'_> {
         if *leaders.borrow() != id {
             return;
         }
-        let (local_id, is_learner) =
-            (self.context.member_id, Status::new(self.driver).is_learner());
-        let transferee =
-            if id == local_id || is_learner { self.successor() } else { Some(local_id) };
-        let Some(transferee) =
-            transferee.filter(|transferee| *transferee != id).and_then(NodeId::new)
-        else {
-            return;
+        let transfer = async {
+            let to = NodeId::new(self.successor_of(id).await?)?;
+            self.driver.queue.push_command(Command::Transfer(to));
+            self.context.wake();
+            leaders.wait_for(|leader| *leader != id && *leader != 0).await.ok().map(drop)
         };
-        self.driver.queue.push_command(Command::Transfer(transferee));
-        self.context.wake();
-        let moved = leaders.wait_for(|leader| *leader != id && *leader != 0);
         // The removal is correct without a transfer, too.
-        let _ = tokio::time::timeout(TRANSFER_TIMEOUT, moved).await;
+        let _ = tokio::time::timeout(TRANSFER_TIMEOUT, transfer).await;
     }
 
-    /// Returns the other voter that should lead next: the connected one that `--leader-priority`
-    /// prefers, or else the one that has been connected the longest.
-    pub(crate) fn successor(self) -> Option<u64> {
-        let transport = self.context.peers.get()?;
-        let voters = self.driver.views().members.list();
-        let voters = voters.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
-        let connected = voters.filter_map(|it| Some((transport.active_for(it.id.0)?, it.id.0)));
-        let preferred = self.context.member_status.successor.read();
-        connected.max_by_key(|(time, id)| (*id == preferred, *time, *id)).map(|(_, id)| id)
+    /// Returns the member that should lead instead of one that stops or is removed.
+    pub(crate) async fn successor_of(self, leaving: u64) -> Option<u64> {
+        self.driver.with_raft_loop(move |raft_loop| raft_loop.successor_of(leaving)).await.ok()?
     }
 
     /// Waits for a leader, and returns its id.

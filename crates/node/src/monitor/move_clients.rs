@@ -11,9 +11,11 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{POLL_INTERVAL, probe_other_voters};
+use super::POLL_INTERVAL;
+use crate::PeerHealth;
 use crate::context::Context;
 use crate::context::member_status::DiskState;
 use crate::driver::Driver;
@@ -108,13 +110,28 @@ async fn read_elsewhere(driver: &Driver, policy: &RefCell<MovePolicy>) {
         let mut probes = probe_other_voters(driver);
         while let Some(probe) = probes.join_next().await {
             // While all disks stall, a member that has applied everything still serves reads.
-            if matches!(probe, Ok(Some((_, health))) if !health.has_slow_disk) {
+            if matches!(probe, Ok(Some(health)) if !health.has_slow_disk) {
                 policy.borrow_mut().other_read_served(driver.context.now());
                 break;
             }
         }
         sleep(driver.context.limits.election_timeout / 2).await;
     }
+}
+
+/// Asks all other voters for a linearizable read. Each task ends within two election timeouts, with
+/// the health of its voter if that has served the read.
+fn probe_other_voters(driver: &Driver) -> JoinSet<Option<PeerHealth>> {
+    let context = &driver.context;
+    let Some(transport) = context.peers.get() else { return JoinSet::new() };
+    let members = driver.views().members.list().into_iter();
+    let others = members.filter(|it| !it.is_learner && it.id.0 != context.member_id);
+    let time_limit = context.limits.election_timeout * 2;
+    let probes = others.map(|member| {
+        let probe = tokio::time::timeout(time_limit, transport.probe_read(member.id.0));
+        async move { probe.await.ok()?.ok() }
+    });
+    probes.collect()
 }
 
 /// Returns when the member has a leader, a healthy disk and its clients.

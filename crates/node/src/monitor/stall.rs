@@ -5,16 +5,9 @@
 
 use std::time::Duration;
 
-use state::MemberId;
-
-use super::{POLL_INTERVAL, probe_other_voters};
-use crate::Error;
+use super::POLL_INTERVAL;
 use crate::context::member_status::DiskState;
 use crate::driver::Driver;
-use crate::membership::Membership;
-use crate::quorum::quorum;
-use crate::raft_loop::RaftLoop;
-use crate::status::Status;
 
 /// The time for which a disk counts as slow after an operation has taken a quarter of the timeout.
 const SLOW_TIME: Duration = Duration::from_secs(10);
@@ -86,62 +79,6 @@ pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
             _ => {}
         }
     }
-}
-
-/// Transfers the leadership during a stall if a quorum of the others has healthy disks. This covers
-/// the files other than the log, whose stalls the raft loop does not notice. Never returns.
-pub(crate) async fn transfer_during_stalls(driver: &Driver) {
-    let (context, status) = (&driver.context, Status::new(driver));
-    loop {
-        status.disk_stall().await;
-        if status.is_leader() && others_sync_a_new_entry(driver).await == Ok(true) {
-            let probes = probe_other_voters(driver).join_all().await;
-            let needed = quorum(probes.len() + 1);
-            let healthy = probes.iter().flatten().filter(|(_, health)| !health.has_slow_disk);
-            let healthy: Vec<u64> = healthy.map(|(id, _)| *id).collect();
-            if healthy.len() >= needed && status.is_leader() && status.is_disk_stalled() {
-                tracing::warn!(
-                    "transferee-member-id" = %MemberId(healthy[0]),
-                    "transferring leadership because the disk is stalled"
-                );
-                context.metrics.slow_disk_transfers.inc();
-                context.member_status.record_disk_transfer(context.now());
-                if let Err(failure) = Membership::new(driver).move_leader(healthy[0]).await {
-                    context.member_log().transfer_failed(&failure);
-                }
-            }
-        }
-        tokio::time::sleep(context.limits.election_timeout).await;
-    }
-}
-
-/// Returns whether a quorum of the others syncs a new entry within an election timeout. An idle
-/// member does not notice that its disk has stalled, but could not store its vote.
-async fn others_sync_a_new_entry(driver: &Driver) -> Result<bool, Error> {
-    let last_index = |raft_loop: &mut RaftLoop| raft_loop.status().last_index.0;
-    // The entry costs this member another slow sync, so the others must first have all older ones.
-    let index = driver.with_raft_loop(last_index).await?;
-    if !others_sync(driver, index).await? || !Status::new(driver).is_disk_stalled() {
-        return Ok(false);
-    }
-    let propose = move |raft_loop: &mut RaftLoop| {
-        let index = last_index(raft_loop) + 1;
-        raft_loop.propose_no_op();
-        index
-    };
-    others_sync(driver, driver.with_raft_loop(propose).await?).await
-}
-
-/// Returns whether a quorum of the others syncs the log up to an index within an election timeout.
-async fn others_sync(driver: &Driver, index: u64) -> Result<bool, Error> {
-    let deadline = driver.context.now() + driver.context.limits.election_timeout;
-    while driver.context.now() < deadline {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        if driver.with_raft_loop(|raft_loop| raft_loop.synced_by_others()).await? >= Some(index) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 #[cfg(test)]

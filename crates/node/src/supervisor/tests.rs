@@ -1,4 +1,4 @@
-//! A model of a cluster in steps of one second, in which each member has the real policy.
+//! A model of a cluster in steps of one second, in which each member has the real supervisor.
 
 use env::Random;
 
@@ -20,11 +20,15 @@ enum Health {
     SlowAsLeader,
     /// It looks well, but transfers to it fail.
     Unelectable,
+    /// It reaches only the leader.
+    HalfCutOff,
+    /// A `CORRUPT` alarm names it.
+    Corrupt,
 }
 
 struct Model {
     /// The member with the id `at + 1`, as are all other lists.
-    policies: Vec<Policy>,
+    supervisors: Vec<Supervisor>,
     priorities: Vec<i64>,
     health: Vec<Health>,
     /// The last time at which a member was disconnected.
@@ -36,11 +40,21 @@ struct Model {
     /// Time and target of each transfer for a priority.
     transfers: Vec<(u64, usize)>,
     requests: usize,
-    successor: Option<u64>,
+    warnings: Vec<Obstacle>,
 }
 
 fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
+}
+
+fn supervisor(id: u64, priority: i64) -> Supervisor {
+    let (tick, election_timeout) = (Duration::from_millis(100), seconds(1));
+    Supervisor::new(Settings { id, priority, leaves_slow_disk: true, tick, election_timeout })
+}
+
+fn observations<'a>(commit: u64, members: &'a dyn Fn() -> Vec<Peer>) -> Observations<'a> {
+    let (disk, sync_duration) = (DiskState::Healthy, Duration::from_millis(2));
+    Observations { leads: true, commit, log: None, disk, sync_duration, members }
 }
 
 impl Model {
@@ -48,7 +62,7 @@ impl Model {
     fn new(priorities: &[i64], seed: u64) -> Self {
         let size = priorities.len();
         let mut model = Self {
-            policies: priorities.iter().copied().map(Policy::new).collect(),
+            supervisors: (1..).zip(priorities).map(|(id, it)| supervisor(id, *it)).collect(),
             priorities: priorities.to_vec(),
             health: vec![Health::Well; size],
             disconnected_at: vec![0; size],
@@ -58,7 +72,7 @@ impl Model {
             random: Random::new(seed),
             transfers: Vec::new(),
             requests: 0,
-            successor: None,
+            warnings: Vec::new(),
         };
         model.elect(0);
         model
@@ -67,7 +81,7 @@ impl Model {
     fn elect(&mut self, leader: usize) {
         self.leader = leader;
         let now = seconds(self.now);
-        self.policies.iter_mut().for_each(|it| it.leader_changed(now, leader as u64 + 1));
+        self.supervisors.iter_mut().for_each(|it| it.note_leader(now, leader as u64 + 1));
     }
 
     fn sync_duration(&self, at: usize) -> Duration {
@@ -96,46 +110,82 @@ impl Model {
         }
     }
 
-    /// Has the leader look at the others. The commit index is the time.
-    fn look(&mut self) {
-        let (leader, now) = (self.leader, seconds(self.now));
-        let others = (0..self.health.len()).filter(|at| *at != leader);
-        let voters = others.filter(|at| self.health[*at] != Health::Disconnected).map(|at| Voter {
+    /// Returns the members as the leader sees them. The commit index is the time.
+    fn members(&self) -> Vec<Peer> {
+        let members = self.health.iter().enumerate().map(|(at, health)| Peer {
             id: at as u64 + 1,
-            connected_for: seconds(self.now - self.disconnected_at[at]),
-            matched: self.now.saturating_sub(if self.health[at] == Health::Lagging {
-                3
-            } else {
-                1
-            }),
+            is_voter: true,
+            is_corrupt: *health == Health::Corrupt,
+            connected_for: (*health != Health::Disconnected)
+                .then(|| seconds(self.now - self.disconnected_at[at])),
+            matched: self.now.saturating_sub(if *health == Health::Lagging { 3 } else { 1 }),
         });
-        let voters: Vec<_> = voters.collect();
-        for id in self.policies[leader].voters_to_ask(now, &voters) {
-            let at = id as usize - 1;
-            let answer = (self.health[at] != Health::Hung).then(|| PeerPriority {
-                priority: self.priorities[at],
-                declines: self.now < self.declines_until[at],
-                sync_duration: self.sync_duration(at),
-            });
-            self.requests += 1;
-            self.policies[leader].record_answer(now, id, answer);
-        }
-        if !self.policies[leader].has_different_priorities() {
-            return;
-        }
-        let look = Look { commit: self.now, own_sync: self.sync_duration(leader), voters };
-        let decision = self.policies[leader].decide(now, &look);
-        self.successor = decision.successor;
-        let Some(to) = decision.transferee.map(|id| id as usize - 1) else { return };
+        members.collect()
+    }
+
+    fn report(&self, at: usize) -> Option<PeerReport> {
+        let is_reached =
+            |id: &u64| self.health[at] != Health::HalfCutOff || *id == self.leader as u64 + 1;
+        (self.health[at] != Health::Hung).then(|| PeerReport {
+            priority: self.priorities[at],
+            declines: self.now < self.declines_until[at],
+            has_slow_disk: Some(self.health[at] == Health::SlowLog),
+            sync_duration: Some(self.sync_duration(at)),
+            reaches: Some((1..=self.health.len() as u64).filter(is_reached).collect()),
+        })
+    }
+
+    fn look(&mut self) {
+        let leader = self.leader;
+        let Some(to) = self.step(DiskState::Healthy, None) else { return };
         self.transfers.push((self.now, to));
         assert!(self.priorities[to] > self.priorities[leader]);
         self.elect(if self.health[to] == Health::Unelectable { leader } else { to });
+    }
+
+    /// Runs a step of the leader's supervisor. Returns the member to which it transfers.
+    fn step(&mut self, disk: DiskState, log: Option<LogPositions>) -> Option<usize> {
+        let (now, members, mut transferee) = (seconds(self.now), self.members(), None);
+        let members = || members.clone();
+        let seen = Observations { disk, log, ..observations(self.now, &members) };
+        for action in self.supervisors[self.leader].step(now, &seen) {
+            match action {
+                Action::Ask(id) => {
+                    let report = self.report(id as usize - 1);
+                    self.supervisors[self.leader].note_report(now, id, report);
+                    self.requests += 1;
+                }
+                Action::Transfer { to, .. } => transferee = Some(to as usize - 1),
+                Action::Wait { obstacle, .. } => self.warnings.push(obstacle),
+                Action::Probe | Action::Mute => {}
+            }
+        }
+        transferee
+    }
+
+    /// Returns the member to which the leader would hand over if it stopped.
+    fn successor(&self) -> Option<usize> {
+        let members = || self.members();
+        let (seen, id) = (observations(self.now, &members), self.leader as u64 + 1);
+        let successor = self.supervisors[self.leader].successor_of(id, seconds(self.now), &seen);
+        successor.map(|id| id as usize - 1)
+    }
+
+    /// Returns the transfers within a minute in which the leader's db file is stalled. They fail.
+    fn transfers_during_stall(&mut self) -> Vec<usize> {
+        let steps = (0..60).filter_map(|_| {
+            self.now += 1;
+            let (last, others) = (self.now, self.now - 1);
+            let log = LogPositions { last, own: last, acknowledged: others, others };
+            self.step(DiskState::Stalled, Some(log))
+        });
+        steps.collect()
     }
 }
 
 #[test]
 fn only_ready_members_get_the_leadership_once_a_minute_and_the_best_gets_it_in_the_end() {
-    use Health::{Disconnected, Hung, Lagging, SlowAsLeader, SlowLog, Well};
+    use Health::{Corrupt, Disconnected, Hung, Lagging, SlowAsLeader, SlowLog, Well};
     let mut transfers = 0;
     for seed in 0..200 {
         let mut random = Random::new(seed);
@@ -144,7 +194,18 @@ fn only_ready_members_get_the_leadership_once_a_minute_and_the_best_gets_it_in_t
         let mut unready_at = vec![0; priorities.len()];
         for _ in 0..600 {
             if random.chance(1, 6) {
-                let all = [Well, Well, Well, Disconnected, Hung, Lagging, SlowLog, SlowAsLeader];
+                let all = [
+                    Well,
+                    Well,
+                    Well,
+                    Well,
+                    Corrupt,
+                    Disconnected,
+                    Hung,
+                    Lagging,
+                    SlowLog,
+                    SlowAsLeader,
+                ];
                 model.health[random.index(priorities.len())] = all[random.index(all.len())];
             }
             let before = model.transfers.len();
@@ -217,7 +278,7 @@ fn equal_priorities_cost_one_request_per_connection() {
     assert_eq!(model.requests, 2);
     // A restart between two looks.
     (model.disconnected_at[2], model.priorities[2]) = (model.now + 1, 4);
-    model.run(12);
+    model.run(13);
     assert_eq!(model.leader, 2);
 }
 
@@ -225,10 +286,52 @@ fn equal_priorities_cost_one_request_per_connection() {
 fn a_stopping_leader_prefers_the_highest_priority_among_those_that_are_ready() {
     let mut model = Model::new(&[5, -1, 0, 2], 1);
     model.run(3);
-    assert_eq!(model.successor, Some(4));
-    for health in [Health::Lagging, Health::Hung, Health::SlowLog, Health::Disconnected] {
+    assert_eq!(model.successor(), Some(3));
+    use Health::{Corrupt, Disconnected, HalfCutOff, Hung, Lagging, SlowLog};
+    for health in [Lagging, Hung, SlowLog, HalfCutOff, Corrupt, Disconnected] {
         model.health[3] = health;
         model.run(1);
-        assert_eq!(model.successor, Some(3), "{health:?}");
+        assert_eq!(model.successor(), Some(2), "{health:?}");
+    }
+}
+
+#[test]
+fn a_stopping_leader_passes_over_a_corrupt_member_also_if_priorities_are_equal() {
+    let mut model = Model::new(&[0; 3], 1);
+    model.run(10);
+    model.disconnected_at[1] = model.now;
+    model.run(10);
+    assert_eq!(model.successor(), Some(2), "it has been connected the longest");
+    model.health[2] = Health::Corrupt;
+    assert_eq!(model.successor(), Some(1));
+}
+
+#[test]
+fn a_favourite_that_reaches_only_the_leader_does_not_lead_and_the_log_says_why() {
+    let mut model = Model::new(&[0, 0, 1], 1);
+    model.health[2] = Health::HalfCutOff;
+    model.run(100);
+    assert_eq!(model.transfers, []);
+    assert_eq!(model.warnings, [Obstacle::CutOff(2); 2]);
+    model.health[2] = Health::Well;
+    model.run(13);
+    assert_eq!(model.leader, 2);
+}
+
+#[test]
+fn a_leader_with_a_stalled_db_file_tries_each_fit_member_once_a_minute() {
+    use Health::{Corrupt, HalfCutOff, Hung, SlowLog, Well};
+    let cases: [(_, &[usize]); 6] = [
+        ([Well, Well], &[2, 1]),
+        ([Well, Corrupt], &[1]),
+        ([Well, HalfCutOff], &[1]),
+        ([HalfCutOff, HalfCutOff], &[]),
+        ([Well, SlowLog], &[]),
+        ([Well, Hung], &[]),
+    ];
+    for ([second, third], expected) in cases {
+        let mut model = Model::new(&[0; 3], 1);
+        model.health = vec![Well, second, third];
+        assert_eq!(model.transfers_during_stall(), expected, "{second:?}, {third:?}");
     }
 }

@@ -1,0 +1,293 @@
+//! The decisions that a member takes by itself about the leadership. This is pure code: the raft
+//! loop passes its [`Observations`] to [`Supervisor::step`], and carries out the [`Action`]s.
+//!
+//! | reason for a transfer | evidence | successor |
+//! |---|---|---|
+//! | the log is stalled | a quorum of the others syncs a new entry meanwhile | the best one |
+//! | the member stops, or is removed | | the best one that is connected |
+//! | the log is slow | a quorum of the others is four times as quick | one that may lead |
+//! | another file is stalled | a quorum of the others has healthy disks | one that may lead |
+//! | `--leader-priority` | no obstacle for ten seconds | one with a higher priority |
+//!
+//! The guarantee: the last three transfers never go to a member that has a `CORRUPT` alarm, is
+//! behind, or reports that it does not reach a member that the leader reaches. A member starts at
+//! most one of them a minute to each other member.
+//!
+//! Priorities do not affect elections: a member of low priority must win if it alone has the newest
+//! entry. While its disk is well and all priorities are equal, a leader asks each voter for its
+//! report once per connection, and no more.
+//!
+//! Files in reading order: this one, `peers`, `successor`, `slow_log`.
+
+mod peers;
+mod slow_log;
+mod successor;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+pub(crate) use peers::Peer;
+pub use peers::PeerReport;
+use peers::PeerTable;
+use slow_log::{Finding, SyncComparison};
+pub(crate) use slow_log::{LogPositions, SlowSync};
+pub(crate) use successor::Obstacle;
+use successor::{Candidate, Requirements, choose_successor};
+
+use crate::context::member_status::DiskState;
+use crate::quorum::quorum;
+
+/// The least time between two looks of a leader at the other members, and for their reports.
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a member of higher priority must have been ready to lead.
+const READY_TIME: Duration = Duration::from_secs(10);
+/// The least time between two transfers to a member, unless the leader cannot go on.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
+
+/// The options of a member that concern the leadership.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Settings {
+    pub(crate) id: u64,
+    pub(crate) priority: i64,
+    /// `--slow-leader-transfer`.
+    pub(crate) leaves_slow_disk: bool,
+    pub(crate) tick: Duration,
+    pub(crate) election_timeout: Duration,
+}
+
+/// The state of a member after a step of raft.
+pub(crate) struct Observations<'a> {
+    /// Whether it leads, and is not transferring the leadership.
+    pub(crate) leads: bool,
+    pub(crate) commit: u64,
+    /// `None` unless it leads, and the other voters are enough for a quorum.
+    pub(crate) log: Option<LogPositions>,
+    pub(crate) disk: DiskState,
+    /// The average duration of its syncs of the log.
+    pub(crate) sync_duration: Duration,
+    /// Lists all members, including this one. Few steps need them.
+    pub(crate) members: &'a dyn Fn() -> Vec<Peer>,
+}
+
+/// The reason for a transfer of the leadership.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    StalledLog(SlowSync),
+    SlowLog(SlowSync),
+    /// An operation on any file is stalled.
+    StalledDisk,
+    Priority,
+}
+
+/// The work that the supervisor has for its member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Ask this member for its report, and pass that to [`Supervisor::note_report`].
+    Ask(u64),
+    /// Append an entry, to see whether the disks of the others still work.
+    Probe,
+    /// Log that [`Supervisor::is_muted`] has begun.
+    Mute,
+    Transfer {
+        to: u64,
+        reason: Reason,
+    },
+    /// Log that a transfer waits, because the best successor has this obstacle.
+    Wait {
+        member: u64,
+        reason: Reason,
+        obstacle: Obstacle,
+    },
+}
+
+/// Decides when a leader hands over, and to which member.
+#[derive(Debug)]
+pub(crate) struct Supervisor {
+    settings: Settings,
+    peers: PeerTable,
+    syncs: SyncComparison,
+    /// The time of the last look of this leader, and its commit index then.
+    last_look: Option<(Duration, u64)>,
+    /// The earliest time of the next [`Action::Wait`].
+    next_warning: Duration,
+}
+
+impl Supervisor {
+    pub(crate) fn new(settings: Settings) -> Self {
+        Self {
+            settings,
+            // Steps may be a tick apart.
+            peers: PeerTable::new(LOOK_INTERVAL.max(settings.tick) * 3),
+            syncs: SyncComparison::new(settings.election_timeout),
+            last_look: None,
+            next_warning: Duration::ZERO,
+        }
+    }
+
+    /// Notes a change of the leader; zero if there is none. Forgets all that was seen as the leader.
+    pub(crate) fn note_leader(&mut self, now: Duration, leader: u64) {
+        self.peers.note_leader(now, leader);
+        self.syncs = SyncComparison::new(self.settings.election_timeout);
+        self.last_look = None;
+    }
+
+    /// Notes the outcome of an [`Action::Ask`]; `None` if the member has not answered in time.
+    pub(crate) fn note_report(&mut self, asked_at: Duration, id: u64, report: Option<PeerReport>) {
+        self.peers.note_report(asked_at, id, report);
+    }
+
+    /// Notes the pre-vote of a member. `hearing` are the other voters that answer heartbeats.
+    pub(crate) fn note_pre_vote(
+        &mut self,
+        now: Duration,
+        from: u64,
+        hearing: impl Iterator<Item = u64>,
+    ) {
+        self.syncs.note_pre_vote(now, from, hearing);
+    }
+
+    /// Returns whether this leader must send no heartbeats or entries and stop its clock, so that
+    /// the others can elect a successor. `synced` returns the last index that it has synced.
+    pub(crate) fn is_muted(&self, now: Duration, synced: impl FnOnce() -> Option<u64>) -> bool {
+        self.syncs.is_muted(now, synced)
+    }
+
+    /// Returns the actions that are due, of which at most one is a transfer.
+    pub(crate) fn step(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
+        let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.leaves_slow_disk;
+        let finding = self.syncs.observe(now, seen.log, is_disk_stalled);
+        let mut actions = Vec::from_iter(finding.and_then(|it| self.act_on(it, now, seen)));
+        let is_due = self.last_look.is_none_or(|(time, _)| now >= time + LOOK_INTERVAL);
+        if seen.leads && is_due && actions.is_empty() {
+            actions = self.look(now, seen);
+        }
+        actions
+    }
+
+    /// Returns the member that should lead instead of one that stops or is removed.
+    pub(crate) fn successor_of(
+        &self,
+        leaving: u64,
+        now: Duration,
+        seen: &Observations<'_>,
+    ) -> Option<u64> {
+        let index = self.last_look.map_or(0, |(_, commit)| commit);
+        let mut members = (seen.members)();
+        members.retain(|member| member.id != leaving && member.connected_for.is_some());
+        choose_successor(self.candidates(&members, index, now, seen)).map(|it| it.id)
+    }
+
+    fn act_on(
+        &mut self,
+        finding: Finding,
+        now: Duration,
+        seen: &Observations<'_>,
+    ) -> Option<Action> {
+        let reason = match finding {
+            Finding::NeedsProbe => return Some(Action::Probe),
+            Finding::Muted => return Some(Action::Mute),
+            Finding::SlowLog(_) if !self.settings.leaves_slow_disk => return None,
+            Finding::SlowLog(slow) => Reason::SlowLog(slow),
+            Finding::StalledLog(slow) => Reason::StalledLog(slow),
+            Finding::StalledDisk => Reason::StalledDisk,
+        };
+        let others = self.others(seen);
+        if reason == Reason::StalledDisk && !self.others_have_healthy_disks(&others, now) {
+            return None;
+        }
+        let mut candidates = self.candidates(&others, seen.log?.acknowledged, now, seen);
+        if let Reason::StalledLog(_) = reason {
+            // A leader of etcd would be replaced by any of them.
+            return choose_successor(candidates).map(|it| Action::Transfer { to: it.id, reason });
+        }
+        candidates.retain(|it| !self.peers.was_chosen_within(TRANSFER_PAUSE, it.id, now));
+        let best = choose_successor(candidates)?;
+        match best.obstacle.filter(Obstacle::forbids_transfer) {
+            None => Some(self.transfer(best.id, reason, now)),
+            Some(obstacle) => self.wait(best.id, reason, obstacle, now),
+        }
+    }
+
+    fn others_have_healthy_disks(&self, others: &[Peer], now: Duration) -> bool {
+        let voters = others.iter().filter(|member| member.is_voter);
+        let reports = voters.clone().filter_map(|voter| self.peers.recent_report(voter.id, now));
+        let healthy = reports.filter(|report| report.has_slow_disk == Some(false));
+        healthy.count() >= quorum(voters.count() + 1)
+    }
+
+    /// Updates the table of the peers, and follows their priorities.
+    fn look(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
+        let others = self.others(seen);
+        self.peers.forget_outdated(&others, now);
+        let previous = self.last_look.replace((now, seen.commit));
+        let index = previous.map_or(seen.commit, |(_, commit)| commit);
+        let mut candidates = self.candidates(&others, index, now, seen);
+        self.peers.note_readiness(&candidates, now);
+
+        let own_priority = Some(self.settings.priority);
+        let may_hand_over = seen.disk != DiskState::Healthy
+            || self.syncs.is_slow(now)
+            || candidates.iter().any(|it| it.priority.is_some() && it.priority != own_priority);
+        let connected = candidates.iter().filter(|it| it.connected_for.is_some());
+        let asked = connected.filter(|it| may_hand_over || it.priority.is_none());
+        let mut actions: Vec<_> = asked.map(|it| Action::Ask(it.id)).collect();
+
+        candidates.retain(|it| it.priority > own_priority);
+        actions.extend(self.follow_priorities(candidates, now));
+        actions
+    }
+
+    /// Returns the transfer to the best of the members of higher priority, if one is ready.
+    fn follow_priorities(&mut self, preferred: Vec<Candidate>, now: Duration) -> Option<Action> {
+        let is_ready = |it: &&Candidate| {
+            self.peers.has_been_ready_for(READY_TIME, it.id, now)
+                && !self.peers.was_chosen_within(TRANSFER_PAUSE, it.id, now)
+                && !self.peers.was_elected_within(TRANSFER_PAUSE, it.id, now)
+        };
+        if let Some(best) = choose_successor(preferred.iter().filter(is_ready).copied()) {
+            return Some(self.transfer(best.id, Reason::Priority, now));
+        }
+        // A member that has just started is always behind.
+        let best = choose_successor(preferred).filter(|it| it.connected_for >= Some(READY_TIME))?;
+        self.wait(best.id, Reason::Priority, best.obstacle?, now)
+    }
+
+    /// Starts the pause of the member, whether the transfer will succeed or not.
+    fn transfer(&mut self, to: u64, reason: Reason, now: Duration) -> Action {
+        self.peers.note_chosen(to, now);
+        Action::Transfer { to, reason }
+    }
+
+    fn wait(
+        &mut self,
+        member: u64,
+        reason: Reason,
+        obstacle: Obstacle,
+        now: Duration,
+    ) -> Option<Action> {
+        (now >= self.next_warning).then(|| {
+            self.next_warning = now + TRANSFER_PAUSE;
+            Action::Wait { member, reason, obstacle }
+        })
+    }
+
+    fn others(&self, seen: &Observations<'_>) -> Vec<Peer> {
+        let mut members = (seen.members)();
+        members.retain(|member| member.id != self.settings.id);
+        members
+    }
+
+    /// Judges the voters among these members. Those that lack the entry `index` are behind.
+    fn candidates(
+        &self,
+        members: &[Peer],
+        index: u64,
+        now: Duration,
+        seen: &Observations<'_>,
+    ) -> Vec<Candidate> {
+        let requirements = Requirements { members, index, sync_duration: seen.sync_duration };
+        let voters = members.iter().filter(|member| member.is_voter);
+        voters.map(|voter| Candidate::new(voter, &self.peers, &requirements, now)).collect()
+    }
+}

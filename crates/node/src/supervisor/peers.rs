@@ -1,0 +1,121 @@
+//! The table of the other members: their reports, and their recent past.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::successor::Candidate;
+
+/// A member as this one sees it, without asking it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Peer {
+    pub(crate) id: u64,
+    pub(crate) is_voter: bool,
+    /// Whether a `CORRUPT` alarm names it.
+    pub(crate) is_corrupt: bool,
+    /// `None` if it is not connected.
+    pub(crate) connected_for: Option<Duration>,
+    /// The last log index that it has acknowledged to this leader.
+    pub(crate) matched: u64,
+}
+
+/// The report of a member on its fitness to lead. `None` stands for a value that it does not
+/// report, and the default for a member of etcd.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerReport {
+    /// Its `--leader-priority`.
+    pub priority: i64,
+    /// Whether it should not get the leadership now, because of its disk or a lost log.
+    pub declines: bool,
+    /// Whether an operation of its disk has recently been slow.
+    pub has_slow_disk: Option<bool>,
+    /// The average duration of its recent syncs of the log.
+    pub sync_duration: Option<Duration>,
+    /// The ids of the members to which it is connected.
+    pub reaches: Option<Vec<u64>>,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    /// The answer to the last question, and the time of that question.
+    report: Option<(Duration, PeerReport)>,
+    /// The first and the last of the looks in a row at which it was ready to lead.
+    ready: Option<(Duration, Duration)>,
+    /// The time of the last transfer to it that this member has started.
+    chosen_at: Option<Duration>,
+    /// Followers note this too: the next leader may be another one than that which has handed over.
+    elected_at: Option<Duration>,
+}
+
+/// The knowledge of a member about the others.
+#[derive(Debug)]
+pub(super) struct PeerTable {
+    rows: BTreeMap<u64, Row>,
+    /// The age from which a report or a look says nothing about the health of a member.
+    max_age: Duration,
+}
+
+impl PeerTable {
+    pub(super) fn new(max_age: Duration) -> Self {
+        Self { rows: BTreeMap::new(), max_age }
+    }
+
+    /// Notes a new leader, or zero, and forgets the reports.
+    pub(super) fn note_leader(&mut self, now: Duration, leader: u64) {
+        for row in self.rows.values_mut() {
+            (row.report, row.ready) = (None, None);
+        }
+        self.rows.entry(leader).or_default().elected_at = Some(now);
+    }
+
+    pub(super) fn note_report(&mut self, asked_at: Duration, id: u64, report: Option<PeerReport>) {
+        let row = self.rows.entry(id).or_default();
+        if row.report.as_ref().is_none_or(|(time, _)| *time <= asked_at) {
+            row.report = report.map(|report| (asked_at, report));
+        }
+    }
+
+    pub(super) fn note_chosen(&mut self, id: u64, now: Duration) {
+        self.rows.entry(id).or_default().chosen_at = Some(now);
+    }
+
+    /// Forgets removed members, and the reports of those that may have restarted since.
+    pub(super) fn forget_outdated(&mut self, others: &[Peer], now: Duration) {
+        self.rows.retain(|id, row| {
+            let Some(peer) = others.iter().find(|peer| peer.id == *id) else { return false };
+            row.report.take_if(|(time, _)| Some(now.saturating_sub(*time)) > peer.connected_for);
+            true
+        });
+    }
+
+    /// Notes the members that have a recent report and no obstacle at this look.
+    pub(super) fn note_readiness(&mut self, candidates: &[Candidate], now: Duration) {
+        for Candidate { id, obstacle, .. } in candidates {
+            let is_ready = obstacle.is_none() && self.recent_report(*id, now).is_some();
+            let row = self.rows.entry(*id).or_default();
+            let earlier = row.ready.filter(|(_, last)| now < *last + self.max_age);
+            row.ready = is_ready.then(|| (earlier.map_or(now, |(first, _)| first), now));
+        }
+    }
+
+    /// Returns the priority of a member, which changes only with a restart.
+    pub(super) fn priority(&self, id: u64) -> Option<i64> {
+        self.rows.get(&id)?.report.as_ref().map(|(_, report)| report.priority)
+    }
+
+    pub(super) fn recent_report(&self, id: u64, now: Duration) -> Option<&PeerReport> {
+        let (time, report) = self.rows.get(&id)?.report.as_ref()?;
+        (now < *time + self.max_age).then_some(report)
+    }
+
+    pub(super) fn has_been_ready_for(&self, time: Duration, id: u64, now: Duration) -> bool {
+        self.rows.get(&id).and_then(|row| row.ready).is_some_and(|(first, _)| now >= first + time)
+    }
+
+    pub(super) fn was_chosen_within(&self, time: Duration, id: u64, now: Duration) -> bool {
+        self.rows.get(&id).and_then(|row| row.chosen_at).is_some_and(|at| now < at + time)
+    }
+
+    pub(super) fn was_elected_within(&self, time: Duration, id: u64, now: Duration) -> bool {
+        self.rows.get(&id).and_then(|row| row.elected_at).is_some_and(|at| now < at + time)
+    }
+}
