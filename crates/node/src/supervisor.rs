@@ -109,6 +109,8 @@ pub(crate) struct Supervisor {
     syncs: SyncComparison,
     /// The time of the last look of this leader, and its commit index then.
     last_look: Option<(Duration, u64)>,
+    /// The commit index at the look before that. A member that lacks this entry is behind.
+    needed_index: u64,
     /// The earliest time of the next [`Action::Wait`].
     next_warning: Duration,
 }
@@ -121,6 +123,7 @@ impl Supervisor {
             peers: PeerTable::new(LOOK_INTERVAL.max(settings.tick) * 3),
             syncs: SyncComparison::new(settings.election_timeout),
             last_look: None,
+            needed_index: 0,
             next_warning: Duration::ZERO,
         }
     }
@@ -129,7 +132,7 @@ impl Supervisor {
     pub(crate) fn note_leader(&mut self, now: Duration, leader: u64) {
         self.peers.note_leader(now, leader);
         self.syncs = SyncComparison::new(self.settings.election_timeout);
-        self.last_look = None;
+        (self.last_look, self.needed_index) = (None, 0);
     }
 
     /// Notes the outcome of an [`Action::Ask`]; `None` if the member has not answered in time.
@@ -172,10 +175,9 @@ impl Supervisor {
         now: Duration,
         seen: &Observations<'_>,
     ) -> Option<u64> {
-        let index = self.last_look.map_or(0, |(_, commit)| commit);
         let mut members = (seen.members)();
         members.retain(|member| member.id != leaving && member.connected_for.is_some());
-        choose_successor(self.candidates(&members, index, now, seen)).map(|it| it.id)
+        choose_successor(self.candidates(&members, self.needed_index, now, seen)).map(|it| it.id)
     }
 
     fn act_on(
@@ -221,8 +223,8 @@ impl Supervisor {
         let others = self.others(seen);
         self.peers.forget_outdated(&others, now);
         let previous = self.last_look.replace((now, seen.commit));
-        let index = previous.map_or(seen.commit, |(_, commit)| commit);
-        let mut candidates = self.candidates(&others, index, now, seen);
+        self.needed_index = previous.map_or(0, |(_, commit)| commit);
+        let mut candidates = self.candidates(&others, self.needed_index, now, seen);
         self.peers.note_readiness(&candidates, now);
 
         let own_priority = Some(self.settings.priority);

@@ -322,7 +322,8 @@ fn overlap(
     step_db: fn(&mut DbWorker) -> Result<Duration, Ended>,
 ) -> Result<(), &'static str> {
     eprintln!("{jobs:?}, seed {seed}");
-    let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+    let runtime =
+        Builder::new_current_thread().enable_time().max_blocking_threads(1).build().unwrap();
     let _entered = runtime.enter();
     let mut random = Random::new(seed * 100 + jobs[0] as u64 * 10 + jobs[1] as u64);
     let simulation = Simulation::new(seed);

@@ -68,6 +68,8 @@ fn force(cluster: &mut TestCluster, number: usize, revision: i64) {
 /// `change` gets the ids of the leader and of a follower.
 fn with_uncommitted(change: fn(MemberId, MemberId) -> MemberChange) -> (TestCluster, usize) {
     let mut cluster = three_members();
+    // The first leader holds writes until a quorum has confirmed it.
+    (0..10).for_each(|_| cluster.step());
     let leader = cluster.leader().unwrap();
     let [own, other] =
         [leader, (leader + 1) % 3].map(|number| MemberId(cluster.member(number).member_id()));

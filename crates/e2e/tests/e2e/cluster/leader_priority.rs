@@ -9,7 +9,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RangeRequest, StatusRequest};
 
 use super::FLAGS;
-use super::sick_disks::metric;
+use super::sick_disks::{cut, metric};
 use crate::timing::TIMEOUT;
 
 const TRANSFERS: &str = "pintle_server_priority_transfers_total";
@@ -72,6 +72,20 @@ fn a_member_with_the_alarm_corrupt_is_passed_over() {
     cluster.restart(0).unwrap();
     cluster.move_leader(0).unwrap();
     assert_eq!(wait_for_transfer(&cluster), 2);
+}
+
+#[test]
+fn a_preferred_member_that_reaches_only_the_leader_is_passed_over() {
+    let mut cluster = start_with_low_first("priority-cut", &Server::pintle());
+    cluster.move_leader(0).unwrap();
+    // It loses its connections at once, and not after their timeout.
+    cluster.stop(2).unwrap();
+    cut(&cluster, 1, 2);
+    cluster.restart(2).unwrap();
+    let has_warned = || cluster.member(0).log().contains("it does not reach the member");
+    let warned = e2e::wait_until(TIMEOUT, || has_warned().then_some(()));
+    assert!(warned.is_some(), "{}", cluster.member(0).log_tail());
+    assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
 }
 
 fn peer_status(cluster: &Cluster, at: usize) -> String {

@@ -316,7 +316,7 @@ fn reads_are_answered_if_a_round_trip_takes_most_of_a_second() {
     (0..2).for_each(|at| drop(cluster.call(at, &get).unwrap()));
 }
 
-fn cut(cluster: &Cluster, one: usize, other: usize) {
+pub(super) fn cut(cluster: &Cluster, one: usize, other: usize) {
     cluster.block(one, other);
     cluster.block(other, one);
 }
