@@ -81,11 +81,10 @@ pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
-pub use supervisor::PeerReport;
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
-    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerResponse, PeerTransport,
-    PeerVersion,
+    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerReport, PeerResponse,
+    PeerTransport, PeerVersion,
 };
 pub use v2::V2;
 pub use v2::member_stats::MemberStats;

@@ -8,12 +8,17 @@ mod move_clients;
 mod space;
 mod stall;
 
-use tokio::task::JoinSet;
+use std::sync::Arc;
 
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::context::member_status::DiskState;
 use crate::driver::Driver;
 use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Command;
-use crate::supervisor::LOOK_INTERVAL;
+use crate::supervisor::CHECK_INTERVAL;
+use crate::{PeerReport, PeerTransport};
 pub(crate) use move_clients::move_clients_while_unavailable;
 pub(crate) use space::watch_space;
 pub(crate) use stall::watch_stalls;
@@ -26,7 +31,7 @@ pub(crate) async fn fetch_reports(driver: &Driver) {
     let (context, mut requests) = (&driver.context, JoinSet::new());
     loop {
         tokio::select! {
-            () = context.peers.wait_for_question() => {}
+            () = context.peers.wait_for_report_request() => {}
             Some(finished) = requests.join_next() => {
                 let Ok((asked_at, id, report)) = finished else { continue };
                 let note = move |it: &mut RaftLoop| it.note_report(asked_at, id, report);
@@ -34,10 +39,24 @@ pub(crate) async fn fetch_reports(driver: &Driver) {
             }
         }
         let Some(transport) = context.peers.get() else { continue };
-        for id in context.peers.take_questions() {
-            let report = tokio::time::timeout(LOOK_INTERVAL * 2, transport.report(id));
-            let asked_at = context.now();
-            requests.spawn(async move { (asked_at, id, report.await.ok().and_then(Result::ok)) });
+        for id in context.peers.take_report_requests() {
+            let needs_disk = context.member_status.disk_state() != DiskState::Healthy;
+            let report = fetch_report(Arc::clone(transport), id, needs_disk);
+            let (report, asked_at) = (timeout(CHECK_INTERVAL * 2, report), context.now());
+            requests.spawn(async move { (asked_at, id, report.await.ok().flatten()) });
         }
     }
+}
+
+/// A member that reports nothing about its disk, such as one of etcd, must serve a read instead.
+async fn fetch_report(
+    transport: Arc<dyn PeerTransport>,
+    id: u64,
+    needs_disk: bool,
+) -> Option<PeerReport> {
+    let mut report = transport.report(id).await.ok()?;
+    if needs_disk && report.has_slow_disk.is_none() {
+        report.has_slow_disk = transport.probe_read(id).await.ok().map(|it| it.has_slow_disk);
+    }
+    Some(report)
 }

@@ -227,7 +227,7 @@ impl RaftLoop {
             supervisor: Supervisor::new(Settings {
                 id: context.member_id,
                 priority: context.leader_priority,
-                leaves_slow_disk: options.slow_leader_transfer,
+                slow_leader_transfer: options.slow_leader_transfer,
                 tick: options.tick,
                 election_timeout: options.election_timeout,
             }),

@@ -10,8 +10,8 @@
 //! | `--leader-priority` | no obstacle for ten seconds | one with a higher priority |
 //!
 //! The guarantee: the last three transfers never go to a member that has a `CORRUPT` alarm, is
-//! behind, or reports that it does not reach a member that the leader reaches. A member starts at
-//! most one of them a minute to each other member.
+//! behind, or reports that it does not reach a voter that the leader reaches. If one of them fails,
+//! that member is not tried again for a minute.
 //!
 //! Priorities do not affect elections: a member of low priority must win if it alone has the newest
 //! entry. While its disk is well and all priorities are equal, a leader asks each voter for its
@@ -27,22 +27,22 @@ mod tests;
 
 use std::time::Duration;
 
-pub(crate) use peers::Peer;
-pub use peers::PeerReport;
+pub(crate) use peers::KnownMember;
 use peers::PeerTable;
 use slow_log::{Finding, SyncComparison};
 pub(crate) use slow_log::{LogPositions, SlowSync};
 pub(crate) use successor::Obstacle;
 use successor::{Candidate, Requirements, choose_successor};
 
+use crate::PeerReport;
 use crate::context::member_status::DiskState;
 use crate::quorum::quorum;
 
-/// The least time between two looks of a leader at the other members, and for their reports.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two checks of the other members by a leader.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a member of higher priority must have been ready to lead.
 const READY_TIME: Duration = Duration::from_secs(10);
-/// The least time between two transfers to a member, unless the leader cannot go on.
+/// The least time between two transfers to a member. It also limits warnings.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
 /// The options of a member that concern the leadership.
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     pub(crate) id: u64,
     pub(crate) priority: i64,
     /// `--slow-leader-transfer`.
-    pub(crate) leaves_slow_disk: bool,
+    pub(crate) slow_leader_transfer: bool,
     pub(crate) tick: Duration,
     pub(crate) election_timeout: Duration,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Observations<'a> {
     /// The average duration of its syncs of the log.
     pub(crate) sync_duration: Duration,
     /// Lists all members, including this one. Few steps need them.
-    pub(crate) members: &'a dyn Fn() -> Vec<Peer>,
+    pub(crate) members: &'a dyn Fn() -> Vec<KnownMember>,
 }
 
 /// The reason for a transfer of the leadership.
@@ -107,9 +107,9 @@ pub(crate) struct Supervisor {
     settings: Settings,
     peers: PeerTable,
     syncs: SyncComparison,
-    /// The time of the last look of this leader, and its commit index then.
-    last_look: Option<(Duration, u64)>,
-    /// The commit index at the look before that. A member that lacks this entry is behind.
+    /// The time of the last check of this leader, and its commit index then.
+    last_check: Option<(Duration, u64)>,
+    /// The commit index at the check before that. A member that lacks this entry is behind.
     needed_index: u64,
     /// The earliest time of the next [`Action::Wait`].
     next_warning: Duration,
@@ -120,19 +120,19 @@ impl Supervisor {
         Self {
             settings,
             // Steps may be a tick apart.
-            peers: PeerTable::new(LOOK_INTERVAL.max(settings.tick) * 3),
+            peers: PeerTable::new(CHECK_INTERVAL.max(settings.tick) * 3),
             syncs: SyncComparison::new(settings.election_timeout),
-            last_look: None,
+            last_check: None,
             needed_index: 0,
             next_warning: Duration::ZERO,
         }
     }
 
-    /// Notes a change of the leader; zero if there is none. Forgets all that was seen as the leader.
+    /// Notes the new leader, or zero, and forgets all that this member has seen as the leader.
     pub(crate) fn note_leader(&mut self, now: Duration, leader: u64) {
         self.peers.note_leader(now, leader);
         self.syncs = SyncComparison::new(self.settings.election_timeout);
-        (self.last_look, self.needed_index) = (None, 0);
+        (self.last_check, self.needed_index) = (None, 0);
     }
 
     /// Notes the outcome of an [`Action::Ask`]; `None` if the member has not answered in time.
@@ -158,12 +158,12 @@ impl Supervisor {
 
     /// Returns the actions that are due, of which at most one is a transfer.
     pub(crate) fn step(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
-        let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.leaves_slow_disk;
+        let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.slow_leader_transfer;
         let finding = self.syncs.observe(now, seen.log, is_disk_stalled);
         let mut actions = Vec::from_iter(finding.and_then(|it| self.act_on(it, now, seen)));
-        let is_due = self.last_look.is_none_or(|(time, _)| now >= time + LOOK_INTERVAL);
+        let is_due = self.last_check.is_none_or(|(time, _)| now >= time + CHECK_INTERVAL);
         if seen.leads && is_due && actions.is_empty() {
-            actions = self.look(now, seen);
+            actions = self.check_peers(now, seen);
         }
         actions
     }
@@ -189,29 +189,33 @@ impl Supervisor {
         let reason = match finding {
             Finding::NeedsProbe => return Some(Action::Probe),
             Finding::Muted => return Some(Action::Mute),
-            Finding::SlowLog(_) if !self.settings.leaves_slow_disk => return None,
+            Finding::SlowLog(_) if !self.settings.slow_leader_transfer => return None,
             Finding::SlowLog(slow) => Reason::SlowLog(slow),
             Finding::StalledLog(slow) => Reason::StalledLog(slow),
             Finding::StalledDisk => Reason::StalledDisk,
         };
         let others = self.others(seen);
-        if reason == Reason::StalledDisk && !self.others_have_healthy_disks(&others, now) {
-            return None;
-        }
         let mut candidates = self.candidates(&others, seen.log?.acknowledged, now, seen);
-        if let Reason::StalledLog(_) = reason {
-            // A leader of etcd would be replaced by any of them.
-            return choose_successor(candidates).map(|it| Action::Transfer { to: it.id, reason });
+        // Syncs may look slow at each leader in turn, so that a success starts the pause too.
+        let is_paused = |id| {
+            self.peers.was_chosen_within(TRANSFER_PAUSE, id, now)
+                && (matches!(reason, Reason::SlowLog(_)) || self.peers.has_failed_to_take_over(id))
+        };
+        let paused = candidates.iter_mut().filter(|candidate| is_paused(candidate.id));
+        paused.for_each(|candidate| candidate.add(Obstacle::TriedRecently));
+        let mut best = choose_successor(candidates)?;
+        if reason == Reason::StalledDisk && !self.others_have_healthy_disks(&others, now) {
+            best.add(Obstacle::NoHealthyQuorum);
         }
-        candidates.retain(|it| !self.peers.was_chosen_within(TRANSFER_PAUSE, it.id, now));
-        let best = choose_successor(candidates)?;
-        match best.obstacle.filter(Obstacle::forbids_transfer) {
+        // A leader of etcd whose log is stalled would be replaced by any of them.
+        let has_choice = !matches!(reason, Reason::StalledLog(_));
+        match best.obstacle.filter(|obstacle| has_choice && obstacle.forbids_transfer()) {
             None => Some(self.transfer(best.id, reason, now)),
             Some(obstacle) => self.wait(best.id, reason, obstacle, now),
         }
     }
 
-    fn others_have_healthy_disks(&self, others: &[Peer], now: Duration) -> bool {
+    fn others_have_healthy_disks(&self, others: &[KnownMember], now: Duration) -> bool {
         let voters = others.iter().filter(|member| member.is_voter);
         let reports = voters.clone().filter_map(|voter| self.peers.recent_report(voter.id, now));
         let healthy = reports.filter(|report| report.has_slow_disk == Some(false));
@@ -219,10 +223,10 @@ impl Supervisor {
     }
 
     /// Updates the table of the peers, and follows their priorities.
-    fn look(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
+    fn check_peers(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
         let others = self.others(seen);
         self.peers.forget_outdated(&others, now);
-        let previous = self.last_look.replace((now, seen.commit));
+        let previous = self.last_check.replace((now, seen.commit));
         self.needed_index = previous.map_or(0, |(_, commit)| commit);
         let mut candidates = self.candidates(&others, self.needed_index, now, seen);
         self.peers.note_readiness(&candidates, now);
@@ -274,7 +278,7 @@ impl Supervisor {
         })
     }
 
-    fn others(&self, seen: &Observations<'_>) -> Vec<Peer> {
+    fn others(&self, seen: &Observations<'_>) -> Vec<KnownMember> {
         let mut members = (seen.members)();
         members.retain(|member| member.id != self.settings.id);
         members
@@ -283,7 +287,7 @@ impl Supervisor {
     /// Judges the voters among these members. Those that lack the entry `index` are behind.
     fn candidates(
         &self,
-        members: &[Peer],
+        members: &[KnownMember],
         index: u64,
         now: Duration,
         seen: &Observations<'_>,

@@ -15,7 +15,6 @@ use proto::etcdserverpb::Member;
 use proto::raftpb;
 use tokio::sync::Notify;
 
-use crate::PeerReport;
 use crate::{AppendStats, DbSnapshot, HashKv, SnapshotMessage};
 
 /// A pending response of another member. It may be dropped at any time.
@@ -72,6 +71,22 @@ pub struct PeerVersion {
 pub struct PeerHealth {
     /// Whether it reports a slow or stalled disk, which members of etcd never do.
     pub has_slow_disk: bool,
+}
+
+/// The report of a member on its fitness to lead. `None` stands for a value that it does not
+/// report, and the default for a member of etcd.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerReport {
+    /// Its `--leader-priority`.
+    pub priority: i64,
+    /// Whether it should not get the leadership now, because of its disk or a lost log.
+    pub declines: bool,
+    /// Whether an operation of its disk has recently been slow.
+    pub has_slow_disk: Option<bool>,
+    /// The average duration of its recent syncs of the log.
+    pub sync_duration: Option<Duration>,
+    /// The ids of the members to which it is connected.
+    pub reaches: Option<Vec<u64>>,
 }
 
 /// Sends messages and requests to the other members. Only `stop` may block.
@@ -149,8 +164,8 @@ pub(crate) struct PeersHandle {
     /// Members whose version could not be fetched the last time.
     without_version: Mutex<HashSet<u64>>,
     /// Members whose reports the supervisor wants, and that have not been asked yet.
-    questions: Mutex<BTreeSet<u64>>,
-    question_added: Notify,
+    report_requests: Mutex<BTreeSet<u64>>,
+    report_requested: Notify,
 }
 
 impl PeersHandle {
@@ -165,17 +180,17 @@ impl PeersHandle {
         if is_known { without.remove(&member) } else { without.insert(member) }
     }
 
-    pub(crate) fn queue_question(&self, member: u64) {
-        self.questions.lock().unwrap_or_else(PoisonError::into_inner).insert(member);
-        self.question_added.notify_one();
+    pub(crate) fn request_report(&self, member: u64) {
+        self.report_requests.lock().unwrap_or_else(PoisonError::into_inner).insert(member);
+        self.report_requested.notify_one();
     }
 
-    pub(crate) async fn wait_for_question(&self) {
-        self.question_added.notified().await;
+    pub(crate) async fn wait_for_report_request(&self) {
+        self.report_requested.notified().await;
     }
 
-    pub(crate) fn take_questions(&self) -> BTreeSet<u64> {
-        std::mem::take(&mut self.questions.lock().unwrap_or_else(PoisonError::into_inner))
+    pub(crate) fn take_report_requests(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.report_requests.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Sets the transport. Later calls have no effect.

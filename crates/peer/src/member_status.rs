@@ -90,13 +90,11 @@ fn decode(body: &[u8]) -> Option<PeerStatus> {
 /// Returns the report in a response, unless it is from another cluster.
 pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> {
     let json: StatusJson = serde_json::from_slice(body).ok()?;
-    let declines = json.declines_leadership.unwrap_or(true);
     let parse = |ids: Vec<String>| ids.iter().map(|id| u64::from_str_radix(id, 16).ok()).collect();
     (json.cluster_id? == format!("{cluster_id:x}")).then(|| PeerReport {
         priority: json.priority,
-        declines,
-        // Builds without this field decline whenever their disk is slow.
-        has_slow_disk: json.has_slow_disk.or((!declines).then_some(false)),
+        declines: json.declines_leadership.unwrap_or(true),
+        has_slow_disk: json.has_slow_disk,
         sync_duration: json.log_sync_micros.map(Duration::from_micros),
         reaches: json.reaches.and_then(parse),
     })

@@ -443,20 +443,14 @@ impl PeerTransport for Transport {
     }
 
     fn report(&self, member: u64) -> PeerResponse<PeerReport> {
-        let (shared, read) = (Arc::clone(&self.shared), self.probe_read(member));
+        let shared = Arc::clone(&self.shared);
         self.shared.spawn_request(async move {
             let response = shared.request(member, || get(crate::member_status::PATH)).await;
             match response.map_err(peer_error) {
                 Ok(body) => crate::member_status::decode_report(&body, shared.identity.cluster_id)
                     .ok_or_else(|| malformed_response(&"no status of a member of this cluster")),
-                // It runs etcd, whose reads wait for a stalled disk. Before 3.5 it makes no read.
-                Err(PeerError::NotFound) => match read.await {
-                    Ok(PeerHealth { has_slow_disk }) => {
-                        Ok(PeerReport { has_slow_disk: Some(has_slow_disk), ..Default::default() })
-                    }
-                    Err(PeerError::NotFound) => Ok(PeerReport::default()),
-                    Err(error) => Err(error),
-                },
+                // It runs etcd.
+                Err(PeerError::NotFound) => Ok(PeerReport::default()),
                 Err(error) => Err(error),
             }
         })

@@ -1,11 +1,11 @@
-//! Writes at a member that was suspended, cut off or down.
+//! Writes at a member that was suspended or cut off.
 //!
 //! The guarantee: after an election timeout without contact, a member proposes the writes of its
 //! callers only when a quorum has confirmed its leader, and it has applied what was committed then.
 //! Earlier, a write could land in the log of a deposed leader, or inside a snapshot that the member
 //! is about to get. Either way its caller would never learn the result.
 //!
-//! The wait costs one linearizable read. The writes could not have been answered before it.
+//! This delays the first writes after such an outage by one linearizable read.
 
 use std::time::Duration;
 

@@ -59,8 +59,8 @@ impl PendingReads {
     /// Forgets the reads whose callers have gone away. Returns whether a repetition has become due.
     pub(super) fn tick(&mut self, now: Duration) -> bool {
         self.waiting.retain(|read| !read.is_closed());
-        let is_abandoned = |round: &&ReadIndexRound| round.reads.iter().all(Read::is_closed);
-        let abandoned = self.rounds.iter().take_while(is_abandoned).count();
+        self.rounds.iter_mut().for_each(|round| round.reads.retain(|read| !read.is_closed()));
+        let abandoned = self.rounds.iter().take_while(|round| round.reads.is_empty()).count();
         self.rounds.drain(..abandoned);
         let is_due = self.rounds.last().is_some_and(|last| now >= last.requested_at + RETRY_AFTER);
         let was_due = std::mem::replace(&mut self.needs_repetition, is_due);

@@ -7,9 +7,10 @@ use raft::{NodeId, Progress, ProgressState, StateRole};
 use state::MemberId;
 
 use super::{Parts, RaftLoop};
+use crate::PeerReport;
 use crate::context::Context;
 use crate::quorum::quorum;
-use crate::supervisor::{Action, LogPositions, Observations, Peer, PeerReport, Reason};
+use crate::supervisor::{Action, KnownMember, LogPositions, Observations, Reason};
 
 impl RaftLoop {
     /// Runs a step of the supervisor. Returns whether it has had any actions.
@@ -29,7 +30,7 @@ impl RaftLoop {
         self.supervisor.successor_of(leaving, self.now, &seen)
     }
 
-    /// Takes the outcome of a question to another member.
+    /// Takes the outcome of the request for a report.
     pub(crate) fn note_report(&mut self, asked_at: Duration, id: u64, report: Option<PeerReport>) {
         self.supervisor.note_report(asked_at, id, report);
     }
@@ -63,7 +64,7 @@ impl RaftLoop {
 
     fn carry_out(&mut self, action: Action) {
         match action {
-            Action::Ask(id) => self.context.peers.queue_question(id),
+            Action::Ask(id) => self.context.peers.request_report(id),
             Action::Probe => _ = self.propose_no_op(),
             Action::Mute => tracing::warn!(
                 "pausing heartbeats because the log is slow and a member does not answer"
@@ -115,7 +116,7 @@ fn observe<'a>(
     context: &Context,
     parts: &Parts,
     log: Option<LogPositions>,
-    members: &'a dyn Fn() -> Vec<Peer>,
+    members: &'a dyn Fn() -> Vec<KnownMember>,
 ) -> Observations<'a> {
     let status = parts.raft.status();
     Observations {
@@ -128,10 +129,10 @@ fn observe<'a>(
     }
 }
 
-fn list_members(context: &Context, parts: &Parts) -> Vec<Peer> {
+fn list_members(context: &Context, parts: &Parts) -> Vec<KnownMember> {
     let (status, alarms) =
         (parts.raft.status(), parts.state.views().alarms.get(AlarmType::Corrupt));
-    let members = status.progress.iter().map(|(id, progress)| Peer {
+    let members = status.progress.iter().map(|(id, progress)| KnownMember {
         id: id.get(),
         is_voter: !progress.is_learner(),
         is_corrupt: alarms.iter().any(|alarm| alarm.member_id == id.get()),

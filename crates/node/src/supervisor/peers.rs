@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::successor::Candidate;
+use crate::PeerReport;
 
 /// A member as this one sees it, without asking it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Peer {
+pub(crate) struct KnownMember {
     pub(crate) id: u64,
     pub(crate) is_voter: bool,
     /// Whether a `CORRUPT` alarm names it.
@@ -18,27 +19,11 @@ pub(crate) struct Peer {
     pub(crate) matched: u64,
 }
 
-/// The report of a member on its fitness to lead. `None` stands for a value that it does not
-/// report, and the default for a member of etcd.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PeerReport {
-    /// Its `--leader-priority`.
-    pub priority: i64,
-    /// Whether it should not get the leadership now, because of its disk or a lost log.
-    pub declines: bool,
-    /// Whether an operation of its disk has recently been slow.
-    pub has_slow_disk: Option<bool>,
-    /// The average duration of its recent syncs of the log.
-    pub sync_duration: Option<Duration>,
-    /// The ids of the members to which it is connected.
-    pub reaches: Option<Vec<u64>>,
-}
-
 #[derive(Debug, Default)]
 struct Row {
-    /// The answer to the last question, and the time of that question.
+    /// The last report, and the time at which it was requested.
     report: Option<(Duration, PeerReport)>,
-    /// The first and the last of the looks in a row at which it was ready to lead.
+    /// The first and the last of the checks in a row at which it was ready to lead.
     ready: Option<(Duration, Duration)>,
     /// The time of the last transfer to it that this member has started.
     chosen_at: Option<Duration>,
@@ -50,7 +35,7 @@ struct Row {
 #[derive(Debug)]
 pub(super) struct PeerTable {
     rows: BTreeMap<u64, Row>,
-    /// The age from which a report or a look says nothing about the health of a member.
+    /// The age from which a report or a check says nothing about the health of a member.
     max_age: Duration,
 }
 
@@ -79,7 +64,7 @@ impl PeerTable {
     }
 
     /// Forgets removed members, and the reports of those that may have restarted since.
-    pub(super) fn forget_outdated(&mut self, others: &[Peer], now: Duration) {
+    pub(super) fn forget_outdated(&mut self, others: &[KnownMember], now: Duration) {
         self.rows.retain(|id, row| {
             let Some(peer) = others.iter().find(|peer| peer.id == *id) else { return false };
             row.report.take_if(|(time, _)| Some(now.saturating_sub(*time)) > peer.connected_for);
@@ -87,7 +72,7 @@ impl PeerTable {
         });
     }
 
-    /// Notes the members that have a recent report and no obstacle at this look.
+    /// Notes the members that have a recent report and no obstacle at this check.
     pub(super) fn note_readiness(&mut self, candidates: &[Candidate], now: Duration) {
         for Candidate { id, obstacle, .. } in candidates {
             let is_ready = obstacle.is_none() && self.recent_report(*id, now).is_some();
@@ -113,6 +98,11 @@ impl PeerTable {
 
     pub(super) fn was_chosen_within(&self, time: Duration, id: u64, now: Duration) -> bool {
         self.rows.get(&id).and_then(|row| row.chosen_at).is_some_and(|at| now < at + time)
+    }
+
+    /// Returns whether a member has not been elected since the last transfer to it began.
+    pub(super) fn has_failed_to_take_over(&self, id: u64) -> bool {
+        self.rows.get(&id).is_some_and(|row| row.chosen_at > row.elected_at)
     }
 
     pub(super) fn was_elected_within(&self, time: Duration, id: u64, now: Duration) -> bool {

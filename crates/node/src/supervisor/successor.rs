@@ -5,20 +5,27 @@ use std::time::Duration;
 
 use state::MemberId;
 
-use super::peers::{Peer, PeerReport, PeerTable};
+use super::peers::{KnownMember, PeerTable};
 use super::slow_log::may_look_slow;
+use crate::PeerReport;
 
-/// A reason against a member as the leader. The later ones weigh more.
+/// A reason against a member as the leader. They are ordered from slight to grave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Obstacle {
     #[error("it has not answered at its peer URLs")]
     Silent,
     #[error("its syncs of the log are much slower than those of this member")]
-    SlowLog,
+    SlowSyncs,
     #[error("it declines the leadership, because of its disk or a lost log")]
     Declines,
+    #[error("it does not reach the learner {}", MemberId(*.0))]
+    MissesLearner(u64),
+    #[error("it was tried within the last minute")]
+    TriedRecently,
+    #[error("it would need a quorum of members that report a healthy disk")]
+    NoHealthyQuorum,
     #[error("it does not reach the member {}", MemberId(*.0))]
-    CutOff(u64),
+    MissesVoter(u64),
     #[error("its log is behind")]
     Behind,
     #[error("a CORRUPT alarm names it")]
@@ -28,14 +35,14 @@ pub(crate) enum Obstacle {
 impl Obstacle {
     /// Returns whether a leader with a slow disk is better than a member with this obstacle.
     pub(super) fn forbids_transfer(&self) -> bool {
-        matches!(self, Self::CutOff(_) | Self::Behind | Self::Corrupt)
+        *self >= Self::TriedRecently
     }
 }
 
-/// The measures that a successor is held against.
+/// The requirements for a successor.
 pub(super) struct Requirements<'a> {
     /// It must reach those of these that the leader reaches.
-    pub(super) members: &'a [Peer],
+    pub(super) members: &'a [KnownMember],
     /// The entry that it must have.
     pub(super) index: u64,
     /// The average duration of the leader's syncs.
@@ -46,7 +53,7 @@ pub(super) struct Requirements<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) id: u64,
-    /// The weightiest one.
+    /// The gravest one.
     pub(super) obstacle: Option<Obstacle>,
     pub(super) priority: Option<i64>,
     pub(super) connected_for: Option<Duration>,
@@ -54,12 +61,12 @@ pub(super) struct Candidate {
 
 impl Candidate {
     pub(super) fn new(
-        voter: &Peer,
+        voter: &KnownMember,
         table: &PeerTable,
         needs: &Requirements<'_>,
         now: Duration,
     ) -> Self {
-        let Peer { id, connected_for, .. } = *voter;
+        let KnownMember { id, connected_for, .. } = *voter;
         let priority = table.priority(id);
         let obstacles = [
             voter.is_corrupt.then_some(Obstacle::Corrupt),
@@ -69,23 +76,34 @@ impl Candidate {
         ];
         Self { id, obstacle: obstacles.into_iter().flatten().max(), priority, connected_for }
     }
+
+    pub(super) fn add(&mut self, obstacle: Obstacle) {
+        self.obstacle = self.obstacle.max(Some(obstacle));
+    }
 }
 
 fn reported_obstacle(id: u64, report: &PeerReport, needs: &Requirements<'_>) -> Option<Obstacle> {
-    let mut reached = needs.members.iter().filter(|it| it.id != id && it.connected_for.is_some());
-    let missed = report.reaches.as_ref().and_then(|ids| reached.find(|it| !ids.contains(&it.id)));
+    let is_missed = |member: &&KnownMember| {
+        let is_reached_by_leader = member.id != id && member.connected_for.is_some();
+        is_reached_by_leader && report.reaches.as_ref().is_some_and(|ids| !ids.contains(&member.id))
+    };
+    let missed = needs.members.iter().filter(is_missed).map(|member| match member.is_voter {
+        true => Obstacle::MissesVoter(member.id),
+        false => Obstacle::MissesLearner(member.id),
+    });
     let is_slow = report.sync_duration.is_some_and(|sync| may_look_slow(sync, needs.sync_duration));
     missed
-        .map(|member| Obstacle::CutOff(member.id))
+        .max()
         .or(report.declines.then_some(Obstacle::Declines))
-        .or(is_slow.then_some(Obstacle::SlowLog))
+        .or(is_slow.then_some(Obstacle::SlowSyncs))
 }
 
-/// Returns the candidate with the least obstacle. Among equal ones, that with the highest priority,
-/// and then, as in etcd, that which has been connected the longest.
+/// Returns the connected candidate with the least obstacle. Among equal ones it takes the highest
+/// priority, and then, as etcd does, the longest connection.
 pub(super) fn choose_successor(
     candidates: impl IntoIterator<Item = Candidate>,
 ) -> Option<Candidate> {
-    let rank = |it: &Candidate| (Reverse(it.obstacle), it.priority, it.connected_for, it.id);
-    candidates.into_iter().max_by_key(rank)
+    candidates.into_iter().max_by_key(|it| {
+        (it.connected_for.is_some(), Reverse(it.obstacle), it.priority, it.connected_for, it.id)
+    })
 }

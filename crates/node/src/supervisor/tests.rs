@@ -24,6 +24,8 @@ enum Health {
     HalfCutOff,
     /// A `CORRUPT` alarm names it.
     Corrupt,
+    /// It is a learner that only the leader reaches.
+    RemoteLearner,
 }
 
 struct Model {
@@ -49,10 +51,10 @@ fn seconds(count: u64) -> Duration {
 
 fn supervisor(id: u64, priority: i64) -> Supervisor {
     let (tick, election_timeout) = (Duration::from_millis(100), seconds(1));
-    Supervisor::new(Settings { id, priority, leaves_slow_disk: true, tick, election_timeout })
+    Supervisor::new(Settings { id, priority, slow_leader_transfer: true, tick, election_timeout })
 }
 
-fn observations<'a>(commit: u64, members: &'a dyn Fn() -> Vec<Peer>) -> Observations<'a> {
+fn observations<'a>(commit: u64, members: &'a dyn Fn() -> Vec<KnownMember>) -> Observations<'a> {
     let (disk, sync_duration) = (DiskState::Healthy, Duration::from_millis(2));
     Observations { leads: true, commit, log: None, disk, sync_duration, members }
 }
@@ -97,7 +99,7 @@ impl Model {
             let well: Vec<_> =
                 (0..self.health.len()).filter(|at| self.health[*at] == Health::Well).collect();
             match self.health[self.leader] {
-                Health::Well | Health::Lagging | Health::Unelectable => self.look(),
+                Health::Well | Health::Lagging | Health::Unelectable => self.check_peers(),
                 _ if well.is_empty() => {}
                 health => {
                     if matches!(health, Health::SlowLog | Health::SlowAsLeader) {
@@ -111,10 +113,10 @@ impl Model {
     }
 
     /// Returns the members as the leader sees them. The commit index is the time.
-    fn members(&self) -> Vec<Peer> {
-        let members = self.health.iter().enumerate().map(|(at, health)| Peer {
+    fn members(&self) -> Vec<KnownMember> {
+        let members = self.health.iter().enumerate().map(|(at, health)| KnownMember {
             id: at as u64 + 1,
-            is_voter: true,
+            is_voter: *health != Health::RemoteLearner,
             is_corrupt: *health == Health::Corrupt,
             connected_for: (*health != Health::Disconnected)
                 .then(|| seconds(self.now - self.disconnected_at[at])),
@@ -124,8 +126,10 @@ impl Model {
     }
 
     fn report(&self, at: usize) -> Option<PeerReport> {
-        let is_reached =
-            |id: &u64| self.health[at] != Health::HalfCutOff || *id == self.leader as u64 + 1;
+        let is_reached = |id: &u64| match (self.health[at], self.health[*id as usize - 1]) {
+            (Health::HalfCutOff, _) | (_, Health::RemoteLearner) => *id == self.leader as u64 + 1,
+            _ => true,
+        };
         (self.health[at] != Health::Hung).then(|| PeerReport {
             priority: self.priorities[at],
             declines: self.now < self.declines_until[at],
@@ -135,7 +139,7 @@ impl Model {
         })
     }
 
-    fn look(&mut self) {
+    fn check_peers(&mut self) {
         let leader = self.leader;
         let Some(to) = self.step(DiskState::Healthy, None) else { return };
         self.transfers.push((self.now, to));
@@ -173,13 +177,14 @@ impl Model {
 
     /// Returns the transfers within a minute in which the leader's db file is stalled. They fail.
     fn transfers_during_stall(&mut self) -> Vec<usize> {
-        let steps = (0..60).filter_map(|_| {
-            self.now += 1;
-            let (last, others) = (self.now, self.now - 1);
-            let log = LogPositions { last, own: last, acknowledged: others, others };
-            self.step(DiskState::Stalled, Some(log))
-        });
-        steps.collect()
+        (0..60).filter_map(|_| self.step_during_stall()).collect()
+    }
+
+    fn step_during_stall(&mut self) -> Option<usize> {
+        self.now += 1;
+        let (last, others) = (self.now, self.now - 1);
+        let log = LogPositions { last, own: last, acknowledged: others, others };
+        self.step(DiskState::Stalled, Some(log))
     }
 }
 
@@ -312,7 +317,7 @@ fn a_favourite_that_reaches_only_the_leader_does_not_lead_and_the_log_says_why()
     model.health[2] = Health::HalfCutOff;
     model.run(100);
     assert_eq!(model.transfers, []);
-    assert_eq!(model.warnings, [Obstacle::CutOff(2); 2]);
+    assert_eq!(model.warnings, [Obstacle::MissesVoter(2); 2]);
     model.health[2] = Health::Well;
     model.run(13);
     assert_eq!(model.leader, 2);
@@ -333,5 +338,25 @@ fn a_leader_with_a_stalled_db_file_tries_each_fit_member_once_a_minute() {
         let mut model = Model::new(&[0; 3], 1);
         model.health = vec![Well, second, third];
         assert_eq!(model.transfers_during_stall(), expected, "{second:?}, {third:?}");
+        assert_ne!(model.warnings, [], "{second:?}, {third:?}");
+    }
+}
+
+#[test]
+fn a_learner_that_only_the_leader_reaches_holds_up_no_transfer_for_a_disk() {
+    let mut model = Model::new(&[0, 1, 0, 0], 1);
+    model.health[3] = Health::RemoteLearner;
+    model.run(30);
+    assert_eq!(model.warnings, [Obstacle::MissesLearner(4)]);
+    assert_eq!(model.transfers_during_stall(), [1, 2]);
+}
+
+#[test]
+fn a_stalled_member_hands_over_each_time_that_it_leads_again() {
+    let mut model = Model::new(&[0; 3], 1);
+    for _ in 0..5 {
+        let to = (0..3).find_map(|_| model.step_during_stall()).expect("it hands over");
+        model.elect(to);
+        model.elect(0);
     }
 }
