@@ -29,7 +29,7 @@ use env::Disk;
 
 pub use bucket::Bucket;
 pub(crate) use bucket::KEY_BUCKET;
-pub use checksums::{checksum_options, checksum_path};
+pub use checksums::checksum_options;
 pub(crate) use scan::RecordChunk;
 use write_buffer::{BufferedWrite, RECORD_PAGE_FILL_PERCENT, WriteBuffer};
 

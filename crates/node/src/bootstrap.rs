@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use datadir::MemberDir;
 use env::{Random, RemovedFiles};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
@@ -59,6 +60,7 @@ struct Log {
 struct Bootstrapper<'a> {
     environment: &'a Environment,
     options: &'a Options,
+    member_dir: MemberDir,
     snap_dir: PathBuf,
     wal_dir: PathBuf,
     segment_bytes: u64,
@@ -81,15 +83,16 @@ pub(crate) fn bootstrap_with_segments(
     segment_bytes: u64,
 ) -> Result<Bootstrapped, Fatal> {
     crate::rejoin::check_id_is_not_retired(environment, options)?;
-    let member_dir = options.data_dir.join("member");
-    let snap_dir = member_dir.join("snap");
-    let wal_dir = options.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
+    let member_dir = MemberDir::of(&options.data_dir);
+    let (snap_dir, wal_dir) =
+        (member_dir.snap_dir(), member_dir.wal_dir(options.wal_dir.as_deref()));
     let removed_files = Arc::default();
     let opener = StateOpener::new(environment, options, &snap_dir);
     let guard = opener.damage_guard().cloned();
     let started = Bootstrapper {
         environment,
         options,
+        member_dir,
         snap_dir,
         wal_dir,
         segment_bytes,
@@ -202,7 +205,7 @@ impl Bootstrapper<'_> {
     fn remove_leftovers(&self) {
         let disk = &*self.environment.disk;
         // They belong to a running member if the db file is locked, which `open_db` will report.
-        let db = disk.open(&self.snap_dir.join("db"), env::Access::ReadWrite);
+        let db = disk.open(&self.member_dir.db(), env::Access::ReadWrite);
         if db.as_ref().is_ok_and(|db| db.try_lock_db().is_err()) {
             return;
         }
@@ -244,9 +247,9 @@ impl Bootstrapper<'_> {
             });
         }
         drop(state);
-        let db = self.snap_dir.join("db");
+        let db = self.member_dir.db();
         let disk = &*self.environment.disk;
-        remove_checksums(disk, &self.snap_dir);
+        remove_checksums(disk, &self.member_dir);
         self.removed_files.replace(disk, &received, &db).map_err(|source| Fatal::Io {
             what: "rename",
             path: received,
@@ -264,7 +267,7 @@ impl Bootstrapper<'_> {
     }
 
     fn open_db(&self) -> Result<State, Fatal> {
-        let path = self.snap_dir.join("db");
+        let path = self.member_dir.db();
         let begun = self.environment.clock.now();
         let state = self.opener.open_own(&path)?;
         lifecycle_log::db_opened(&path, self.environment.clock.now().saturating_sub(begun));
@@ -530,7 +533,7 @@ impl Bootstrapper<'_> {
             member_id,
             process_id: self.options.process_id,
             leader_priority: self.options.leader_priority,
-            db_path: self.snap_dir.join("db"),
+            member_dir: self.member_dir.clone(),
             limits: Limits::new(self.options),
             state_opener: self.opener,
             removed_files: Arc::clone(&self.removed_files),
@@ -553,7 +556,7 @@ impl Bootstrapper<'_> {
         let snapshots = Snapshots {
             metrics: Arc::clone(&context.metrics),
             disk: Arc::clone(&self.environment.disk),
-            snap_dir: self.snap_dir,
+            member_dir: self.member_dir,
             wal_dir: self.wal_dir,
             member_id,
             snapshot_count: self.options.snapshot_count,

@@ -7,11 +7,12 @@ pub(crate) mod request_ids;
 pub(crate) mod tokens;
 pub(crate) mod v2_members;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
+use datadir::MemberDir;
 use env::RemovedFiles;
 
 use crate::context::lessor::SharedLessor;
@@ -34,7 +35,7 @@ pub(crate) struct Context {
     pub(crate) member_id: u64,
     pub(crate) process_id: u64,
     pub(crate) leader_priority: i64,
-    pub(crate) db_path: PathBuf,
+    pub(crate) member_dir: MemberDir,
     pub(crate) limits: Limits,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) state_opener: StateOpener,
@@ -87,7 +88,7 @@ impl Context {
 
     /// Returns the directory of the db file and the snapshots.
     pub(crate) fn snap_dir(&self) -> PathBuf {
-        self.db_path.parent().map_or_else(PathBuf::new, Path::to_owned)
+        self.member_dir.snap_dir()
     }
 
     /// Returns the logger for events of this member in the cluster.

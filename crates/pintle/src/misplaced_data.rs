@@ -58,7 +58,7 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
 /// Returns whether a directory has a member's files. One that only another user can read counts if
 /// it is named after etcd, whose images run as root and create it with mode 700.
 fn may_have_data(directory: &Path) -> bool {
-    match std::fs::metadata(directory.join("member")) {
+    match std::fs::metadata(directory.join(datadir::MEMBER)) {
         Ok(member) => member.is_dir(),
         Err(error) => {
             let name = directory.file_name().unwrap_or_default().to_string_lossy();

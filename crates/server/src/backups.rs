@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use backup::{Buffer, Keys, Store};
 use config::MemberConfig;
+use datadir::{MemberDir, OwnFile};
 use env::{Disk, RealClock, RealDisk};
 use logging::Logger;
 use node::Node;
@@ -86,7 +87,7 @@ impl Backups {
         (node, dialer): (&Node, &Dialer),
         program: Option<&PathBuf>,
     ) -> anyhow::Result<Option<Self>> {
-        let scratch_dir = config.data_dir.join("member/pintle/backup.tmp");
+        let scratch_dir = MemberDir::of(&config.data_dir).own_file(OwnFile::BackupScratch);
         // A crash may have left it.
         let _ = std::fs::remove_dir_all(&scratch_dir);
         if config.backups.urls.is_empty() {

@@ -86,7 +86,7 @@ fn generate(
     side: TlsSide,
     hosts: &[String],
 ) -> Result<TlsInfo, anyhow::Error> {
-    let directory = config.data_dir.join("fixtures").join(side.as_str());
+    let directory = datadir::certificate_dir(&config.data_dir, side.as_str());
     let generated = net::self_signed_certificate(&directory, hosts, config.tls.self_signed_years);
     let generated = generated.inspect_err(|error| {
         let message = format!("failed to get {} self-signed certs", side.as_str());

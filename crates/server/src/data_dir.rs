@@ -44,8 +44,8 @@ pub(crate) fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind,
     let (mut member, mut proxy) = (false, false);
     for name in names {
         match name.as_str() {
-            "member" => member = true,
-            "proxy" => proxy = true,
+            datadir::MEMBER => member = true,
+            datadir::PROXY => proxy = true,
             _ => logger
                 .warn("found invalid file under data directory")
                 .text("filename", name)
@@ -72,8 +72,8 @@ pub(crate) fn identify(logger: &Logger, directory: &Path) -> Result<DataDirKind,
 /// Fails if a restore into a data directory without a member runs or was interrupted. A member that
 /// started there would serve an empty cluster in place of the restored one.
 pub(crate) fn refuse_unfinished_restore(directory: &Path) -> Result<(), Error> {
-    let prepared = directory.join(utl::PREPARED_MEMBER);
-    match prepared.exists() && !directory.join("member").exists() {
+    let prepared = directory.join(datadir::PREPARED_MEMBER);
+    match prepared.exists() && !directory.join(datadir::MEMBER).exists() {
         true => Err(Error::Storage(format!(
             "a restore into {} runs or was interrupted: wait for it or repeat it. To start without \
              its data, remove {}",

@@ -25,12 +25,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use datadir::MemberDir;
 use env::RealDisk;
 use print::finding::Finding;
 use wal::Wal;
 
-use crate::data_dir::{self, MEMBER, SNAP};
-use crate::{DbOpener, Error};
+use crate::DbOpener;
 
 /// The directories of a member.
 #[derive(Debug)]
@@ -57,13 +57,14 @@ pub(crate) fn check_with(
 ) -> Vec<Finding> {
     // The components leave out a slash at the end, so that names can be added to the paths.
     let data_dir = &*data_dir.components().collect::<PathBuf>();
-    let wal_dir = wal_dir.map(|dir| dir.components().collect());
+    let wal_dir: Option<PathBuf> = wal_dir.map(|dir| dir.components().collect());
+    let member = MemberDir::of(data_dir);
     let dirs = MemberDirs {
         opener: DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(Duration::ZERO) },
         data_dir: data_dir.to_owned(),
-        snap_dir: data_dir.join(MEMBER).join(SNAP),
-        wal_dir: wal_dir.unwrap_or_else(|| data_dir::wal_dir(data_dir)),
-        db: data_dir::db_path(data_dir),
+        snap_dir: member.snap_dir(),
+        wal_dir: member.wal_dir(wal_dir.as_deref()),
+        db: member.db(),
     };
     let mut findings = Vec::new();
     if !files::check(&dirs, &mut findings) {
@@ -71,7 +72,7 @@ pub(crate) fn check_with(
     }
     // Its lock keeps a member from changing the files during the check.
     let image = dirs.opener.open_image(&dirs.db);
-    if matches!(image, Err(Error::InUse(_))) {
+    if matches!(image, Err(restore::Error::InUse(_))) {
         findings.push(Finding {
             remedy: "stop it to examine these too".to_owned(),
             ..Finding::info("a member is running in this directory: log and db file were left out")

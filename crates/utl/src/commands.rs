@@ -35,7 +35,6 @@ type Run = fn(&mut Context<'_>) -> Result<(), Failure>;
 /// The flags of `snapshot restore`.
 pub const RESTORE_FLAGS: &[Flag] = restore::COMMAND.flags;
 pub use backup::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
-pub use restore::SAFE_BUMP;
 
 /// The flag of commands that read a whole data directory.
 const WAL_DIR_FLAG: Flag =
@@ -164,6 +163,12 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
+        Self::failed(error)
+    }
+}
+
+impl From<::restore::Error> for Failure {
+    fn from(error: ::restore::Error) -> Self {
         Self::failed(error)
     }
 }

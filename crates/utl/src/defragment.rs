@@ -11,9 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cli::human_bytes;
+use datadir::MemberDir;
 use env::{Access, Clock as _, RealClock};
 
-use crate::{DbOpener, Error, data_dir};
+use crate::{DbOpener, Error};
 
 /// The name of the new file. Members remove files that begin with `db.tmp` when they start.
 const TEMPORARY: &str = "db.tmp.defrag";
@@ -26,7 +27,7 @@ const PAGES_PER_STEP: usize = 1024;
 
 /// Shrinks the db file of a stopped member to the size that its records need.
 pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
-    let path = data_dir::db_path(data_dir);
+    let path = MemberDir::of(data_dir).db();
     let backend = opener.open(&path)?;
     let (db, clock) = (backend.db(), RealClock::new());
     let (size, in_use) = (db.size(), db.size_in_use());
@@ -135,9 +136,10 @@ fn copy_records(from: &bolt::ReadTx, to: &bolt::Db) -> Result<(), bolt::Error> {
 /// Returns whether an error concerns only the second file.
 fn can_shrink_in_place(error: &Error) -> bool {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, StorageFull};
+    use restore::Error::{Db, File, Open};
     match error {
-        Error::Db(error) => error.is_disk_full(),
-        Error::File { source, .. } | Error::Open(bolt::OpenError::Io { source, .. }) => {
+        Error::Files(Db(error)) => error.is_disk_full(),
+        Error::Files(File { source, .. } | Open(bolt::OpenError::Io { source, .. })) => {
             matches!(source.kind(), StorageFull | QuotaExceeded | PermissionDenied)
         }
         _ => false,
@@ -161,7 +163,7 @@ mod tests {
 
     /// Creates a db file that is mostly free, and returns its path.
     fn write_sparse_db(fixture: &Fixture) -> PathBuf {
-        let path = data_dir::db_path(Path::new("/data"));
+        let path = MemberDir::of(Path::new("/data")).db();
         fixture.disk.create_dir_all(path.parent().expect("it has one")).expect("the disk works");
         write_db(&fixture.disk, &path);
         let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
@@ -219,7 +221,7 @@ mod tests {
     fn a_symbolic_link_stays_and_its_target_shrinks() {
         let (mut fixture, dir) = (Fixture::new(), testkit::TempDir::new("defrag"));
         fixture.snapshot = write_sparse_db(&fixture);
-        let (link, target) = (data_dir::db_path(dir.path()), dir.join("elsewhere"));
+        let (link, target) = (MemberDir::of(dir.path()).db(), dir.join("elsewhere"));
         std::fs::write(&target, fixture.snapshot_bytes()).unwrap();
         std::fs::create_dir_all(link.parent().unwrap()).unwrap();
         std::os::unix::fs::symlink(&target, &link).unwrap();

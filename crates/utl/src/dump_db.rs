@@ -11,10 +11,11 @@ use std::io::Write;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
+use datadir::MemberDir;
 use env::Disk;
 use mvcc::{KeyRange, KvFields, Range, Store};
 
-use crate::{DbOpener, Error, data_dir};
+use crate::{DbOpener, Error};
 
 pub(crate) use scan::scan_keys;
 
@@ -24,7 +25,7 @@ const PAGE_LEN: i64 = 500;
 /// Returns the path of the db file if `path` is a data directory; otherwise `path`.
 pub(crate) fn find_db(disk: &dyn Disk, path: &Path) -> PathBuf {
     match disk.list(path) {
-        Ok(_) => data_dir::db_path(path),
+        Ok(_) => MemberDir::of(path).db(),
         Err(_) => path.to_owned(),
     }
 }

@@ -12,11 +12,11 @@ mod tests;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use datadir::MemberDir;
 use env::Disk;
 use proto::raftpb::Snapshot;
 
 use crate::Error;
-use crate::data_dir::{self, MEMBER, SNAP};
 use entry::{Content, EntryFilter};
 use log::Log;
 use stream_decoder::StreamDecoder;
@@ -55,7 +55,7 @@ pub(crate) enum DumpStart {
 
 impl DumpLogsOptions {
     fn wal_dir(&self) -> PathBuf {
-        self.wal_dir.clone().unwrap_or_else(|| data_dir::wal_dir(&self.data_dir))
+        MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref())
     }
 }
 
@@ -93,7 +93,7 @@ fn print_start(
     options: &DumpLogsOptions,
     out: &mut dyn Write,
 ) -> Result<u64, Error> {
-    let snap_dir = options.data_dir.join(MEMBER).join(SNAP);
+    let snap_dir = MemberDir::of(&options.data_dir).snap_dir();
     let snapshot = match &options.start {
         DumpStart::Index(index) => {
             writeln!(out, "Start dumping log entries from index {index}.")?;

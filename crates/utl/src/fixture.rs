@@ -10,11 +10,11 @@ use net::InitialCluster;
 use proto::Message as _;
 use proto::etcdserverpb::Request;
 use proto::raftpb::Entry;
+use restore::{RestoreOptions, Steps};
 use sha2::{Digest as _, Sha256};
 use wal::{SnapshotId, Wal};
 
-use crate::restore::restore_with_segments;
-use crate::{DbOpener, RestoreOptions};
+use crate::DbOpener;
 
 const BUCKETS: [&[u8]; 10] = [
     b"alarm",
@@ -114,8 +114,15 @@ impl Fixture {
 
 /// Restores a snapshot to a new data directory, with small log segments.
 pub(crate) fn restore(disk: &Arc<dyn Disk>, snapshot: &Path, data_dir: &Path) {
+    let steps = Steps { segment_bytes: 64 << 10, ..Steps::default() };
+    let options = restore_options(snapshot, data_dir);
+    restore::restore(disk, &options, steps).expect("the snapshot is valid");
+}
+
+/// Returns the options for a cluster of one member.
+pub(crate) fn restore_options(snapshot: &Path, data_dir: &Path) -> RestoreOptions {
     let url = "http://localhost:2380";
-    let options = RestoreOptions {
+    RestoreOptions {
         snapshot: snapshot.to_owned(),
         data_dir: data_dir.to_owned(),
         wal_dir: None,
@@ -125,8 +132,7 @@ pub(crate) fn restore(disk: &Arc<dyn Disk>, snapshot: &Path, data_dir: &Path) {
         peer_urls: net::parse_urls(url).expect("a valid URL"),
         skip_hash_check: false,
         bump_revision: 0,
-    };
-    restore_with_segments(disk, &options, 64 << 10, &|_, _| {}).expect("the snapshot is valid");
+    }
 }
 
 /// Appends a write of the v2 API to the log of a restored member, without a new commit index.
@@ -139,7 +145,7 @@ pub(crate) fn append_v2_put(disk: &Arc<dyn Disk>, data_dir: &Path) -> Entry {
         index: Some(2),
         data: Some(request.encode_to_vec().into()),
     };
-    let dir = crate::data_dir::wal_dir(data_dir);
+    let dir = datadir::MemberDir::of(data_dir).wal_dir(None);
     let options = wal::Options { segment_bytes: 64 << 10, sync: true };
     let opened = Wal::open_with(Arc::clone(disk), &dir, SnapshotId::default(), options);
     let (mut wal, _) = opened.expect("the log is valid");

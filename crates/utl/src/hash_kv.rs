@@ -18,6 +18,8 @@ pub fn hash_kv(opener: &DbOpener, path: &Path, revision: i64) -> Result<Snapshot
 
 #[cfg(test)]
 mod tests {
+    use restore::Error::Store;
+
     use crate::Error;
     use crate::fixture::Fixture;
 
@@ -38,8 +40,8 @@ mod tests {
             assert_eq!((hash.hash, hash.hash_revision), expected, "revision {revision}");
             assert_eq!(hash.compact_revision, 5);
         }
-        assert!(matches!(hash(4), Err(Error::Store(mvcc::Error::Compacted))));
-        assert!(matches!(hash(10), Err(Error::Store(mvcc::Error::FutureRevision))));
+        assert!(matches!(hash(4), Err(Error::Files(Store(mvcc::Error::Compacted)))));
+        assert!(matches!(hash(10), Err(Error::Files(Store(mvcc::Error::FutureRevision)))));
         assert_eq!(fixture.disk.changes(), changes);
     }
 }

@@ -2,15 +2,16 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::path::Path;
 
+use datadir::MemberDir;
 use mvcc::KvFields;
 use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 
-use crate::{DbOpener, Error, data_dir};
+use crate::{DbOpener, Error};
 
 /// Returns what occupies the space of a stopped member's db file, with all stored revisions. The
 /// file is not changed.
 pub fn key_usage(opener: &DbOpener, data_dir: &Path) -> Result<KeyUsage, Error> {
-    let image = opener.open_image(&data_dir::db_path(data_dir))?;
+    let image = opener.open_image(&MemberDir::of(data_dir).db())?;
     let mut revisions: HashMap<Vec<u8>, u64> = HashMap::new();
     let mut prefixes: HashMap<Vec<u8>, PrefixUsage> = HashMap::new();
     let bucket = image.backend.snapshot().bucket(b"key")?;

@@ -15,18 +15,13 @@
 //! created, with one rename after everything in it is synced; no db file is used while a member has
 //! it open; a replaced file keeps its owner and mode.
 //!
-//! Files in reading order: `data_dir`, `db_opener`, `checksum`, `snapshot_status`, `hash_kv`,
-//! `defragment`, `migrate`, `prepared_member`, `chown_advice`, `restore/`, `v2_backup`, `salvage`,
-//! `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `key_usage`, `error`; `program`,
-//! `commands/`.
+//! Files in reading order: `snapshot_status`, `hash_kv`, `defragment`, `migrate`, `v2_backup`,
+//! `salvage`, `recover/`, `dump_logs/`, `dump_db/`, `check/`, `takeover`, `key_usage`, `error`;
+//! `program`, `commands/`. The crate `restore` opens db files and writes new members.
 
 mod backups;
 mod check;
-mod checksum;
-mod chown_advice;
 mod commands;
-mod data_dir;
-mod db_opener;
 mod defragment;
 mod dump_db;
 mod dump_logs;
@@ -36,10 +31,8 @@ mod fixture;
 mod hash_kv;
 mod key_usage;
 mod migrate;
-mod prepared_member;
 mod program;
 mod recover;
-mod restore;
 mod salvage;
 mod snapshot_status;
 mod takeover;
@@ -47,17 +40,14 @@ mod v2_backup;
 
 pub use backups::Backup;
 pub use check::check;
-pub use checksum::{ChecksumVerifier, has_checksum};
-pub use commands::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, RESTORE_FLAGS, SAFE_BUMP};
-pub use db_opener::DbOpener;
+pub use commands::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, RESTORE_FLAGS};
 pub use defragment::defragment;
-pub use error::{Error, MigrationError, RecoverError, RestoreError};
+pub use error::{Error, MigrationError, RecoverError};
 pub use hash_kv::hash_kv;
 pub use key_usage::key_usage;
 pub use migrate::migrate;
-pub use prepared_member::PREPARED_MEMBER;
 pub use program::{run, run_parsed, run_with};
-pub use restore::{OnCopied, RestoreOptions, restore, restore_beside_other_files};
+pub use restore::{ChecksumVerifier, DbOpener, has_checksum};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};
 pub use takeover::check_takeover;
 pub use v2_backup::{V2Backup, back_up_v2};

@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
+use datadir::MemberDir;
 use env::Disk;
 use state::{EntryRequest, Version};
 use wal::{SnapshotId, Wal};
 
-use crate::{DbOpener, Error, MigrationError, data_dir};
+use crate::{DbOpener, Error, MigrationError};
 
 /// The newest storage version.
 const NEWEST: Version = Version::new(3, 7);
@@ -22,7 +23,7 @@ pub fn migrate(
     target: Version,
     force: bool,
 ) -> Result<(), Error> {
-    let backend = opener.open(&data_dir::db_path(data_dir))?;
+    let backend = opener.open(&MemberDir::of(data_dir).db())?;
     let current = state::storage_version(&backend)?.ok_or(MigrationError::UnknownVersion)?;
     if let Ok(Some(cluster)) = state::recorded_cluster_version(&backend)
         && cluster.to_minor() > target
@@ -38,7 +39,7 @@ pub fn migrate(
         tracing::info!("storage-version" = minor_text(target), "storage version up-to-date");
         return Ok(());
     }
-    let needed = version_for_log(&*opener.disk, &data_dir::wal_dir(data_dir))?;
+    let needed = version_for_log(&*opener.disk, &MemberDir::of(data_dir).wal_dir(None))?;
     match plan(current, target, needed) {
         Ok(versions) => {
             for version in versions {
@@ -135,7 +136,7 @@ mod tests {
         fixture.restore(data_dir);
         let opener = fixture.opener();
         let version = || {
-            let status = crate::snapshot_status(&opener, &data_dir::db_path(data_dir));
+            let status = crate::snapshot_status(&opener, &MemberDir::of(data_dir).db());
             status.expect("the db file is valid").version
         };
         let migrate = |minor, force| migrate(&opener, data_dir, Version::new(3, minor), force);

@@ -25,17 +25,16 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
+use datadir::{PREPARED_MEMBER, prepared_wal_beside, prepared_wal_inside};
 use env::{Disk, Random};
 use mvcc::Backend;
 use net::InitialCluster;
+use restore::{RestoreOptions, Steps, chown_advice, copy_db, restore_with_db};
 use state::{Member, State, V2Tree};
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use crate::chown_advice::chown_advice;
 use crate::defragment::COMMIT_BYTES;
-use crate::prepared_member::PREPARED_MEMBER;
-use crate::restore::{Steps, copy_db, prepared_wal, restore_with};
-use crate::{DbOpener, Error, RecoverError, RestoreOptions};
+use crate::{DbOpener, Error, RecoverError};
 use choice::{Candidate, Choice, Difference, Loss};
 use replay::{Content, replay};
 use source::{Source, SourceDirs};
@@ -186,10 +185,11 @@ impl Survey {
             let v2_tree = apply_log(&backend, &log)?;
             Ok((backend, Some(v2_tree)))
         };
-        let steps =
-            Steps { segment_bytes: new.segment_bytes, make_db: Some(&make_db), ..Steps::default() };
+        let steps = Steps { segment_bytes: new.segment_bytes, ..Steps::default() };
         // Its log lines and warnings are about a snapshot. The report has those that apply.
-        with_default(NoSubscriber::new(), || restore_with(disk, &options, steps))?;
+        with_default(NoSubscriber::new(), || {
+            restore_with_db::<Error>(disk, &options, steps, make_db)
+        })?;
         Ok(Written { options, chown_advice })
     }
 
@@ -228,11 +228,12 @@ impl Survey {
     fn check_sources_stay(&self, new: &NewMember) -> Result<(), RecoverError> {
         let wal_dir = new.wal_dir.as_deref().map(resolve);
         let wal_dirs = wal_dir.iter().flat_map(|dir| {
-            let prepared = [prepared_wal(dir), prepared_wal(&dir.join(crate::data_dir::WAL))];
+            let prepared = [prepared_wal_beside(dir), prepared_wal_inside(dir)];
             prepared.into_iter().flat_map(|dir| [dir.with_added_extension("tmp"), dir])
         });
         let mut temporary = wal_dirs.chain([resolve(&new.data_dir).join(PREPARED_MEMBER)]);
-        let dirs = || self.sources.iter().flat_map(|it| [&it.dirs.member_dir, &it.dirs.wal_dir]);
+        let dirs =
+            || self.sources.iter().flat_map(|it| [it.dirs.member_dir.path(), &it.dirs.wal_dir]);
         let in_the_way = temporary.find(|it| dirs().any(|dir| resolve(dir).starts_with(it)));
         in_the_way.map_or(Ok(()), |dir| Err(RecoverError::SourceInTheWay(dir)))
     }
@@ -261,7 +262,7 @@ fn named_dirs(disk: &dyn Disk, options: &RecoverOptions) -> Result<Vec<SourceDir
 }
 
 fn is_among(all: &[SourceDirs], dirs: &SourceDirs) -> bool {
-    all.iter().any(|known| is_same(&known.member_dir, &dirs.member_dir))
+    all.iter().any(|known| is_same(known.member_dir.path(), dirs.member_dir.path()))
 }
 
 /// Examines the named directories, and then those that their members have set aside, unless these

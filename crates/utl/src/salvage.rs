@@ -13,18 +13,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use bolt::{DamagedPage, ReadTx, WriteTx};
+use datadir::MemberDir;
 use env::{Access, BulkWriter, Disk};
 use mvcc::{KvFields, RecordKey};
 use print::finding::Finding;
 use print::text::quote;
+use restore::{CHUNK_BYTES, chown_advice, sync_dir, write_member};
 
-use crate::checksum::CHUNK_BYTES;
-use crate::chown_advice::chown_advice;
-use crate::data_dir::{self, DB, MEMBER, SNAP, WAL, remove_dir};
 use crate::defragment::{COMMIT_BYTES, FILL_PERCENT};
-use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
-use crate::restore::{missing_dirs, remove_empty_dirs, sync_dir};
-use crate::v2_backup::publish;
 use crate::{DbOpener, Error};
 
 /// The bucket with the history of all keys.
@@ -51,22 +47,16 @@ pub(crate) struct Salvaged {
 /// Writes the new data directory. Nothing is left behind after an error.
 pub(crate) fn salvage(opener: &DbOpener, options: &SalvageOptions) -> Result<Salvaged, Error> {
     let (disk, new_dir) = (&*opener.disk, &options.new_dir);
-    let source_dir = data_dir::find_member_dir(disk, &options.data_dir);
-    let image = opener.open_image(&source_dir.join(SNAP).join(DB))?;
+    let source_dir = MemberDir::find(&options.data_dir, |path| disk.exists(path).unwrap_or(false));
+    let image = opener.open_image(&source_dir.db())?;
     let source = image.backend.snapshot();
-    let new_dirs = missing_dirs(disk, new_dir)?;
-    let chown = chown_advice(disk, &new_dir.join(MEMBER), None);
-    let lock = PreparedMemberLock::acquire(disk, new_dir)?;
-    let prepared = new_dir.join(PREPARED_MEMBER);
-    let written = write_member(disk, options, &source, &prepared).and_then(|damaged| {
-        publish(disk, &prepared, &new_dir.join(MEMBER), &new_dirs).map(|()| damaged)
-    });
-    if written.is_err() {
-        let _ = remove_dir(disk, &prepared);
-        remove_empty_dirs(disk, &new_dirs);
-    }
-    lock.release(disk);
-    let damaged = written?;
+    let chown = chown_advice(disk, MemberDir::of(new_dir).path(), None);
+    let damaged = write_member(disk, new_dir, None, |member| {
+        let wal_dir = source_dir.wal_dir(options.wal_dir.as_deref());
+        copy_files(disk, &wal_dir, &member.wal_dir(None), ".wal")?;
+        copy_files(disk, &source_dir.snap_dir(), &member.snap_dir(), ".snap")?;
+        copy_intact_records(disk, &source, &member.db())
+    })?;
     let mut findings: Vec<_> = damaged.iter().map(|page| Finding::info(describe(page))).collect();
     let checksums = source.db().checksum_state();
     let has_checksums = checksums.is_some_and(|state| state.is_loaded && state.is_confirmed);
@@ -88,20 +78,15 @@ pub(crate) fn salvage(opener: &DbOpener, options: &SalvageOptions) -> Result<Sal
     Ok(Salvaged { findings, is_complete: has_checksums && !has_losses })
 }
 
-/// Writes all files of the member, and returns the damaged pages of its db file.
-fn write_member(
+/// Writes the new db file, and returns the damaged pages of the old one.
+fn copy_intact_records(
     disk: &dyn Disk,
-    options: &SalvageOptions,
     source: &ReadTx,
-    member: &Path,
+    path: &Path,
 ) -> Result<Vec<DamagedPage>, Error> {
-    let source_dir = data_dir::find_member_dir(disk, &options.data_dir);
-    let wal_dir = options.wal_dir.clone().unwrap_or_else(|| source_dir.join(WAL));
-    copy_files(disk, &wal_dir, &member.join(WAL), ".wal")?;
-    copy_files(disk, &source_dir.join(SNAP), &member.join(SNAP), ".snap")?;
     let page_size = source.db().page_size();
     let db_options = bolt::Options { page_size, grow_bytes: 0, ..bolt::Options::default() };
-    let db = bolt::Db::open_with(disk, &member.join(SNAP).join(DB), db_options, None)?;
+    let db = bolt::Db::open_with(disk, path, db_options, None)?;
     let (mut tx, mut bytes) = (None::<WriteTx>, 0);
     let damaged = source.salvage(&mut |bucket, records| {
         let open = tx.get_or_insert_with(|| db.write());
@@ -148,7 +133,7 @@ fn copy_files(disk: &dyn Disk, from: &Path, to: &Path, suffix: &str) -> Result<(
         }
         target.finish().map_err(Error::file("write", &to))?;
     }
-    sync_dir(disk, to)
+    Ok(sync_dir(disk, to)?)
 }
 
 /// Returns what a damaged page has, and whether that is lost.

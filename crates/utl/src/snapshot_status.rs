@@ -6,7 +6,7 @@ use env::Disk;
 use mvcc::{KvFields, RecordKey};
 use print::snapshot::SnapshotStatus;
 
-use crate::{DbOpener, Error, checksum};
+use crate::{DbOpener, Error};
 
 /// The bucket with the history of all keys.
 const KEY_BUCKET: &[u8] = b"key";
@@ -17,7 +17,7 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
     let image = opener.open_image(path)?;
     let tx = image.backend.snapshot();
     check_pages(&tx)?;
-    checksum::verify_file(&*opener.disk, path)?;
+    restore::verify_checksum(&*opener.disk, path)?;
     let (mut hash, mut revision, mut live_keys) = (0, 0, HashSet::new());
     for name in tx.buckets()? {
         hash = crc32c::crc32c_append(hash, &name);
@@ -91,7 +91,10 @@ mod tests {
         changed[sound.windows(3).position(|it| it == b"v1b").expect("a value")] ^= 1;
         let (zeros, longer) = ([db, &[0; 32]].concat(), [&sound[..], b"saved\n"].concat());
         for damaged in [&changed[..], &zeros, &longer, &sound[..sound.len() - 1]] {
-            assert!(matches!(status(damaged), Err(crate::Error::WrongChecksum(_))));
+            assert!(matches!(
+                status(damaged),
+                Err(crate::Error::Files(restore::Error::WrongChecksum(_)))
+            ));
         }
     }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use datadir::MemberDir;
 use env::RealDisk;
 use print::finding::Finding;
 use proto::Message as _;
@@ -13,7 +14,6 @@ use state::{CorrectedMember, MemberId, ReplayedState, State};
 use v2store::UnixTime;
 use wal::{SnapshotId, Wal};
 
-use crate::data_dir::{self, MEMBER, SNAP};
 use crate::{DbOpener, Error};
 
 /// Finds a wrong member list and keys of the v2 API in the data directory of a stopped member. The
@@ -52,8 +52,9 @@ struct TakenOver {
 fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver>, Error> {
     let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(Duration::ZERO) };
     let disk = &*opener.disk;
-    let wal_dir = wal_dir.map_or_else(|| data_dir::wal_dir(data_dir), Path::to_owned);
-    let image = opener.open_image(&data_dir::db_path(data_dir))?;
+    let member = MemberDir::of(data_dir);
+    let wal_dir = member.wal_dir(wal_dir);
+    let image = opener.open_image(&member.db())?;
     // The values are not needed.
     let store = mvcc::Options::without_values();
     let options = state::Options { store, ..state::Options::default() };
@@ -66,7 +67,7 @@ fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver
         0 => Ok(ReplayedState::empty(1)),
         _ => {
             let name = wal::snap::file_name(snapshot.term, snapshot.index);
-            let file = wal::snap::read(disk, &data_dir.join(MEMBER).join(SNAP).join(name))?;
+            let file = wal::snap::read(disk, &member.snap_dir().join(name))?;
             ReplayedState::at_snapshot(&file, cluster_id, 1)
         }
     };

@@ -17,19 +17,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use datadir::MemberDir;
 use env::{Disk, Random};
 use mvcc::Backend;
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use proto::{Message as _, walpb};
+use restore::{RestoreError, chown_advice, copy_snapshot, write_member};
 use state::{EntryId, EntryRequest};
 use wal::{EntryRef, MustSync, RecoveredLog, SnapshotId, Wal};
 
-use crate::chown_advice::chown_advice;
-use crate::data_dir::{DB, MEMBER, SNAP, WAL, db_path, remove_dir, wal_dir};
-use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
-use crate::restore::{missing_dirs, parent, remove_empty_dirs, snapshot_copy, sync_dir};
-use crate::{DbOpener, Error, RestoreError};
+use crate::{DbOpener, Error};
 
 /// The directories to copy from and to.
 #[derive(Debug, Clone)]
@@ -51,8 +49,8 @@ pub struct V2Backup {
 pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<Option<String>, Error> {
     let disk = &*opener.disk;
     let exists = |path: &Path| disk.exists(path).map_err(Error::file("stat", path));
-    let member = options.backup_dir.join(MEMBER);
-    if exists(&member)? {
+    let (source, member) = (MemberDir::of(&options.data_dir), MemberDir::of(&options.backup_dir));
+    if exists(member.path())? {
         return Err(RestoreError::DataDirNotEmpty(options.backup_dir.clone()).into());
     }
     if let Some(dir) = &options.backup_wal_dir
@@ -60,46 +58,21 @@ pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<Option<String
     {
         return Err(RestoreError::WalDirExists(dir.clone()).into());
     }
-    let source_wal = options.wal_dir.clone().unwrap_or_else(|| wal_dir(&options.data_dir));
+    let source_wal = source.wal_dir(options.wal_dir.as_deref());
     // Locked before the log is read, so that the db file cannot get ahead of it.
-    let source_db = db_path(&options.data_dir);
-    let _image = options.with_v3.then(|| opener.open_verified_image(&source_db)).transpose()?;
-    let (snapshot, mut log) = read(disk, &options.data_dir.join(MEMBER).join(SNAP), &source_wal)?;
+    let _image = options.with_v3.then(|| opener.open_verified_image(&source.db())).transpose()?;
+    let (snapshot, mut log) = read(disk, &source.snap_dir(), &source_wal)?;
     if let Some(last) = log.entries.last() {
         log.hard_state.commit = last.index;
         log.hard_state.term = log.hard_state.term.max(last.term);
     }
-    let new_dirs = missing_dirs(disk, &options.backup_dir)?;
-    let warning = chown_advice(disk, &member, options.backup_wal_dir.as_deref());
-    let lock = PreparedMemberLock::acquire(disk, &options.backup_dir)?;
-    let prepared = options.backup_dir.join(PREPARED_MEMBER);
-    let target_wal = options.backup_wal_dir.clone().unwrap_or_else(|| prepared.join(WAL));
-    let written = write_db(opener, options, &prepared.join(SNAP), &log.hard_state)
-        .and_then(|()| write_log(&opener.disk, options, &prepared, &target_wal, snapshot, log))
-        .and_then(|()| publish(disk, &prepared, &member, &new_dirs));
-    if written.is_err() {
-        let _ = remove_dir(disk, &target_wal);
-        let _ = remove_dir(disk, &prepared);
-        remove_empty_dirs(disk, &new_dirs);
-    }
-    lock.release(disk);
-    written.map(|()| warning)
-}
-
-/// Renames the prepared directory to that of the member, and makes all new names durable.
-pub(crate) fn publish(
-    disk: &dyn Disk,
-    prepared: &Path,
-    member: &Path,
-    new_dirs: &[PathBuf],
-) -> Result<(), Error> {
-    sync_dir(disk, &prepared.join(SNAP))?;
-    sync_dir(disk, prepared)?;
-    new_dirs.iter().try_for_each(|dir| sync_dir(disk, parent(dir)))?;
-    disk.rename(prepared, member).map_err(Error::file("rename", prepared))?;
-    sync_dir(disk, parent(member)).inspect_err(|_| {
-        let _ = remove_dir(disk, member);
-    })
+    let new_wal = options.backup_wal_dir.as_deref();
+    let warning = chown_advice(disk, member.path(), new_wal);
+    write_member(disk, &options.backup_dir, new_wal, |prepared| {
+        write_db(opener, options, prepared, &log.hard_state)?;
+        write_log(&opener.disk, options, prepared, snapshot, log)
+    })?;
+    Ok(warning)
 }
 
 /// Returns the newest snapshot that the log has a record of, and the log after it. Changes nothing,
@@ -125,14 +98,14 @@ fn read(
 fn write_db(
     opener: &DbOpener,
     options: &V2Backup,
-    snap_dir: &Path,
+    prepared: &MemberDir,
     hard_state: &HardState,
 ) -> Result<(), Error> {
-    let disk = &opener.disk;
-    disk.create_dir_all(snap_dir).map_err(Error::file("mkdir", snap_dir))?;
-    let (source, target) = (db_path(&options.data_dir), snap_dir.join(DB));
+    let (disk, snap_dir) = (&opener.disk, prepared.snap_dir());
+    disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
+    let (source, target) = (MemberDir::of(&options.data_dir).db(), prepared.db());
     if options.with_v3 {
-        snapshot_copy::copy(&**disk, &source, &target, true, &|_, _| {})?;
+        copy_snapshot(&**disk, &source, &target, true, &|_, _| {})?;
     }
     let bolt_options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
     let backend = Backend::open(Arc::clone(disk), &target, bolt_options)?;
@@ -150,15 +123,15 @@ fn write_db(
 fn write_log(
     disk: &Arc<dyn Disk>,
     options: &V2Backup,
-    prepared: &Path,
-    wal_dir: &Path,
+    prepared: &MemberDir,
     snapshot: Option<Snapshot>,
     log: RecoveredLog,
 ) -> Result<(), Error> {
     let mut random = Random::from_os();
     let metadata =
         Metadata { node_id: Some(random.next_u64()), cluster_id: Some(random.next_u64()) };
-    let mut wal = Wal::create(Arc::clone(disk), wal_dir, &metadata.encode_to_vec())?;
+    let wal_dir = prepared.wal_dir(options.backup_wal_dir.as_deref());
+    let mut wal = Wal::create(Arc::clone(disk), &wal_dir, &metadata.encode_to_vec())?;
     let entries: Vec<_> = log
         .entries
         .into_iter()
@@ -174,7 +147,7 @@ fn write_log(
         MustSync::No => {}
     }
     if let Some(snapshot) = snapshot {
-        wal::snap::save(&**disk, &prepared.join(SNAP), &snapshot)?;
+        wal::snap::save(&**disk, &prepared.snap_dir(), &snapshot)?;
         let metadata = snapshot.metadata.unwrap_or_default();
         let (index, term) = (metadata.index, metadata.term);
         wal.save_snapshot(&walpb::Snapshot { index, term, conf_state: metadata.conf_state })?;
@@ -212,8 +185,8 @@ mod tests {
         let options =
             V2Backup { data_dir, wal_dir: None, backup_dir, backup_wal_dir: None, with_v3: true };
         back_up_v2(&opener, &options).expect("the disk works");
-        let member = options.backup_dir.join(MEMBER);
-        let copy = read(&fixture.disk.crash(), &member.join(SNAP), &member.join(WAL));
+        let member = MemberDir::of(&options.backup_dir);
+        let copy = read(&fixture.disk.crash(), &member.snap_dir(), &member.wal_dir(None));
         let (_, log) = copy.expect("the copy is complete");
         assert_eq!((log.hard_state.commit, log.hard_state.term), (put.index, put.term));
         assert_eq!(log.entries, [put]);

@@ -213,12 +213,17 @@ pub fn release_dbs(disk: &dyn Disk, dir: &Path, index: u64) -> Result<Vec<String
     Ok(removed)
 }
 
-/// Removes the temporary files of unfinished saves, downloads and defragmentations. Returns the
-/// removed names. Nothing else may be writing to the directory.
+/// Returns whether a name is that of an unfinished save, download or defragmentation.
+pub fn is_temporary(name: &str) -> bool {
+    name.starts_with("tmp") || name.starts_with("db.tmp")
+}
+
+/// Removes the temporary files, and returns their names. Nothing else may be writing to the
+/// directory.
 pub fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     let mut removed = Vec::new();
     for name in disk.list(dir).map_err(Error::io("list", dir))? {
-        if name.starts_with("tmp") || name.starts_with("db.tmp") {
+        if is_temporary(&name) {
             remove(disk, &dir.join(&name))?;
             removed.push(name);
         }

@@ -16,15 +16,16 @@ const fn row(layer: u8, name: &'static str, forbidden: &'static [&'static str]) 
 }
 
 /// All crates, the highest layer first. A crate may use only crates of lower layers.
-const CRATES: [Crate; 34] = [
+const CRATES: [Crate; 36] = [
     row(9, "bench", &[]),
     row(9, "e2e", &[]),
     row(9, "oracle", &[]),
     row(9, "pintle", &[]),
     row(9, "sim", &[]),
-    row(8, "server", &[]),
+    // It is a library, and so calls no command line.
+    row(8, "server", &["utl"]),
     // It works on files only through `utl`.
-    row(8, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node"]),
+    row(8, "ctl", &["state", "mvcc", "bolt", "wal", "raft", "node", "restore"]),
     // These two are clients of the API.
     row(7, "console", &["api", "raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(6, "diagnose", &["api", "raft", "wal", "bolt", "mvcc", "state", "node"]),
@@ -39,6 +40,8 @@ const CRATES: [Crate; 34] = [
     row(5, "api", &["raft", "wal", "bolt"]),
     row(5, "client", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(5, "peer", &["bolt", "mvcc", "state"]),
+    // It knows no terminal.
+    row(5, "restore", &["print", "raft", "node"]),
     row(5, "targets", &["raft", "wal", "bolt", "mvcc", "state", "node"]),
     row(4, "backup", &["raft", "wal"]),
     row(4, "net", &["proto", "env", "raft", "wal", "bolt", "mvcc", "state"]),
@@ -54,6 +57,7 @@ const CRATES: [Crate; 34] = [
     row(1, "raft", &["proto", "env"]),
     row(1, "wal", &[]),
     row(0, "cli", &[]),
+    row(0, "datadir", &[]),
     row(0, "env", &[]),
     row(0, "proto", &[]),
     row(0, "urltext", &[]),
@@ -200,6 +204,12 @@ mod tests {
     fn api_does_not_use_the_storage() {
         let manifest = "[dependencies.bolt]\nworkspace = true\nfeatures = []\n";
         assert_eq!(findings("api", manifest), ["5: api must not use bolt"]);
+    }
+
+    #[test]
+    fn the_server_does_not_use_the_offline_tool() {
+        let manifest = "[dependencies]\nrestore.workspace = true\nutl.workspace = true\n";
+        assert_eq!(findings("server", manifest), ["7: server must not use utl"]);
     }
 
     #[test]

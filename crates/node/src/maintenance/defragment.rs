@@ -14,7 +14,7 @@ impl Maintenance<'_> {
             (views.backend.db().size(), views.backend.db().size_in_use())
         };
         let (size, in_use) = sizes();
-        let path = self.context.db_path.display().to_string();
+        let path = self.context.member_dir.db().display().to_string();
         tracing::info!(
             path,
             "current-db-size-bytes" = size,

@@ -9,6 +9,7 @@
 
 use std::path::PathBuf;
 
+use datadir::OwnFile;
 use raft::{LogIndex, Storage as _, Term};
 
 use super::{Parts, RaftLoop};
@@ -56,5 +57,5 @@ impl RaftLoop {
 }
 
 fn path(context: &Context) -> PathBuf {
-    context.snap_dir().with_file_name("pintle").join("another-history")
+    context.member_dir.own_file(OwnFile::AnotherHistory)
 }

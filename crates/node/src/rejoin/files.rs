@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use datadir::{MemberDir, OLD_PREFIX, OwnFile};
 use env::{Access, Disk};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
@@ -16,30 +17,28 @@ use super::marker::Marker;
 use crate::storage::marker_file;
 use crate::{Environment, Fatal, Options};
 
-const OLD_PREFIX: &str = "old-";
-/// The files and directories in `member` that belong to the old id.
-const OLD_FILES: [&str; 5] =
-    ["wal", "snap", "pintle/db-checksums", "pintle/db-damaged", "pintle/another-history"];
+/// The files of pintle that belong to the old id, as its log and its db file do.
+const OLD_FILES: [OwnFile; 3] = [OwnFile::DbChecksums, OwnFile::DbDamaged, OwnFile::AnotherHistory];
 
 #[derive(Debug)]
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
-    member_dir: PathBuf,
+    member_dir: MemberDir,
     separate_wal_dir: Option<PathBuf>,
 }
 
 impl Files {
     pub(super) fn new(environment: &Environment, options: &Options) -> Self {
         let disk = Arc::clone(&environment.disk);
-        let member_dir = options.data_dir.join("member");
+        let member_dir = MemberDir::of(&options.data_dir);
         // Without a slash at the end, so that a suffix can be added.
         let wal_dir = options.wal_dir.as_ref().map(|dir| dir.components().collect());
-        let separate_wal_dir = wal_dir.filter(|dir| *dir != member_dir.join("wal"));
+        let separate_wal_dir = wal_dir.filter(|dir| *dir != member_dir.wal_dir(None));
         Self { disk, member_dir, separate_wal_dir }
     }
 
     fn wal_dir(&self) -> PathBuf {
-        self.separate_wal_dir.clone().unwrap_or_else(|| self.member_dir.join("wal"))
+        self.member_dir.wal_dir(self.separate_wal_dir.as_deref())
     }
 
     pub(super) fn has_log(&self) -> Result<bool, Fatal> {
@@ -56,7 +55,7 @@ impl Files {
     }
 
     pub(super) fn marker_path(&self) -> PathBuf {
-        Marker::path(&self.member_dir)
+        Marker::path(self.member_dir.path())
     }
 
     /// Returns the marker. Deletes it instead if an operator has given the member another id since,
@@ -85,16 +84,12 @@ impl Files {
     }
 
     pub(super) fn write_marker(&self, marker: &Marker) -> Result<(), Fatal> {
-        marker.write(&*self.disk, &self.member_dir)
+        marker.write(&*self.disk, self.member_dir.path())
     }
 
     pub(super) fn delete_marker(&self) -> Result<(), Fatal> {
         let path = self.marker_path();
         env::remove_file(&*self.disk, &path).map_err(failed("remove", &path))
-    }
-
-    fn old_dir(&self, time: u64) -> PathBuf {
-        self.member_dir.join("pintle").join(format!("{OLD_PREFIX}{time}"))
     }
 
     fn old_wal_dir(&self, time: u64) -> Option<PathBuf> {
@@ -105,25 +100,26 @@ impl Files {
 
     /// Moves the files of the old id aside, durably. It continues an interrupted move.
     pub(super) fn move_aside(&self, time: u64) -> Result<(), Fatal> {
-        let (disk, old_dir) = (&*self.disk, self.old_dir(time));
-        let db_path = self.member_dir.join("snap").join("db");
+        let (disk, member, old) = (&*self.disk, &self.member_dir, self.member_dir.old_copy(time));
+        let (db_path, old_dir) = (member.db(), old.path());
         let db = disk.open(&db_path, Access::ReadWrite).ok();
         db.iter().try_for_each(|db| db.try_lock_db()).map_err(failed("lock", &db_path))?;
-        let moves = OLD_FILES.iter().map(|name| (self.member_dir.join(name), old_dir.join(name)));
+        let dirs = [(member.wal_dir(None), old.wal_dir(None)), (member.snap_dir(), old.snap_dir())];
+        let files = OLD_FILES.map(|file| (member.own_file(file), old.own_file(file)));
         let wal_move = self.separate_wal_dir.clone().zip(self.old_wal_dir(time));
-        for (from, to) in moves.chain(wal_move) {
+        for (from, to) in dirs.into_iter().chain(files).chain(wal_move) {
             if !self.has_content(&from)? {
                 continue;
             }
-            let parent = to.parent().filter(|_| to.starts_with(&old_dir)).unwrap_or(&old_dir);
+            let parent = to.parent().filter(|_| to.starts_with(old_dir)).unwrap_or(old_dir);
             disk.create_dir_all(parent).map_err(failed("create", parent))?;
-            self.sync_parent(&old_dir)?;
+            self.sync_parent(old_dir)?;
             self.sync_parent(parent)?;
             disk.rename(&from, &to).map_err(failed("move", &from))?;
             self.sync_parent(&to)?;
         }
         // Also for the moves of an interrupted run.
-        [self.wal_dir(), self.marker_path(), self.member_dir.join("snap")]
+        [self.wal_dir(), self.marker_path(), member.snap_dir()]
             .iter()
             .try_for_each(|path| self.sync_parent(path))
     }
@@ -145,7 +141,7 @@ impl Files {
 
     /// Returns the times of the old copies, in ascending order.
     pub(super) fn old_copies(&self) -> Result<Vec<u64>, Fatal> {
-        let dir = self.member_dir.join("pintle");
+        let dir = self.member_dir.own_dir();
         let names = match self.disk.list(&dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             names => names.map_err(failed("list", &dir))?,
@@ -161,7 +157,8 @@ impl Files {
         let copies = self.old_copies()?;
         let kept = copies.iter().find(|copy| **copy == time).or(copies.last());
         for &time in copies.iter().filter(|copy| Some(*copy) != kept) {
-            for dir in self.old_wal_dir(time).into_iter().chain([self.old_dir(time)]) {
+            let old_dir = self.member_dir.old_copy(time).path().to_owned();
+            for dir in self.old_wal_dir(time).into_iter().chain([old_dir]) {
                 if self.disk.exists(&dir).map_err(failed("look for", &dir))? {
                     self.disk.remove_dir_all(&dir).map_err(failed("remove", &dir))?;
                 }

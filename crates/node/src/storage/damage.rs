@@ -9,10 +9,11 @@
 
 use std::fmt;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use bolt::{ChecksumEvent, ChecksumOptions};
+use datadir::{MemberDir, OwnFile};
 use env::{Access, Disk};
 
 use crate::Fatal;
@@ -24,7 +25,7 @@ const MAX_RECORD_BYTES: usize = 4096;
 /// Records damage in the db file of a member, and stops the member.
 pub(crate) struct DamageGuard {
     disk: Arc<dyn Disk>,
-    snap_dir: PathBuf,
+    member_dir: MemberDir,
     /// The description of the first damage that this process has found.
     found: OnceLock<String>,
     /// Not set while the member starts.
@@ -38,8 +39,8 @@ impl fmt::Debug for DamageGuard {
 }
 
 impl DamageGuard {
-    pub(crate) fn new(disk: Arc<dyn Disk>, snap_dir: &Path) -> Self {
-        Self { disk, snap_dir: snap_dir.to_owned(), found: OnceLock::new(), stop: OnceLock::new() }
+    pub(crate) fn new(disk: Arc<dyn Disk>, member_dir: MemberDir) -> Self {
+        Self { disk, member_dir, found: OnceLock::new(), stop: OnceLock::new() }
     }
 
     /// Sets the function that stops the running member.
@@ -50,10 +51,10 @@ impl DamageGuard {
     /// Returns the options with which a db file reports its damage here.
     pub(crate) fn checksum_options(self: &Arc<Self>) -> ChecksumOptions {
         let guard = Arc::clone(self);
-        mvcc::checksum_options(&self.disk, &self.snap_dir, move |event| match event {
+        mvcc::checksum_options(&self.disk, &self.member_dir, move |event| match event {
             ChecksumEvent::Damaged(error) => guard.report(&error.to_string()),
             ChecksumEvent::NotSaved(error) => tracing::warn!(
-                path = %mvcc::checksum_path(&guard.snap_dir).display(),
+                path = %guard.member_dir.own_file(OwnFile::DbChecksums).display(),
                 %error,
                 "cannot write the checksums of the db file; until that succeeds, a restart would \
                  not notice damage"
@@ -105,12 +106,13 @@ impl DamageGuard {
     }
 
     fn damaged(&self, what: String) -> Fatal {
-        let data_dir = self.snap_dir.ancestors().nth(2).unwrap_or(&self.snap_dir).to_owned();
+        let member_dir = self.member_dir.path();
+        let data_dir = member_dir.parent().unwrap_or(member_dir).to_owned();
         Fatal::Damaged { data_dir, what }
     }
 
     fn record_path(&self) -> PathBuf {
-        mvcc::checksum_path(&self.snap_dir).with_file_name("db-damaged")
+        self.member_dir.own_file(OwnFile::DbDamaged)
     }
 
     fn write_record(&self, what: &str) -> io::Result<()> {
@@ -135,7 +137,7 @@ impl DamageGuard {
 }
 
 /// Removes the checksum file before another db file replaces the one that it belongs to.
-pub(crate) fn remove_checksums(disk: &dyn Disk, snap_dir: &Path) {
+pub(crate) fn remove_checksums(disk: &dyn Disk, member_dir: &MemberDir) {
     // It need not exist. One that stays is recognized as outdated, short of a rare coincidence.
-    let _ = env::remove_file(disk, &mvcc::checksum_path(snap_dir));
+    let _ = env::remove_file(disk, &member_dir.own_file(OwnFile::DbChecksums));
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use datadir::MemberDir;
 use env::{Disk, RemovedFiles};
 use proto::{raftpb, walpb};
 use state::{MemberId, SnapshotInfo, State};
@@ -21,7 +22,7 @@ use crate::storage::damage::remove_checksums;
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) snap_dir: PathBuf,
+    pub(crate) member_dir: MemberDir,
     pub(crate) wal_dir: PathBuf,
     pub(crate) member_id: u64,
     pub(crate) metrics: Arc<Metrics>,
@@ -178,7 +179,7 @@ impl Snapshots {
         self.is_writing = true;
         SnapshotJob {
             disk: Arc::clone(&self.disk),
-            snap_dir: self.snap_dir.clone(),
+            snap_dir: self.member_dir.snap_dir(),
             metrics: Arc::clone(&self.metrics),
             due,
         }
@@ -209,15 +210,15 @@ impl Snapshots {
         snapshot: &raftpb::Snapshot,
         wal: &mut Wal,
     ) -> Result<(), Fatal> {
-        write_file(&*self.disk, &self.snap_dir, snapshot, &self.metrics)?;
+        write_file(&*self.disk, &self.member_dir.snap_dir(), snapshot, &self.metrics)?;
         Ok(wal.save_snapshot(&to_record(snapshot))?)
     }
 
     /// Replaces this member's db file by a received one. The space of the old one is freed later,
     /// when no reader needs it any more.
     pub(crate) fn replace_db(&mut self, received: &Path, now: Duration) -> Result<(), Fatal> {
-        remove_checksums(&*self.disk, &self.snap_dir);
-        let replaced = self.removed_files.replace(&*self.disk, received, &self.snap_dir.join("db"));
+        remove_checksums(&*self.disk, &self.member_dir);
+        let replaced = self.removed_files.replace(&*self.disk, received, &self.member_dir.db());
         self.next_purge = self.next_purge.min(now + REPLACED_DB_DELAY);
         replaced.map_err(|source| Fatal::Io { what: "rename", path: received.to_owned(), source })
     }
@@ -225,7 +226,7 @@ impl Snapshots {
     fn purge_job(&self) -> PurgeJob {
         PurgeJob {
             disk: Arc::clone(&self.disk),
-            snap_dir: self.snap_dir.clone(),
+            snap_dir: self.member_dir.snap_dir(),
             wal_dir: self.wal_dir.clone(),
             max_snapshots: self.max_snapshots,
             max_wals: self.max_wals,

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use datadir::MemberDir;
 use env::Disk;
 use mvcc::{Backend, Task, WatchOptions};
 use state::{QuotaBytes, State};
@@ -22,9 +23,12 @@ pub(crate) struct StateOpener {
 }
 
 impl StateOpener {
-    pub(crate) fn new(environment: &Environment, options: &Options, snap_dir: &Path) -> Self {
+    pub(crate) fn new(environment: &Environment, options: &Options, _snap_dir: &Path) -> Self {
         let tick_ms = u64::try_from(options.tick.as_millis()).unwrap_or(u64::MAX);
-        let damage_guard = || Arc::new(DamageGuard::new(Arc::clone(&environment.disk), snap_dir));
+        let damage_guard = || {
+            let member_dir = MemberDir::of(&options.data_dir);
+            Arc::new(DamageGuard::new(Arc::clone(&environment.disk), member_dir))
+        };
         Self {
             damage_guard: options.protections.data_checksums.then(damage_guard),
             disk: Arc::clone(&environment.disk),

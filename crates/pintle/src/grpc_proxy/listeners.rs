@@ -123,7 +123,7 @@ fn tls(logger: &Logger, flags: &Flags) -> Result<Option<TlsInfo>, CommandError> 
 }
 
 fn generate_certificate(logger: &Logger, flags: &Flags) -> Result<TlsInfo, CommandError> {
-    let directory = Path::new(flags.path("data-dir")).join("fixtures").join("proxy");
+    let directory = datadir::certificate_dir(Path::new(flags.path("data-dir")), "proxy");
     let url = listen_url(flags.text("listen-addr"))?;
     let (hosts, years) = ([url.hostname().to_owned()], flags.uint("self-signed-cert-validity"));
     let generated =

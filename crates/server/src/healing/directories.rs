@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use config::MemberConfig;
+use datadir::MemberDir;
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statx};
 
 /// Both are done by renaming directories, so these must be no mount points, and their parents must
 /// be writable.
 pub(super) fn check_directories(config: &MemberConfig) -> Result<(), String> {
-    [config.wal_path(), config.member_dir().join("snap")].iter().try_for_each(|dir| check(dir))
+    let snap_dir = MemberDir::of(&config.data_dir).snap_dir();
+    [config.wal_path(), snap_dir].iter().try_for_each(|dir| check(dir))
 }
 
 fn check(dir: &Path) -> Result<(), String> {

@@ -32,7 +32,7 @@ impl InitialSnapshot {
     pub(super) fn restore(self, config: &MemberConfig, logger: &Logger) -> anyhow::Result<()> {
         check_file(&self.path).map_err(anyhow::Error::msg)?;
         let shown = self.path.display().to_string();
-        let options = utl::RestoreOptions {
+        let options = restore::RestoreOptions {
             snapshot: self.path,
             data_dir: config.data_dir.clone(),
             wal_dir: config.wal_dir.clone(),
@@ -41,11 +41,12 @@ impl InitialSnapshot {
             cluster_token: self.cluster.token,
             peer_urls: config.advertise.peer.clone(),
             skip_hash_check: false,
-            bump_revision: utl::SAFE_BUMP,
+            bump_revision: restore::SAFE_BUMP,
         };
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         // `--auto-tls` has put certificates into the data directory.
-        let warnings = utl::restore_beside_other_files(&disk, &options);
+        let steps = restore::Steps { allows_other_files: true, ..restore::Steps::default() };
+        let warnings = restore::restore(&disk, &options, steps);
         for warning in
             warnings.with_context(|| format!("cannot restore --initial-snapshot {shown}"))?
         {
@@ -58,7 +59,7 @@ impl InitialSnapshot {
 /// Checks that the file can be read and ends with a checksum.
 pub(super) fn check_file(path: &Path) -> Result<(), String> {
     let problem = match File::open(path).and_then(|file| file.metadata()) {
-        Ok(file) if utl::has_checksum(file.len()) => return Ok(()),
+        Ok(file) if restore::has_checksum(file.len()) => return Ok(()),
         Ok(_) => "it does not end with a checksum: it is cut off, or is not from `snapshot save`",
         Err(error) => &error.to_string(),
     };

@@ -6,9 +6,10 @@ use backup::{Position, Range, Routes};
 use print::backup::{Listing, Report};
 use print::finding::{Finding, Findings};
 use print::progress::{Progress, Unit};
+use restore::SAFE_BUMP;
 
 use super::{Backup, ScratchDir, printed};
-use crate::{Error, SAFE_BUMP};
+use crate::Error;
 
 /// Returns the ranges that can be restored, and what lies between them.
 pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {

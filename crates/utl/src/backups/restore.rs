@@ -13,15 +13,16 @@ use print::backup::Report;
 use print::finding::{Finding, Findings};
 use print::json;
 use print::progress::{Progress, Unit};
+use restore::{
+    CHUNK_BYTES, RestoreOptions, SAFE_BUMP, Steps, check_destination, chown_advice, parent,
+    restore_with_db, sync_dir,
+};
 use sha2::{Digest as _, Sha256};
 use state::State;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Backup, printed};
-use crate::checksum::CHUNK_BYTES;
-use crate::chown_advice::chown_advice;
-use crate::restore::{Steps, check_destination, parent, restore_with, sync_dir};
-use crate::{Error, RestoreOptions, SAFE_BUMP};
+use crate::Error;
 
 /// A restore, as the flags describe it.
 #[derive(Debug)]
@@ -116,7 +117,8 @@ fn write(
     };
     let options = member.restore_options(revision.abs_diff(plan.end.revision))?;
     if request.is_dry_run {
-        return check_destination(&*backup.disk, &options).map(|()| Vec::new());
+        check_destination(&*backup.disk, &options)?;
+        return Ok(Vec::new());
     }
     let advice = chown_advice(&*backup.disk, &member.data_dir, member.wal_dir.as_deref());
     let has_v2_keys = std::cell::Cell::new(false);
@@ -125,7 +127,7 @@ fn write(
         has_v2_keys.set(state.views().v2_tree.reader().has_client_nodes());
         Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
     };
-    restore_with(&backup.disk, &options, Steps { make_db: Some(&make_db), ..Steps::default() })?;
+    restore_with_db::<Error>(&backup.disk, &options, Steps::default(), make_db)?;
     let v2_advice = has_v2_keys.get().then(|| {
         Finding::warning("there are keys of the v2 API", "start all members with --enable-v2")
     });

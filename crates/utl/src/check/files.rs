@@ -6,10 +6,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use cli::human_bytes;
+use datadir::{MEMBER, PREPARED_MEMBER, PROXY};
 use print::finding::Finding;
 
 use super::MemberDirs;
-use crate::data_dir::MEMBER;
 
 /// A member needs space for its next log segment.
 const MIN_FREE_BYTES: u64 = 128 << 20;
@@ -35,7 +35,7 @@ pub(super) fn check(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> bool {
         findings.push(Finding::error(text, remedy));
         return false;
     }
-    if names.iter().any(|name| name == "proxy") {
+    if names.iter().any(|name| name == PROXY) {
         let text = format!("{data_dir} has the directories `member` and `proxy`: nothing starts");
         let remedy = format!("remove that of the old v2 proxy: `rm -r {data_dir}/proxy`");
         findings.push(Finding::error(text, remedy));
@@ -82,12 +82,10 @@ fn check_leftovers(files: &[(PathBuf, Metadata)], findings: &mut Vec<Finding>) {
         let remedy = remedy.replace("PATHS", &paths);
         findings.push(Finding { remedy, ..Finding::info(format!("{what} ({size}): {paths}")) });
     };
-    report("temporary files, which the next start removes", "", |name| {
-        name.starts_with("tmp") || name.starts_with("db.tmp")
-    });
+    report("temporary files, which the next start removes", "", wal::snap::is_temporary);
     let remove = "if you do not need them any more, `rm -r PATHS`";
     report("unfinished files of an interrupted backup or restore", remove, |name| {
-        name.ends_with(".part") || name == "member.tmp"
+        name.ends_with(".part") || name == PREPARED_MEMBER
     });
     report("damaged files that an earlier start has replaced", remove, |name| {
         name.ends_with(".broken")

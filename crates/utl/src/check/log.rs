@@ -7,11 +7,10 @@ use state::EntryRequest;
 use wal::{Decoder, RecordType, SnapshotId};
 
 use super::MemberDirs;
-use crate::restore::prepared_wal;
 
 pub(super) fn missing_log(dirs: &MemberDirs) -> Finding {
     let wal_dir = dirs.wal_dir.display();
-    let prepared = prepared_wal(&dirs.wal_dir);
+    let prepared = datadir::prepared_wal_beside(&dirs.wal_dir);
     if dirs.opener.disk.exists(&prepared).unwrap_or(false) {
         let text = format!("{wal_dir} has no log: a restore was interrupted before its last step");
         return Finding::error(text, format!("`mv {} {wal_dir}`", prepared.display()));

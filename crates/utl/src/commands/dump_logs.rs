@@ -74,7 +74,7 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
                         RAW mode.";
             return Err(Failure::failed(text));
         }
-        let wal_dir = wal_dir.unwrap_or_else(|| crate::data_dir::wal_dir(Path::new(data_dir)));
+        let wal_dir = datadir::MemberDir::of(Path::new(data_dir)).wal_dir(wal_dir.as_deref());
         return print_lines(context.output, |out| {
             dump_logs::dump_raw_log(disk, &wal_dir, start_index, out)
         });

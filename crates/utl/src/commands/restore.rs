@@ -1,16 +1,15 @@
+#[cfg(test)]
+mod tests;
+
 use std::cell::RefCell;
 use std::path::PathBuf;
 
 use cli::{FlagKind, Flags, flag};
 use net::InitialCluster;
 use print::progress::{Progress, Unit};
+use restore::{RestoreOptions, SAFE_BUMP, Steps};
 
 use super::{Command, Context, Failure};
-use crate::RestoreOptions;
-
-/// The amount by which `--safe` raises the revision. It is that of etcd's documentation: a cluster
-/// with 1500 writes per second does not reach it in the week after the backup.
-pub const SAFE_BUMP: u64 = 1_000_000_000;
 
 pub(super) const COMMAND: Command = Command {
     usage: "restore <filename> --data-dir {output dir} [options]",
@@ -87,14 +86,16 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     let bump_revision = bump_revision(flags)?;
     let options = read_options(snapshot.into(), bump_revision, flags)?;
     let line = RefCell::new(None);
-    let warnings = crate::restore(&context.opener.disk, &options, &|copied, total| {
+    let on_copied = |copied: u64, total: u64| {
         // Log lines follow after the copy.
         let show = || Progress::new("Restoring", Unit::Bytes, Some(total));
         match copied < total {
             true => line.borrow_mut().get_or_insert_with(show).set(copied),
             false => *line.borrow_mut() = None,
         }
-    })?;
+    };
+    let steps = Steps { on_copied: &on_copied, ..Steps::default() };
+    let warnings = restore::restore(&context.opener.disk, &options, steps)?;
     if bump_revision == 0 {
         tracing::warn!(
             "the revision is that of the snapshot again: clients that watch or cache keys, such as \

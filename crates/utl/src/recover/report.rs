@@ -5,12 +5,12 @@ use std::path::Path;
 use print::finding::{Finding, Findings};
 use print::recovery::{Directory, Recovery, Step};
 use proto::etcdserverpb::AlarmType;
+use restore::quote_for_shell;
 use state::{Member, MemberId};
 
 use super::choice::{DbCondition, Difference, Loss};
 use super::replay::Content;
 use super::{Plan, Survey, Written};
-use crate::chown_advice::quote_for_shell;
 
 impl Survey {
     /// Returns the report, with the next steps if a member was written.

@@ -3,32 +3,27 @@
 use std::io::ErrorKind::PermissionDenied;
 use std::path::{Path, PathBuf};
 
+use datadir::{MemberDir, OLD_PREFIX, OwnFile};
 use env::Disk;
 use mvcc::Backend;
 use print::finding::Finding;
 use proto::etcdserverpb::AlarmType;
 use proto::raftpb::{Entry, EntryType};
+use restore::Image;
 use state::{EntryId, Member, State};
 use wal::SnapshotId;
 
 use super::choice::{Candidate, DbCondition, EntryDigest};
 use super::replay::{Content, replay};
 use super::stored_log::StoredLog;
-use crate::data_dir::{DB, SNAP, WAL, find_member_dir};
-use crate::db_opener::Image;
 use crate::{DbOpener, Error};
-
-/// The directory with pintle's own files, in that of the member.
-const OWN_FILES: &str = "pintle";
-/// The start of the name of a directory in it, to which `--auto-rejoin` has moved older files.
-const SET_ASIDE: &str = "old-";
 
 /// The directories of a source.
 #[derive(Debug, Clone)]
 pub(super) struct SourceDirs {
     /// The directory as the user knows it.
     pub(super) path: PathBuf,
-    pub(super) member_dir: PathBuf,
+    pub(super) member_dir: MemberDir,
     pub(super) wal_dir: PathBuf,
 }
 
@@ -57,16 +52,16 @@ pub(super) struct Source {
 
 impl SourceDirs {
     pub(super) fn new(disk: &dyn Disk, path: &Path, wal_dir: Option<&Path>) -> Self {
-        let member_dir = find_member_dir(disk, path);
-        let wal_dir = wal_dir.map_or_else(|| member_dir.join(WAL), Path::to_owned);
+        let member_dir = MemberDir::find(path, |path| disk.exists(path).unwrap_or(false));
+        let wal_dir = member_dir.wal_dir(wal_dir);
         Self { path: path.to_owned(), member_dir, wal_dir }
     }
 
     /// Returns the directories that this member has set aside.
     pub(super) fn find_set_aside(&self, disk: &dyn Disk) -> Vec<Self> {
-        let dir = self.member_dir.join(OWN_FILES);
+        let dir = self.member_dir.own_dir();
         let names = disk.list(&dir).unwrap_or_default();
-        let old = names.iter().rev().filter(|name| name.starts_with(SET_ASIDE));
+        let old = names.iter().rev().filter(|name| name.starts_with(OLD_PREFIX));
         // A separate log stays on its file system, as `WAL_DIR.old-TIME`.
         let set_aside = old.map(|name| {
             let wal_dir = self.wal_dir.with_added_extension(name);
@@ -77,16 +72,25 @@ impl SourceDirs {
     }
 
     fn is_set_aside(&self) -> bool {
-        let name = self.member_dir.file_name().unwrap_or_default();
-        name.to_string_lossy().starts_with(SET_ASIDE)
+        let name = self.member_dir.path().file_name().unwrap_or_default();
+        name.to_string_lossy().starts_with(OLD_PREFIX)
     }
 
-    fn has_marker(&self, disk: &dyn Disk, name: &str) -> bool {
-        disk.exists(&self.member_dir.join(OWN_FILES).join(name)).unwrap_or(false)
+    fn has_marker(&self, disk: &dyn Disk, marker: OwnFile) -> bool {
+        disk.exists(&self.member_dir.own_file(marker)).unwrap_or(false)
     }
 
     fn snap_dir(&self) -> PathBuf {
-        self.member_dir.join(SNAP)
+        self.member_dir.snap_dir()
+    }
+}
+
+/// Returns whether a member uses a file, or this user may not read it.
+fn is_inaccessible(error: &Error) -> bool {
+    match error {
+        Error::Files(restore::Error::InUse(_)) => true,
+        Error::Files(restore::Error::File { source, .. }) => source.kind() == PermissionDenied,
+        _ => false,
     }
 }
 
@@ -96,8 +100,8 @@ impl Source {
     pub(super) fn examine(opener: &DbOpener, dirs: SourceDirs) -> Result<(Self, Candidate), Error> {
         let disk = &*opener.disk;
         let mut source = Self {
-            db_path: dirs.snap_dir().join(DB),
-            has_another_history: dirs.has_marker(disk, "another-history"),
+            db_path: dirs.member_dir.db(),
+            has_another_history: dirs.has_marker(disk, OwnFile::AnotherHistory),
             dirs,
             cluster_id: None,
             content: None,
@@ -108,7 +112,7 @@ impl Source {
             last_valid_index: u64::MAX,
             locks: Vec::new(),
         };
-        if !disk.exists(&source.dirs.member_dir).unwrap_or(true) {
+        if !disk.exists(source.dirs.member_dir.path()).unwrap_or(true) {
             source.report(
                 "empty",
                 "has no member",
@@ -118,10 +122,7 @@ impl Source {
         }
         // Locked before the log is read, so that no member changes it meanwhile.
         let applied = match source.open_db(opener) {
-            Err(in_use @ Error::InUse(_)) => return Err(in_use),
-            Err(Error::File { call, path, source }) if source.kind() == PermissionDenied => {
-                return Err(Error::File { call, path, source });
-            }
+            Err(error) if is_inaccessible(&error) => return Err(error),
             other => other,
         };
         let (mut log, mut candidate) = source.read_log(disk);
@@ -201,7 +202,7 @@ impl Source {
         }
         let checksums = backend.db().checksum_state();
         self.is_verified = checksums.is_some_and(|state| state.is_loaded && state.is_confirmed);
-        if !self.is_verified && self.dirs.has_marker(&*opener.disk, "db-damaged") {
+        if !self.is_verified && self.dirs.has_marker(&*opener.disk, OwnFile::DbDamaged) {
             return Err(Error::UnusableDb("its member has found damage in it".to_owned()));
         }
         Ok(state::stored_applied(&backend)?)
@@ -292,7 +293,7 @@ impl Source {
 
     /// Decides how far the files can be trusted.
     fn judge(&mut self, disk: &dyn Disk, candidate: &mut Candidate) {
-        if self.dirs.is_set_aside() || self.dirs.has_marker(disk, "rejoin") {
+        if self.dirs.is_set_aside() || self.dirs.has_marker(disk, OwnFile::Rejoin) {
             let text = "is from a member that was joining, or replacing itself: its files may be \
                         damaged, outdated or incomplete";
             self.warn(text, "");

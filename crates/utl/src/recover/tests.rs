@@ -329,7 +329,7 @@ fn wiped_members_that_have_formed_a_cluster_with_the_same_ids_are_not_chosen_sil
     }
     cluster.run(1);
     let wiped = take(&cluster.disk, &options(&["/m0"]));
-    assert!(matches!(wiped, Err(Error::InUse(_))), "{wiped:?}");
+    assert!(matches!(wiped, Err(Error::Files(restore::Error::InUse(_)))), "{wiped:?}");
     cluster.members[0] = None;
     let (_, text) = run(&cluster.disk, "recover /m0 /m2");
     assert!(text.contains("has lost its data") && text.contains("may be lost"), "{text}");

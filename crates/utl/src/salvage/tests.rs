@@ -43,7 +43,7 @@ fn create_member(dir: &TempDir) -> u32 {
 
 /// Changes the db file at the last occurrence of a text. Returns the new content of the file.
 fn damage(dir: &TempDir, text: &str, change: fn(&mut [u8])) -> Vec<u8> {
-    let path = data_dir::db_path(&dir.join("old"));
+    let path = MemberDir::of(&dir.join("old")).db();
     let mut bytes = fs::read(&path).unwrap();
     let used = bytes.len().min(1 << 20);
     let at = bytes[..used].windows(text.len()).rposition(|it| it == text.as_bytes()).unwrap();
@@ -69,7 +69,7 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     let dir = TempDir::new("salvage");
     let (hash, old) = (create_member(&dir), dir.join("old"));
     let damaged = damage(&dir, "balance 100", |bytes| bytes[8] = b'9');
-    let db = data_dir::db_path(&old);
+    let db = MemberDir::of(&old).db();
 
     let findings = crate::check(&old, None);
     assert!(findings.iter().any(|it| it.text.contains("\"key100\"")), "{findings:?}");
@@ -78,9 +78,14 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     assert!(error.remedy.contains("etcdutl salvage"), "{error}");
     let defragmented = crate::defragment(&opener(), &old);
     let migrated = crate::migrate(&opener(), &old, state::Version::new(3, 6), true);
-    let restored = crate::restore::refuse_damaged_db(&opener().disk, &db);
+    let options = crate::fixture::restore_options(&db, &dir.join("restored"));
+    let restored = ::restore::restore(&opener().disk, &options, Default::default());
+    let restored = restored.map(drop).map_err(Error::from);
     for result in [defragmented, migrated, restored] {
-        assert!(matches!(result, Err(Error::DamagedDb { .. })), "{result:?}");
+        assert!(
+            matches!(result, Err(Error::Files(::restore::Error::DamagedDb { .. }))),
+            "{result:?}"
+        );
     }
     assert!(crate::hash_kv(&opener(), &db, 0).is_err());
 
@@ -89,7 +94,8 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     assert_eq!(start(&dir.join("new")).unwrap().views().reader.hash_kv(0).unwrap().hash, hash);
     assert!(fs::read(db).unwrap() == damaged);
     assert_eq!(RealDisk.list(&old.join("member/pintle")).unwrap(), ["db-checksums"]);
-    assert!(matches!(run(&dir), Err(Error::Restore(_))), "the copy is not overwritten");
+    let is_refused = matches!(run(&dir), Err(Error::Files(::restore::Error::Restore(_))));
+    assert!(is_refused, "the copy is not overwritten");
 }
 
 #[test]

@@ -4,15 +4,56 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use datadir::{MEMBER, MemberDir, PREPARED_MEMBER};
 use env::{Access, Disk, File};
 
-use crate::data_dir::{MEMBER, remove_dir};
+use crate::dirs::{missing_dirs, parent, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::{Error, RestoreError};
 
-/// The name of the directory, in the data directory, in which a restore prepares a member.
-pub const PREPARED_MEMBER: &str = "member.tmp";
-/// The name of an empty file in it.
+/// The name of an empty file in the prepared directory.
 const LOCK: &str = "lock";
+
+/// Lets `write` fill the prepared directory, and renames it to that of the member. `write` must
+/// sync its files, and the directory of the log. After an error nothing is left behind, not even a
+/// `separate_wal` directory.
+pub fn write_member<T, E: From<Error>>(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    separate_wal: Option<&Path>,
+    write: impl FnOnce(&MemberDir) -> Result<T, E>,
+) -> Result<T, E> {
+    let new_dirs = missing_dirs(disk, data_dir)?;
+    let lock = PreparedMemberLock::acquire(disk, data_dir)?;
+    let prepared = MemberDir::prepared(data_dir);
+    let written = write(&prepared).and_then(|result| {
+        publish(disk, &prepared, &data_dir.join(MEMBER), &new_dirs)?;
+        Ok(result)
+    });
+    if written.is_err() {
+        for dir in separate_wal.into_iter().chain([prepared.path()]) {
+            let _ = remove_dir(disk, dir);
+        }
+        remove_empty_dirs(disk, &new_dirs);
+    }
+    lock.release(disk);
+    written
+}
+
+/// Renames the prepared directory to that of the member, and makes all new names durable.
+fn publish(
+    disk: &dyn Disk,
+    prepared: &MemberDir,
+    member: &Path,
+    new_dirs: &[PathBuf],
+) -> Result<(), Error> {
+    sync_dir(disk, &prepared.snap_dir())?;
+    sync_dir(disk, prepared.path())?;
+    new_dirs.iter().try_for_each(|dir| sync_dir(disk, parent(dir)))?;
+    rename(disk, prepared.path(), member)?;
+    sync_dir(disk, parent(member)).inspect_err(|_| {
+        let _ = remove_dir(disk, member);
+    })
+}
 
 /// The lock on the directory. It tells the files of a running command from those of an interrupted
 /// one: a command whose files another one has replaced would report success for half a member.

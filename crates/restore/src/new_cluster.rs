@@ -7,22 +7,21 @@ use net::Url;
 use proto::raftpb::ConfState;
 use state::{EntryId, Member, MemberId};
 
-use super::RestoreOptions;
-use crate::RestoreError;
+use crate::{RestoreError, RestoreOptions};
 
 /// A cluster that begins with a restored snapshot.
 #[derive(Debug)]
-pub(super) struct NewCluster {
+pub(crate) struct NewCluster {
     /// The cluster id.
-    pub(super) id: u64,
+    pub(crate) id: u64,
     /// The id of the restored member.
-    pub(super) local_id: MemberId,
+    pub(crate) local_id: MemberId,
     /// All members by ascending id.
-    pub(super) members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
 }
 
 /// Returns an address of a host name.
-pub(super) fn resolve(host: &str) -> io::Result<IpAddr> {
+pub(crate) fn resolve(host: &str) -> io::Result<IpAddr> {
     let address = (host, 0).to_socket_addrs()?.next();
     address.map(|address| address.ip()).ok_or_else(|| io::Error::other("no such host"))
 }
@@ -30,7 +29,7 @@ pub(super) fn resolve(host: &str) -> io::Result<IpAddr> {
 impl NewCluster {
     /// Checks the options. Host names are resolved with `resolve`, if the member's URLs differ as
     /// written.
-    pub(super) fn new(
+    pub(crate) fn new(
         options: &RestoreOptions,
         resolve: &dyn Fn(&str) -> io::Result<IpAddr>,
     ) -> Result<Self, RestoreError> {
@@ -64,13 +63,13 @@ impl NewCluster {
     }
 
     /// Returns the raft configuration.
-    pub(super) fn conf_state(&self) -> ConfState {
+    pub(crate) fn conf_state(&self) -> ConfState {
         let voters = self.members.iter().map(|member| member.id.0).collect();
         ConfState { voters, ..ConfState::default() }
     }
 
     /// Returns the last entry of the first log, which has one entry for each member.
-    pub(super) fn last_entry(&self) -> EntryId {
+    pub(crate) fn last_entry(&self) -> EntryId {
         EntryId { index: self.members.len() as u64, term: 1 }
     }
 }
@@ -106,4 +105,68 @@ fn resolve_host(url: &Url, resolve: &dyn Fn(&str) -> io::Result<IpAddr>) -> Resu
     let failed = |error: String| format!("failed to resolve {:?} ({error})", url.as_str());
     let ip = resolve(host).map_err(|error| failed(format!("lookup {host}: {error}")))?;
     url.with_host_port(&ip.to_string(), url.port()).map_err(|error| failed(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_contradictory_members_with_the_texts_of_etcdutl() {
+        let resolve = |host: &str| -> io::Result<IpAddr> {
+            match host {
+                "m1" => Ok(IpAddr::from([10, 0, 0, 1])),
+                _ => Err(io::Error::other("no such host")),
+            }
+        };
+        let check = |name: &str, initial: &str, advertised: &str| {
+            let options = RestoreOptions {
+                name: name.to_owned(),
+                initial_cluster: net::InitialCluster::parse(initial).expect("the URLs are valid"),
+                peer_urls: net::parse_urls(advertised).expect("the URLs are valid"),
+                snapshot: "/none".into(),
+                data_dir: "/data".into(),
+                wal_dir: None,
+                cluster_token: "etcd-cluster".to_owned(),
+                skip_hash_check: false,
+                bump_revision: 0,
+            };
+            NewCluster::new(&options, &resolve)
+                .map(|it| it.members.len())
+                .map_err(|it| it.to_string())
+        };
+        let a = "http://127.0.0.1:1";
+        assert_eq!(check("a", "a=http://m1:1,b=http://m2:1", "http://10.0.0.1:1"), Ok(2));
+        for (name, initial, advertised, error) in [
+            (
+                "x",
+                "default=http://localhost:2380",
+                "http://localhost:2380",
+                "couldn't find local name \"x\" in the initial cluster configuration",
+            ),
+            (
+                "default",
+                "default=http://localhost:2380",
+                a,
+                "--initial-cluster has default=http://localhost:2380 but missing from \
+                 --initial-advertise-peer-urls=http://127.0.0.1:1 (resolved urls: \
+                 \"http://127.0.0.1:1\" != \"http://localhost:2380\")",
+            ),
+            (
+                "default",
+                "default=http://127.0.0.1:1,b=http://127.0.0.1:1",
+                a,
+                "initial cluster b=http://127.0.0.1:1,default=http://127.0.0.1:1 has duplicate url",
+            ),
+            (
+                "a",
+                "a=http://127.0.0.1:1",
+                "http://127.0.0.1:1,http://127.0.0.1:2",
+                "--initial-advertise-peer-urls has http://127.0.0.1:2 but missing from \
+                 --initial-cluster=a=http://127.0.0.1:1,a=http://127.0.0.1:2",
+            ),
+        ] {
+            assert_eq!(check(name, initial, advertised), Err(error.to_owned()));
+        }
+    }
 }

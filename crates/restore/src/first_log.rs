@@ -10,11 +10,11 @@ use proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState, Snapshot, 
 use proto::{Message as _, walpb};
 use wal::{EntryRef, MustSync, Wal};
 
-use super::new_cluster::NewCluster;
 use crate::Error;
+use crate::new_cluster::NewCluster;
 
 /// Creates the log, with one entry for each member, and a snapshot at the last entry.
-pub(super) fn write(
+pub(crate) fn write(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     wal_dir: &Path,

@@ -15,33 +15,28 @@
 //! If the directory for the log exists, it may be a mount point: the log is prepared inside it, and
 //! its only segment is renamed.
 
-mod first_log;
-mod new_cluster;
-pub(crate) mod snapshot_copy;
-#[cfg(test)]
-mod tests;
-mod warnings;
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bolt::FreePageSearch;
+use datadir::{MEMBER, MemberDir, prepared_wal_beside, prepared_wal_inside};
 use env::Disk;
 use mvcc::Backend;
 use net::{InitialCluster, Url};
 use state::V2Tree;
 
-use crate::chown_advice::chown_advice;
-use crate::data_dir::{self, DB, MEMBER, SNAP, WAL, remove_dir};
-use crate::prepared_member::{PREPARED_MEMBER, PreparedMemberLock};
-use crate::{DbOpener, Error, RestoreError};
-use new_cluster::NewCluster;
-pub use snapshot_copy::OnCopied;
+use crate::dirs::{missing_dirs, parent, remove_dir, remove_empty_dirs, rename, sync_dir};
+use crate::new_cluster::{self, NewCluster};
+use crate::prepared_member::PreparedMemberLock;
+use crate::{DbOpener, Error, OnCopied, RestoreError, chown_advice, copy_snapshot};
+use crate::{first_log, warnings};
 
-/// The suffix of a separate directory for the log while it is prepared.
-const PREPARED_WAL: &str = ".restore";
+/// The amount by which `--safe` raises the revision. It is that of etcd's documentation: a cluster
+/// with 1500 writes per second does not reach it in the week after the backup.
+pub const SAFE_BUMP: u64 = 1_000_000_000;
+
 /// The only segment of a new log.
 const FIRST_SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 /// The names that ext4, NFS servers and ZFS put into a fresh volume.
@@ -74,51 +69,19 @@ pub struct RestoreOptions {
 impl RestoreOptions {
     /// Returns the directory of the log, without a slash at the end, so that a suffix can be added.
     fn final_wal_dir(&self) -> PathBuf {
-        let dir = self.wal_dir.clone().unwrap_or_else(|| data_dir::wal_dir(&self.data_dir));
+        let dir = MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref());
         dir.components().collect()
     }
 }
 
-/// Restores a snapshot, and returns warnings for the user. Nothing is left behind after an error.
-pub fn restore(
-    disk: &Arc<dyn Disk>,
-    options: &RestoreOptions,
-    on_copied: OnCopied<'_>,
-) -> Result<Vec<String>, Error> {
-    restore_with_segments(disk, options, wal::Options::default().segment_bytes, on_copied)
-}
-
-/// The same as [`restore`], into a data directory that may have other files than a member.
-pub fn restore_beside_other_files(
-    disk: &Arc<dyn Disk>,
-    options: &RestoreOptions,
-) -> Result<Vec<String>, Error> {
-    restore_with(disk, options, Steps { allows_other_files: true, ..Steps::default() })
-}
-
-/// The same as [`restore`], with log segments of the given size.
-pub(crate) fn restore_with_segments(
-    disk: &Arc<dyn Disk>,
-    options: &RestoreOptions,
-    segment_bytes: u64,
-    on_copied: OnCopied<'_>,
-) -> Result<Vec<String>, Error> {
-    restore_with(disk, options, Steps { segment_bytes, on_copied, ..Steps::default() })
-}
-
-/// Writes a db file, which still has its former members, to a path. Returns it, and the keys of the
-/// v2 API for the new member.
-pub(crate) type MakeDb<'a> = &'a dyn Fn(&Path) -> Result<(Backend, Option<V2Tree>), Error>;
-
 /// The parts of a restore that its callers choose.
 #[derive(Clone, Copy)]
-pub(crate) struct Steps<'a> {
-    pub(crate) segment_bytes: u64,
-    pub(crate) on_copied: OnCopied<'a>,
+pub struct Steps<'a> {
+    /// The size of the segments of the log.
+    pub segment_bytes: u64,
+    pub on_copied: OnCopied<'a>,
     /// Whether the data directory may have files that belong to no member.
-    pub(crate) allows_other_files: bool,
-    /// Writes the db file in place of a copy of the snapshot.
-    pub(crate) make_db: Option<MakeDb<'a>>,
+    pub allows_other_files: bool,
 }
 
 impl Default for Steps<'_> {
@@ -127,25 +90,40 @@ impl Default for Steps<'_> {
             segment_bytes: wal::Options::default().segment_bytes,
             on_copied: &|_, _| {},
             allows_other_files: false,
-            make_db: None,
         }
     }
 }
 
-/// The same as [`restore`], with these steps.
-pub(crate) fn restore_with(
+/// Restores a snapshot, and returns warnings for the user. Nothing is left behind after an error.
+pub fn restore(
     disk: &Arc<dyn Disk>,
     options: &RestoreOptions,
     steps: Steps<'_>,
 ) -> Result<Vec<String>, Error> {
-    let cluster = NewCluster::new(options, &new_cluster::resolve)?;
+    let make_db = |path: &Path| copy_db(disk, path, options, steps.on_copied).map(|db| (db, None));
+    restore_with_db(disk, options, steps, make_db)
+}
+
+/// The same as [`restore`], but `make_db` writes the db file to the given path. It returns the
+/// file, which still has its former members, and the keys of the v2 API for the new member.
+pub fn restore_with_db<E: From<Error>>(
+    disk: &Arc<dyn Disk>,
+    options: &RestoreOptions,
+    steps: Steps<'_>,
+    make_db: impl FnOnce(&Path) -> Result<(Backend, Option<V2Tree>), E>,
+) -> Result<Vec<String>, E> {
+    let cluster = NewCluster::new(options, &new_cluster::resolve).map_err(Error::from)?;
     let target = Target::check(&**disk, options, steps)?;
     refuse_damaged_db(disk, &options.snapshot)?;
     log_progress(options, "restoring snapshot");
     let chown = chown_advice(&**disk, &options.data_dir, options.wal_dir.as_deref());
     let lock = PreparedMemberLock::acquire(&**disk, &options.data_dir)?;
-    let restored = target.prepare(disk, options, &cluster, steps);
-    let restored = restored.and_then(|warnings| target.publish(&**disk).map(|()| warnings));
+    let db_path = target.create_dirs(&**disk).map_err(E::from);
+    let restored = db_path.and_then(|path| make_db(&path)).and_then(|db| {
+        let warnings = target.prepare(disk, options, &cluster, db, steps.segment_bytes)?;
+        target.publish(&**disk)?;
+        Ok(warnings)
+    });
     if restored.is_err() {
         target.remove(&**disk);
     }
@@ -157,12 +135,12 @@ pub(crate) fn restore_with(
 }
 
 /// Fails if the directories of the new member are in use.
-pub(crate) fn check_destination(disk: &dyn Disk, options: &RestoreOptions) -> Result<(), Error> {
+pub fn check_destination(disk: &dyn Disk, options: &RestoreOptions) -> Result<(), Error> {
     Target::check(disk, options, Steps::default()).map(drop)
 }
 
 /// Fails if the snapshot is the db file of a stopped member, and does not match its checksums.
-pub(crate) fn refuse_damaged_db(disk: &Arc<dyn Disk>, snapshot: &Path) -> Result<(), Error> {
+fn refuse_damaged_db(disk: &Arc<dyn Disk>, snapshot: &Path) -> Result<(), Error> {
     let opener = DbOpener { disk: Arc::clone(disk), lock_timeout: Some(Duration::ZERO) };
     match opener.checksums(snapshot).map(|_| opener.open_verified_image(snapshot)) {
         Some(Err(damaged @ Error::DamagedDb { .. })) => Err(damaged),
@@ -176,7 +154,7 @@ fn log_progress(options: &RestoreOptions, message: &str) {
         path = %options.snapshot.display(),
         "wal-dir" = %wal_dir.display(),
         "data-dir" = %data_dir.display(),
-        "snap-dir" = %data_dir.join(MEMBER).join(SNAP).display(),
+        "snap-dir" = %MemberDir::of(data_dir).snap_dir().display(),
         "{message}"
     );
 }
@@ -189,7 +167,7 @@ struct Target {
     /// separate log, each after those that it contains.
     new_dirs: Vec<PathBuf>,
     /// The prepared directory of the member.
-    prepared: PathBuf,
+    prepared: MemberDir,
     /// The prepared directory of the log.
     prepared_wal: PathBuf,
     /// The final directory of the log, if it is not in that of the member.
@@ -200,12 +178,16 @@ impl Target {
     /// Checks that there is no member yet.
     fn check(disk: &dyn Disk, options: &RestoreOptions, steps: Steps<'_>) -> Result<Self, Error> {
         let data_dir = options.data_dir.clone();
-        let (prepared, wal_dir) = (data_dir.join(PREPARED_MEMBER), options.final_wal_dir());
-        let inside_wal_dir = prepared_wal(&wal_dir.join(WAL));
+        let (prepared, wal_dir) = (MemberDir::prepared(&data_dir), options.final_wal_dir());
+        let inside_wal_dir = prepared_wal_inside(&wal_dir);
         // An interrupted restore may have left its directories.
         let is_free = match steps.allows_other_files {
             true => disk.exists(&data_dir.join(MEMBER)).is_ok_and(|exists| !exists),
-            false => is_unused(disk, &data_dir, &[&prepared, &wal_dir, &prepared_wal(&wal_dir)]),
+            false => is_unused(
+                disk,
+                &data_dir,
+                &[prepared.path(), &wal_dir, &prepared_wal_beside(&wal_dir)],
+            ),
         };
         if !is_free {
             return Err(explain_not_empty(disk, options).into());
@@ -218,9 +200,9 @@ impl Target {
             return Err(RestoreError::WalDirExists(dir.clone()).into());
         }
         let (prepared_wal, separate_wal) = match wal_dir.strip_prefix(data_dir.join(MEMBER)) {
-            Ok(inside) => (prepared.join(inside), None),
+            Ok(inside) => (prepared.path().join(inside), None),
             Err(_) if has_wal_dir => (inside_wal_dir, Some(wal_dir)),
-            Err(_) => (prepared_wal(&wal_dir), Some(wal_dir)),
+            Err(_) => (prepared_wal_beside(&wal_dir), Some(wal_dir)),
         };
         if separate_wal.is_some()
             && !is_unused(disk, &prepared_wal, &[&prepared_wal.join(FIRST_SEGMENT)])
@@ -234,37 +216,39 @@ impl Target {
         Ok(Self { data_dir, new_dirs, prepared, prepared_wal, separate_wal })
     }
 
-    /// Writes all files to the prepared directories, and returns warnings.
+    /// Creates the prepared directories, and returns the path for the db file.
+    fn create_dirs(&self, disk: &dyn Disk) -> Result<PathBuf, Error> {
+        remove_dir(disk, &self.prepared_wal)?;
+        let snap_dir = self.prepared.snap_dir();
+        disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
+        Ok(self.prepared.db())
+    }
+
+    /// Adapts the db file, writes the log and its snapshot, and returns warnings.
     fn prepare(
         &self,
         disk: &Arc<dyn Disk>,
         options: &RestoreOptions,
         cluster: &NewCluster,
-        steps: Steps<'_>,
+        (backend, v2_tree): (Backend, Option<V2Tree>),
+        segment_bytes: u64,
     ) -> Result<Vec<String>, Error> {
-        remove_dir(&**disk, &self.prepared_wal)?;
-        let snap_dir = self.prepared.join(SNAP);
-        disk.create_dir_all(&snap_dir).map_err(Error::file("mkdir", &snap_dir))?;
-        let db = snap_dir.join(DB);
-        let (backend, v2_tree) = match steps.make_db {
-            Some(make_db) => make_db(&db)?,
-            None => (copy_db(disk, &db, options, steps.on_copied)?, None),
-        };
         let warnings = adapt_db(backend, options, cluster)?;
         let members = &cluster.members;
         let data = match v2_tree {
             Some(it) => state::initial_snapshot_data_with_keys(members, &it, options.bump_revision),
             None => state::initial_snapshot_data(members),
         };
-        first_log::write(disk, &snap_dir, &self.prepared_wal, cluster, data, steps.segment_bytes)?;
-        sync_dir(&**disk, &self.prepared)?;
+        let snap_dir = self.prepared.snap_dir();
+        first_log::write(disk, &snap_dir, &self.prepared_wal, cluster, data, segment_bytes)?;
+        sync_dir(&**disk, self.prepared.path())?;
         Ok(warnings)
     }
 
     /// Moves the complete member to its place.
     fn publish(&self, disk: &dyn Disk) -> Result<(), Error> {
         let member = self.data_dir.join(MEMBER);
-        rename(disk, &self.prepared, &member)?;
+        rename(disk, self.prepared.path(), &member)?;
         let new_dirs = self.new_dirs.iter().map(|dir| parent(dir));
         let published = new_dirs
             .chain([&*self.data_dir])
@@ -293,7 +277,7 @@ impl Target {
 
     /// Removes what was prepared, after an error. If that fails too, the next restore repeats it.
     fn remove(&self, disk: &dyn Disk) {
-        let _ = remove_dir(disk, &self.prepared);
+        let _ = remove_dir(disk, self.prepared.path());
         let _ = remove_dir(disk, &self.prepared_wal);
         remove_empty_dirs(disk, &self.new_dirs);
     }
@@ -309,44 +293,29 @@ fn is_unused(disk: &dyn Disk, dir: &Path, allowed: &[&Path]) -> bool {
     }
 }
 
-/// Removes those of the directories that are empty, in this order.
-pub(crate) fn remove_empty_dirs(disk: &dyn Disk, dirs: &[PathBuf]) {
-    for dir in dirs {
-        if disk.list(dir).is_ok_and(|names| names.is_empty()) {
-            let _ = remove_dir(disk, dir);
-        }
-    }
-}
-
-/// Returns the directory in which a separate log is prepared.
-pub(crate) fn prepared_wal(wal_dir: &Path) -> PathBuf {
-    let mut prepared = wal_dir.as_os_str().to_owned();
-    prepared.push(PREPARED_WAL);
-    prepared.into()
-}
-
 /// Returns why a data directory with files is refused.
 fn explain_not_empty(disk: &dyn Disk, options: &RestoreOptions) -> RestoreError {
     let exists = |path: &Path| disk.exists(path).unwrap_or(true);
     let (data_dir, wal_dir) = (options.data_dir.clone(), options.final_wal_dir());
-    let inside = prepared_wal(&wal_dir.join(WAL));
-    let has_log = !is_unused(disk, &wal_dir, &[&inside]) || exists(&data_dir::wal_dir(&data_dir));
+    let inside = prepared_wal_inside(&wal_dir);
+    let member = MemberDir::of(&data_dir);
+    let has_log = !is_unused(disk, &wal_dir, &[&inside]) || exists(&member.wal_dir(None));
     let prepared =
-        if exists(&wal_dir) { inside.join(FIRST_SEGMENT) } else { prepared_wal(&wal_dir) };
-    if exists(&data_dir.join(MEMBER)) && !has_log && exists(&prepared) {
+        if exists(&wal_dir) { inside.join(FIRST_SEGMENT) } else { prepared_wal_beside(&wal_dir) };
+    if exists(member.path()) && !has_log && exists(&prepared) {
         return RestoreError::Interrupted { data_dir, prepared, wal_dir };
     }
     RestoreError::DataDirNotEmpty(data_dir)
 }
 
 /// Copies the snapshot to a path, and opens the copy.
-pub(crate) fn copy_db(
+pub fn copy_db(
     disk: &Arc<dyn Disk>,
     path: &Path,
     options: &RestoreOptions,
     on_copied: OnCopied<'_>,
 ) -> Result<Backend, Error> {
-    snapshot_copy::copy(&**disk, &options.snapshot, path, options.skip_hash_check, on_copied)?;
+    copy_snapshot(&**disk, &options.snapshot, path, options.skip_hash_check, on_copied)?;
     // One commit needs few pages. But the search for free ones also finds damage, which the
     // checksum has excluded if there is one.
     let free_pages = match options.skip_hash_check {
@@ -398,29 +367,4 @@ fn adapt_db(
     backend.seal();
     backend.commit_sealed()?;
     Ok(warnings)
-}
-
-/// Returns the directory and those above it, as far as they do not exist.
-pub(crate) fn missing_dirs(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, Error> {
-    let mut missing = Vec::new();
-    for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
-        if disk.exists(dir).map_err(Error::file("stat", dir))? {
-            break;
-        }
-        missing.push(dir.to_owned());
-    }
-    Ok(missing)
-}
-
-fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), Error> {
-    disk.rename(from, to).map_err(Error::file("rename", from))
-}
-
-pub(crate) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    disk.sync_dir(dir).map_err(Error::file("sync", dir))
-}
-
-pub(crate) fn parent(dir: &Path) -> &Path {
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
 }

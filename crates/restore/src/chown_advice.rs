@@ -4,12 +4,12 @@ use std::path::Path;
 
 use env::Disk;
 
-use crate::restore::{missing_dirs, parent};
+use crate::dirs::{missing_dirs, parent};
 
 /// Returns a warning with the command that gives these directories to a member's user; `None`
 /// unless this process runs as root. Call it before they are created: new directories above them
 /// are closed to that user as well.
-pub(crate) fn chown_advice(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>) -> Option<String> {
+pub fn chown_advice(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
@@ -40,7 +40,7 @@ fn shell_word(dir: &Path) -> String {
 }
 
 /// Returns a text as one word of a shell.
-pub(crate) fn quote_for_shell(text: &str) -> String {
+pub fn quote_for_shell(text: &str) -> String {
     match text.chars().all(|it| it.is_alphanumeric() || "/._-+:,".contains(it)) {
         true => text.to_owned(),
         false => format!("'{}'", text.replace('\'', r"'\''")),

@@ -5,11 +5,11 @@ use mvcc::Backend;
 use proto::etcdserverpb::{AlarmMember, AlarmType};
 use state::{MemberId, QuotaBytes};
 
-use super::new_cluster::NewCluster;
 use crate::Error;
+use crate::new_cluster::NewCluster;
 
 /// Returns the warnings for a db file that still has its former members.
-pub(super) fn find(backend: &Backend, cluster: &NewCluster) -> Result<Vec<String>, Error> {
+pub(crate) fn find(backend: &Backend, cluster: &NewCluster) -> Result<Vec<String>, Error> {
     let stored = state::stored_summary(backend)?;
     let mut warnings: Vec<_> = stored.alarms.iter().filter_map(alarm).collect();
     if backend.latest_revision()? <= 1 {

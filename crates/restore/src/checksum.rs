@@ -12,7 +12,7 @@ pub(crate) const DIGEST_BYTES: u64 = 32;
 /// The length of a db file is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
 /// The number of bytes that are read at a time.
-pub(crate) const CHUNK_BYTES: u64 = 1 << 20;
+pub const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Returns whether a file of this length ends with a checksum.
 pub fn has_checksum(len: u64) -> bool {
@@ -45,7 +45,7 @@ impl ChecksumVerifier {
 }
 
 /// Checks the checksum of a snapshot. A db file, which has none, is accepted with a warning.
-pub(crate) fn verify_file(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
+pub fn verify_checksum(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     let file = disk.open(path, Access::Read).map_err(Error::file("open", path))?;
     let len = file.len().map_err(Error::file("stat", path))?;
     if len.is_multiple_of(SECTOR_BYTES) {

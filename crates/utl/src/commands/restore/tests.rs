@@ -1,20 +1,18 @@
 use std::collections::BTreeSet;
-use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use datadir::MemberDir;
 use env::{Access, Disk, DiskCall, SimDisk};
 use mvcc::{Backend, Bucket};
 use net::InitialCluster;
 use proto::Message as _;
+use restore::{Error, RestoreError, RestoreOptions, Steps};
 use state::State;
 use wal::{SnapshotId, Wal};
 
-use super::new_cluster::NewCluster;
-use super::{RestoreOptions, restore_with_segments};
 use crate::fixture::{Fixture, write_db};
-use crate::{Error, RestoreError, data_dir, hash_kv};
+use crate::hash_kv;
 
 /// Small segments, as the simulated disk is in memory.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -56,11 +54,11 @@ fn urls(text: &str) -> Vec<net::Url> {
 
 fn restore(disk: &SimDisk, options: &RestoreOptions) -> Result<Vec<String>, Error> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    restore_with_segments(&disk, options, SEGMENT_BYTES, &|_, _| {})
+    restore::restore(&disk, options, Steps { segment_bytes: SEGMENT_BYTES, ..Steps::default() })
 }
 
 fn open_state(disk: &SimDisk, data_dir: &Path) -> State {
-    let db_path = data_dir::db_path(data_dir);
+    let db_path = MemberDir::of(data_dir).db();
     let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
     let backend = Backend::open(Arc::new(disk.clone()), &db_path, options);
     State::open(backend.expect("the db file is valid"), state::Options::default())
@@ -74,7 +72,7 @@ fn the_files_equal_those_of_etcdutl() {
     let options = options(&fixture.snapshot);
     restore(disk, &options).expect("the snapshot is valid");
 
-    let wal_dir = data_dir::wal_dir(&options.data_dir);
+    let wal_dir = MemberDir::of(&options.data_dir).wal_dir(None);
     let segment = wal_dir.join("0000000000000000-0000000000000000.wal");
     let segment = disk.open(&segment, Access::Read).expect("there is a log");
     let mut log = vec![0; RECORDED_LOG.len() / 2];
@@ -108,7 +106,7 @@ fn the_restored_member_has_the_keys_and_the_new_members() {
         ..options(&fixture.snapshot)
     };
     restore(&fixture.disk, &options).expect("the snapshot is valid");
-    let db_path = data_dir::db_path(&options.data_dir);
+    let db_path = MemberDir::of(&options.data_dir).db();
     let hash = hash_kv(&fixture.opener(), &db_path, 0).expect("the db file is valid");
     assert_eq!((hash.hash, hash.hash_revision, hash.compact_revision), (24_119_496, 1009, 1009));
 
@@ -121,7 +119,7 @@ fn the_restored_member_has_the_keys_and_the_new_members() {
     assert_eq!(state.views().reader.current_revision(), 1009);
 
     let disk: Arc<dyn Disk> = Arc::new(fixture.disk.clone());
-    let wal_dir = data_dir::wal_dir(&options.data_dir);
+    let wal_dir = MemberDir::of(&options.data_dir).wal_dir(None);
     let snapshots = Wal::valid_snapshots(&*disk, &wal_dir).expect("the log is valid");
     let newest = snapshots.last().map(SnapshotId::from).expect("there is a snapshot");
     assert_eq!(newest, SnapshotId { index: 3, term: 1 });
@@ -148,7 +146,7 @@ fn a_crash_leaves_a_complete_member_or_none() {
             restore(&disk, &options).expect("the data directory counts as empty");
         }
         assert_eq!(open_state(&disk, &options.data_dir).views().reader.live_keys(), 5);
-        let wal_dir = data_dir::wal_dir(&options.data_dir);
+        let wal_dir = MemberDir::of(&options.data_dir).wal_dir(None);
         let snapshots = Wal::valid_snapshots(&disk, &wal_dir).expect("the log is valid");
         assert_eq!(snapshots.len(), 2, "crash after {changes} changes");
         if is_done {
@@ -229,7 +227,8 @@ fn a_second_restore_leaves_the_files_of_a_running_one_alone() {
         let error = restore(&fixture.disk, &options).expect_err("the directory is locked");
         assert!(matches!(error, Error::Restore(RestoreError::DataDirNotEmpty(_))), "{error}");
     };
-    restore_with_segments(&disk, &options, SEGMENT_BYTES, &second).expect("the disk works");
+    let steps = Steps { segment_bytes: SEGMENT_BYTES, on_copied: &second, ..Steps::default() };
+    restore::restore(&disk, &options, steps).expect("the disk works");
     assert_eq!(open_state(&fixture.disk, &options.data_dir).views().reader.live_keys(), 5);
 }
 
@@ -258,58 +257,6 @@ fn checks_the_checksum() {
     }
     write_db(&fixture.disk, Path::new("/db"));
     restore_file("/db".into(), true).expect("the db file of a member can be restored");
-}
-
-#[test]
-fn refuses_contradictory_members_with_the_texts_of_etcdutl() {
-    let resolve = |host: &str| -> io::Result<IpAddr> {
-        match host {
-            "m1" => Ok(IpAddr::from([10, 0, 0, 1])),
-            _ => Err(io::Error::other("no such host")),
-        }
-    };
-    let check = |name: &str, initial: &str, advertised: &str| {
-        let options = RestoreOptions {
-            name: name.to_owned(),
-            initial_cluster: cluster(initial),
-            peer_urls: urls(advertised),
-            ..options(Path::new("/none"))
-        };
-        NewCluster::new(&options, &resolve).map(|it| it.members.len()).map_err(|it| it.to_string())
-    };
-    let a = "http://127.0.0.1:1";
-    assert_eq!(check("a", "a=http://m1:1,b=http://m2:1", "http://10.0.0.1:1"), Ok(2));
-    for (name, initial, advertised, error) in [
-        (
-            "x",
-            "default=http://localhost:2380",
-            "http://localhost:2380",
-            "couldn't find local name \"x\" in the initial cluster configuration",
-        ),
-        (
-            "default",
-            "default=http://localhost:2380",
-            a,
-            "--initial-cluster has default=http://localhost:2380 but missing from \
-             --initial-advertise-peer-urls=http://127.0.0.1:1 (resolved urls: \
-             \"http://127.0.0.1:1\" != \"http://localhost:2380\")",
-        ),
-        (
-            "default",
-            "default=http://127.0.0.1:1,b=http://127.0.0.1:1",
-            a,
-            "initial cluster b=http://127.0.0.1:1,default=http://127.0.0.1:1 has duplicate url",
-        ),
-        (
-            "a",
-            "a=http://127.0.0.1:1",
-            "http://127.0.0.1:1,http://127.0.0.1:2",
-            "--initial-advertise-peer-urls has http://127.0.0.1:2 but missing from \
-             --initial-cluster=a=http://127.0.0.1:1,a=http://127.0.0.1:2",
-        ),
-    ] {
-        assert_eq!(check(name, initial, advertised), Err(error.to_owned()));
-    }
 }
 
 #[test]

@@ -3,11 +3,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bolt::{ChecksumOptions, OpenError};
+use datadir::MemberDir;
 use env::{Access, Disk, File};
 use mvcc::Backend;
 
 use crate::Error;
-use crate::data_dir::{DB, SNAP};
 
 /// The time between two attempts to lock a file.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -23,8 +23,8 @@ pub struct DbOpener {
 
 /// A locked file that is read as a db.
 #[derive(Debug)]
-pub(crate) struct Image {
-    pub(crate) backend: Backend,
+pub struct Image {
+    pub backend: Backend,
     /// Has the lock while it is open.
     _file: Arc<dyn File>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Image {
 impl DbOpener {
     /// Opens an existing db file. Fails if it does not match its checksums: any change makes those
     /// outdated, and so would hide the damage.
-    pub(crate) fn open(&self, path: &Path) -> Result<Backend, Error> {
+    pub fn open(&self, path: &Path) -> Result<Backend, Error> {
         self.open_file(path)?;
         if self.checksums(path).is_some() {
             self.open_verified_image(path)?;
@@ -41,7 +41,7 @@ impl DbOpener {
     }
 
     /// Like [`Self::open_image`], and compares all pages with their checksums, if there are any.
-    pub(crate) fn open_verified_image(&self, path: &Path) -> Result<Image, Error> {
+    pub fn open_verified_image(&self, path: &Path) -> Result<Image, Error> {
         let image = self.open_image(path)?;
         match image.backend.snapshot().verify() {
             Err(source) if source.is_damage() => {
@@ -53,7 +53,7 @@ impl DbOpener {
 
     /// Opens a db file or a snapshot for reading only. The pages of a member's db file are compared
     /// with their checksums when they are read.
-    pub(crate) fn open_image(&self, path: &Path) -> Result<Image, Error> {
+    pub fn open_image(&self, path: &Path) -> Result<Image, Error> {
         let file = self.open_file(path)?;
         self.wait_for_lock(|| match file.try_lock_db() {
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
@@ -69,14 +69,13 @@ impl DbOpener {
 
     /// Returns the options for reading the checksums of a member's db file, if it has any.
     pub(crate) fn checksums(&self, path: &Path) -> Option<ChecksumOptions> {
-        let path = std::path::absolute(path).ok()?;
-        let snap_dir = path.parent().filter(|_| path.ends_with(Path::new(SNAP).join(DB)))?;
-        let options = mvcc::checksum_options(&self.disk, snap_dir, drop);
+        let member = MemberDir::of_db(&std::path::absolute(path).ok()?)?;
+        let options = mvcc::checksum_options(&self.disk, &member, drop);
         self.disk.exists(&options.path).ok()?.then_some(options)
     }
 
     /// Fails if the file does not exist.
-    pub(crate) fn check_exists(&self, path: &Path) -> Result<(), Error> {
+    pub fn check_exists(&self, path: &Path) -> Result<(), Error> {
         self.open_file(path).map(drop)
     }
 

@@ -17,7 +17,7 @@ const WAITING_CHUNKS: usize = 4;
 pub type OnCopied<'a> = &'a dyn Fn(u64, u64);
 
 /// Copies a snapshot without its checksum.
-pub(crate) fn copy(
+pub fn copy_snapshot(
     disk: &dyn Disk,
     from: &Path,
     to: &Path,
