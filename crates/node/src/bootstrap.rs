@@ -291,7 +291,7 @@ impl Bootstrapper<'_> {
             Some(Bootstrap::Join { cluster_id, member_id, .. }) => {
                 // The leader sends the log, which begins with the members.
                 let config = self.raft_config(node_id(*member_id)?);
-                let raft = RawNode::new(config, MemStorage::new()).map_err(start_failure)?;
+                let raft = RawNode::new(config, MemStorage::new())?;
                 (*cluster_id, *member_id, raft)
             }
             None => {
@@ -330,8 +330,7 @@ impl Bootstrapper<'_> {
             let context = Payload::from(bytes::Bytes::from(member.to_json()));
             first.push((node_id(member.id.0)?, Some(context)));
         }
-        RawNode::bootstrap(self.raft_config(node_id(local_id)?), MemStorage::new(), first)
-            .map_err(start_failure)
+        Ok(RawNode::bootstrap(self.raft_config(node_id(local_id)?), MemStorage::new(), first)?)
     }
 
     /// Returns the initial member that has the name of this one.
@@ -479,10 +478,10 @@ impl Bootstrapper<'_> {
         });
         let entries: Result<Vec<_>, _> =
             recovered.entries.into_iter().map(wire::entry_from_pb).collect();
-        storage.append(entries?).map_err(|error| Fatal::Raft(error.to_string()))?;
+        storage.append(entries?)?;
         storage.set_hard_state(hard_state);
         let config = raft::Config { applied, ..self.raft_config(id) };
-        RawNode::new(config, storage).map_err(start_failure)
+        Ok(RawNode::new(config, storage)?)
     }
 
     fn raft_config(&self, id: NodeId) -> raft::Config {
@@ -628,8 +627,4 @@ fn raftpb_index(entry: &proto::raftpb::Entry) -> u64 {
 
 fn ids(members: &[Member]) -> impl Iterator<Item = state::MemberId> {
     members.iter().map(|member| member.id)
-}
-
-fn start_failure(error: raft::StartError) -> Fatal {
-    Fatal::Raft(error.to_string())
 }

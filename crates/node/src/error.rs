@@ -1,5 +1,6 @@
 use std::any::Any;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use state::{Rejected, Version};
 
@@ -179,6 +180,27 @@ pub enum Fatal {
     /// An error of raft.
     #[error("raft: {0}")]
     Raft(String),
+    /// Raft cannot start with these options or this log.
+    #[error("raft: {0}")]
+    RaftStart(#[from] raft::StartError),
+    /// Raft cannot continue.
+    #[error("raft: {0}")]
+    RaftFailed(#[from] raft::Fatal),
+    /// An error of raft's log in memory.
+    #[error("raft: {0}")]
+    RaftStorage(#[from] raft::StorageError),
+    /// An append or an apply was reported to raft out of order.
+    #[error("raft: {0}")]
+    RaftOrder(#[from] raft::OutOfOrder),
+    /// Raft cannot apply a committed conf change.
+    #[error("raft: {0}")]
+    ConfChange(#[from] raft::ConfChangeError),
+    /// Raft has accepted a snapshot at this index, whose db file was not received.
+    #[error("raft: a snapshot at index {0} without its db file")]
+    SnapshotWithoutDb(u64),
+    /// The member cannot stop in order, because of this earlier failure.
+    #[error("raft: {0}")]
+    Earlier(Arc<Fatal>),
     /// An error of the system for a file, a directory or a thread.
     #[error("{what} {path}: {source}")]
     Io {
@@ -224,8 +246,11 @@ pub enum Fatal {
         /// The index of the entry.
         index: u64,
         /// The problem with the entry.
-        reason: String,
+        reason: state::EntryError,
     },
+    /// The entry at this index changes several members at once, which etcd never proposes.
+    #[error("cannot apply entry {0}: a conf change of several members")]
+    SeveralConfChanges(u64),
     /// The metadata or an entry of the log cannot be decoded.
     #[error("the log's metadata cannot be read: {0}")]
     Metadata(String),

@@ -52,7 +52,15 @@ impl Error {
                 Self::Bootstrap(text)
             }
             Fatal::AnotherHistory(_) => Self::AnotherHistory(text),
-            Fatal::Raft(_) | Fatal::Panic(_) => Self::Internal(text),
+            Fatal::Raft(_)
+            | Fatal::RaftStart(_)
+            | Fatal::RaftFailed(_)
+            | Fatal::RaftStorage(_)
+            | Fatal::RaftOrder(_)
+            | Fatal::ConfChange(_)
+            | Fatal::SnapshotWithoutDb(_)
+            | Fatal::Earlier(_)
+            | Fatal::Panic(_) => Self::Internal(text),
             _ => Self::Storage(text),
         }
     }

@@ -89,7 +89,7 @@ fn check_unapplied(
             EntryBody::ConfChange(change) => wire::conf_change_to_pb(&change),
             EntryBody::Normal(payload) => {
                 EntryRequest::read(&payload.encoded)
-                    .map_err(|error| Fatal::Entry { index, reason: error.to_string() })?;
+                    .map_err(|reason| Fatal::Entry { index, reason })?;
                 continue;
             }
             EntryBody::Empty | EntryBody::RejectedConfChange => continue,

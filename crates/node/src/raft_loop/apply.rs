@@ -35,7 +35,7 @@ impl RaftLoop {
                 tap(stored, &self.parts.state);
             }
         }
-        self.parts.raft.on_apply_done(ticket).map_err(|error| Fatal::Raft(error.to_string()))?;
+        self.parts.raft.on_apply_done(ticket)?;
         if let (Some(first), Some(last)) = (first, last) {
             // Members that are behind need only the encoded form.
             let storage = self.parts.raft.storage_mut();
@@ -100,7 +100,7 @@ impl RaftLoop {
                 self.apply_v2_request(at, &request);
                 Ok(())
             }
-            Err(error) => Err(Fatal::Entry { index: at.index, reason: error.to_string() }),
+            Err(reason) => Err(Fatal::Entry { index: at.index, reason }),
         }
     }
 
@@ -241,8 +241,7 @@ impl RaftLoop {
         change: &ConfChange<Payload>,
     ) -> Result<(), Fatal> {
         let [single] = change.changes() else {
-            let reason = "a conf change of several members".to_owned();
-            return Err(Fatal::Entry { index: at.index, reason });
+            return Err(Fatal::SeveralConfChanges(at.index));
         };
         let encoded = wire::conf_change_to_pb(change);
         let changed = self.parts.state.apply_conf_change(at, &encoded)?;
@@ -258,11 +257,7 @@ impl RaftLoop {
             ConfChangeResult::Rejected(rejected) => (&none, Err(rejected)),
             ConfChangeResult::AlreadyApplied => return Ok(()),
         };
-        let conf_state = self
-            .parts
-            .raft
-            .apply_conf_change(LogIndex(at.index), effective_change)
-            .map_err(|error| Fatal::Raft(error.to_string()))?;
+        let conf_state = self.parts.raft.apply_conf_change(LogIndex(at.index), effective_change)?;
         self.parts.state.set_conf_state(wire::conf_state_to_pb(&conf_state));
         self.update_leader_flags();
         if outcome.is_ok() {

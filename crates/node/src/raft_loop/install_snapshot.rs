@@ -6,7 +6,7 @@ use raft::{Message, Snapshot};
 use state::State;
 use tokio::sync::oneshot;
 
-use super::{RaftLoop, storage_failure};
+use super::RaftLoop;
 use crate::Fatal;
 use crate::context::Context;
 use crate::wire::{self, Payload};
@@ -57,7 +57,7 @@ impl RaftLoop {
             .take()
             .filter(|received_snapshot| received_snapshot.index == index)
         else {
-            return Err(Fatal::Raft(format!("a snapshot at index {index} without its db file")));
+            return Err(Fatal::SnapshotWithoutDb(index));
         };
         let ReceivedSnapshot { mut state, path, answer, .. } = received_snapshot;
         tracing::info!(
@@ -80,7 +80,7 @@ impl RaftLoop {
         state.take_watchers_from(&self.parts.state);
         self.context.tokens.invalidate_changed(&self.parts.state.views().auth, &state.views().auth);
         self.parts.state = state;
-        self.parts.raft.storage_mut().apply_snapshot(snapshot).map_err(storage_failure)?;
+        self.parts.raft.storage_mut().apply_snapshot(snapshot)?;
         self.parts.log.wal().release_lock_to(index);
         self.parts.snapshots.last_index = index;
         self.sealed = None;

@@ -83,9 +83,11 @@ impl Threads {
         }
         let mut raft_loop = driver.raft_loop();
         let failure = context.member_status.failure().borrow().clone();
-        match failure.as_deref() {
-            Some(Fatal::Panic(message)) => Err(Fatal::Panic(message.clone())),
-            Some(failure) => Err(Fatal::Raft(failure.to_string())),
+        match failure {
+            Some(failure) => match &*failure {
+                Fatal::Panic(message) => Err(Fatal::Panic(message.clone())),
+                _ => Err(Fatal::Earlier(failure)),
+            },
             None => catch_unwind(AssertUnwindSafe(|| raft_loop.close())).unwrap_or_else(|panic| {
                 driver.fail_after_panic(&mut raft_loop, &*panic);
                 Err(Fatal::from_panic(&*panic))

@@ -90,10 +90,12 @@ fn explain(dirs: &MemberDirs, fatal: &Fatal) -> Finding {
     let (text, remedy) = match fatal {
         Fatal::State(error) => return db::invalid_state(dirs, error),
         Fatal::Damaged { what, .. } => (format!("the data is damaged: {what}"), dirs.salvage()),
-        Fatal::Wal(_) | Fatal::Metadata(_) | Fatal::Entry { .. } => (
-            format!("the log cannot be read, so the member does not start: {fatal}"),
-            dirs.restore_db(),
-        ),
+        Fatal::Wal(_) | Fatal::Metadata(_) | Fatal::Entry { .. } | Fatal::SeveralConfChanges(_) => {
+            (
+                format!("the log cannot be read, so the member does not start: {fatal}"),
+                dirs.restore_db(),
+            )
+        }
         Fatal::Db(_) | Fatal::Storage(_) => {
             (format!("the db file cannot be opened: {fatal}"), restore_backup())
         }
