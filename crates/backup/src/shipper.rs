@@ -200,6 +200,7 @@ impl Shipper {
     }
 
     fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
+        assert!(run.base.is_none(), "a run uploads one base at a time");
         run.begun = Position { index: image.applied().index, revision: image.revision(), time };
         let (name, now) = (BaseName { run: run.id, position: run.begun }, self.buffer.now());
         run.base = Some(BaseUpload::new(name, image, &self.options, now));
@@ -251,6 +252,9 @@ impl Shipper {
 
     /// Makes a segment of the waiting entries, or an empty one if that is due.
     fn cut_segment(&self, run: &mut Run, member: &mut dyn Member) {
+        assert!(run.unsent.is_none(), "a segment is uploaded before the next one is made");
+        let is_next = run.log_end.is_none_or(|end| end.index + 1 == run.next_index);
+        assert!(is_next, "the log of a run has no holes");
         // An entry is in the buffer before it counts as applied.
         let (now, applied) = (self.buffer.now(), member.applied());
         let max_bytes = self.options.object_bytes.get() as usize;

@@ -83,6 +83,8 @@ fn commit(
     shared: &Shared,
     placement: Placement,
 ) -> Result<CommitStats, Error> {
+    // The pages of a newer commit would be freed or overwritten.
+    assert_eq!(tx.base.txid, shared.current().txid, "a commit follows the newest one");
     shared.release(writer);
     let loader = Loader { pager: &shared.pager, high_water: tx.base.high_water };
     let mut pages = PageWriter::new(writer, tx.base, shared, placement);
@@ -196,8 +198,8 @@ impl CommitPlan {
     fn roll_back(&self, writer: &mut WriterState, base: &Meta) {
         let below = self.trimmed.map_or(base.high_water, |run| run.start);
         for run in self.allocated.iter().filter(|run| run.start < below).chain(&self.trimmed) {
-            // The run was taken from the free pages, so adding it cannot fail.
-            let _ = writer.freelist.free.add(*run);
+            let is_added = writer.freelist.free.add(*run);
+            assert!(is_added, "the run was taken from the free pages");
         }
     }
 
@@ -288,6 +290,8 @@ impl PageSink for PageWriter<'_> {
 
     /// Gathers a page, after the same checks that a reader makes.
     fn write(&mut self, run: PageRun, page: Bytes) -> Result<(), Error> {
+        assert!(self.plan.allocated.last() == Some(&run), "only an allocated run is written");
+        assert_eq!(page.len(), run.len as usize * self.page_size(), "a page fills exactly its run");
         let page = Page::parse(run.start, page)?;
         let len = self.gathered_bytes.len() + page.bytes().len();
         if run.start != self.gathered.end() || len > WRITE_BYTES {

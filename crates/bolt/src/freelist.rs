@@ -101,6 +101,7 @@ impl Freelist {
     /// Frees the pending pages that no reader uses. `readers` has the txids of the readers in
     /// ascending order.
     pub(crate) fn release(&mut self, readers: &[u64]) {
+        assert!(readers.is_sorted(), "the search finds every reader");
         let held = |pending: &Pending| {
             let next = readers.partition_point(|reader| *reader < pending.written_by);
             readers.get(next).is_some_and(|reader| *reader < pending.freed_by)

@@ -134,10 +134,19 @@ impl State {
         if !self.is_next(entry) || (!reply_wanted && only_reads(request)) {
             return Ok(self.finish(entry, Reply::Nothing.into()));
         }
+        let before = self.writer.revision();
         let result = match self.check_alarms_and_permission(request) {
             Ok(()) => self.dispatch(entry, request, reply_wanted)?,
             Err(rejected) => rejected.into(),
         };
+        let used_revisions = self.writer.revision().wrapping_sub(before);
+        match result.outcome {
+            // A request that exceeds the quota of this member is executed, as on the others.
+            Ok(_) | Err(Rejected::NoSpace) => {
+                assert!(matches!(used_revisions, 0 | 1), "a request uses at most one revision");
+            }
+            Err(_) => assert_eq!(used_revisions, 0, "a rejected request uses no revision"),
+        }
         Ok(self.finish(entry, result))
     }
 

@@ -284,6 +284,7 @@ impl State {
     /// backend can commit it. Returns false if there is nothing to write or the previous commit is
     /// not finished.
     pub fn seal(&mut self) -> bool {
+        assert!(self.applied.index >= self.stored_applied.index, "the stored index never falls");
         if self.applied != self.stored_applied {
             self.write([schema::consistent_index(self.applied.index)]);
             if self.applied.term > 0 {

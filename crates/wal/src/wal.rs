@@ -350,6 +350,7 @@ impl Wal {
         if self.broken {
             return Err(Error::Broken);
         }
+        assert!(self.encoder.bytes().is_empty(), "a sync covers all appended records");
         self.unsynced = 0;
         if !self.options.sync {
             return Ok(());
@@ -389,6 +390,8 @@ impl Wal {
         // The segment before that one may contain the entries right after the snapshot.
         let keep_from = first_after.unwrap_or(self.locked.len()).saturating_sub(1);
         self.locked.drain(..keep_from);
+        let newest = self.locked.last().expect("the tail stays locked");
+        assert!(Arc::ptr_eq(&newest.file, &self.tail.file), "the newest segment is the tail");
     }
 
     /// Returns a job that creates the next segment. Returns `None` if that segment exists or is
@@ -419,6 +422,7 @@ impl Wal {
 
     fn write_encoded(&mut self) -> io::Result<()> {
         let bytes = self.encoder.bytes();
+        assert!(bytes.len().is_multiple_of(8), "frames are padded, so that no length is torn");
         let tail = &mut self.tail;
         tail.file.write_all_at(bytes, tail.offset)?;
         tail.offset += bytes.len() as u64;

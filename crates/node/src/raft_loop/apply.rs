@@ -27,10 +27,12 @@ impl RaftLoop {
         let first = entries.first().map(|entry| entry.id.index);
         let last = entries.last().map(|entry| entry.id.index);
         for entry in entries {
-            let is_tapped =
-                self.tap.is_some() && entry.id.index.0 > self.parts.state.applied().index;
+            let (index, applied) = (entry.id.index.0, self.parts.state.applied().index);
+            assert!(index <= applied.saturating_add(1), "no gap from entry {applied} to {index}");
+            let is_tapped = self.tap.is_some() && index > applied;
             let stored = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;
+            assert!(self.parts.state.applied().index >= index, "entry {index} counts as applied");
             if let (Some(tap), Some(stored)) = (&mut self.tap, stored) {
                 tap(stored, &self.parts.state);
             }

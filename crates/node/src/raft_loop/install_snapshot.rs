@@ -60,6 +60,7 @@ impl RaftLoop {
             return Err(Fatal::SnapshotWithoutDb(index));
         };
         let ReceivedSnapshot { mut state, path, answer, .. } = received_snapshot;
+        assert_eq!(state.applied().index, index, "the db file was checked when it was received");
         tracing::info!(
             "current-snapshot-index" = self.parts.snapshots.last_index,
             "current-applied-index" = self.parts.state.applied().index,
