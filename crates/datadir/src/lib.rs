@@ -131,6 +131,12 @@ pub fn certificate_dir(data_dir: &Path, purpose: &str) -> PathBuf {
     data_dir.join("fixtures").join(purpose)
 }
 
+/// Returns the directory that has this path; `.` for a plain name.
+pub fn parent(dir: &Path) -> &Path {
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

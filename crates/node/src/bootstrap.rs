@@ -121,11 +121,8 @@ impl Bootstrapper<'_> {
             self.create_durable_dir(parent)?;
         }
         self.remove_leftovers();
-        let has_log = Wal::exists(disk, &self.wal_dir).map_err(|source| Fatal::Io {
-            what: "look into",
-            path: self.wal_dir.clone(),
-            source,
-        })?;
+        let has_log =
+            Wal::exists(disk, &self.wal_dir).map_err(Fatal::io("look into", &self.wal_dir))?;
         let snapshot = if has_log { self.find_snapshot()? } else { SnapshotId::default() };
         let mut state = self.open_state(snapshot)?;
         let revision = state.views().reader.current_revision();
@@ -174,29 +171,23 @@ impl Bootstrapper<'_> {
     /// start that created it may have been interrupted.
     fn create_durable_dir(&self, dir: &Path) -> Result<(), Fatal> {
         let disk = &*self.environment.disk;
-        let failed = |what, path: &Path| {
-            let path = path.to_owned();
-            move |source| Fatal::Io { what, path, source }
-        };
         // The data directory and its subdirectories, and each new directory above it.
         let data_parent = self.options.data_dir.parent();
         let mut names = Vec::new();
         for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
             let in_data_dir =
                 data_parent.is_none_or(|parent| dir != parent && dir.starts_with(parent));
-            if !in_data_dir && disk.exists(dir).map_err(failed("look for", dir))? {
+            if !in_data_dir && disk.exists(dir).map_err(Fatal::io("look for", dir))? {
                 break;
             }
             names.push(dir);
         }
-        disk.create_dir_all(dir).map_err(failed("create", dir))?;
+        disk.create_dir_all(dir).map_err(Fatal::io("create", dir))?;
         if self.options.no_fsync {
             return Ok(());
         }
-        for name in names {
-            let parent = name.parent().filter(|parent| !parent.as_os_str().is_empty());
-            let parent = parent.unwrap_or(Path::new("."));
-            disk.sync_dir(parent).map_err(failed("sync", parent))?;
+        for parent in names.into_iter().map(datadir::parent) {
+            disk.sync_dir(parent).map_err(Fatal::io("sync", parent))?;
         }
         Ok(())
     }
@@ -234,27 +225,17 @@ impl Bootstrapper<'_> {
         }
         // The member has crashed after it received a db file and before it replaced its own.
         let received = self.snap_dir.join(wal::snap::db_file_name(snapshot.index));
-        let exists = self.environment.disk.exists(&received);
-        let exists = exists.map_err(|source| Fatal::Io {
-            what: "look for",
-            path: received.clone(),
-            source,
-        })?;
-        if !exists {
+        let disk = &*self.environment.disk;
+        if !disk.exists(&received).map_err(Fatal::io("look for", &received))? {
             return Err(Fatal::DbBehindSnapshot {
                 consistent_index,
                 snapshot_index: snapshot.index,
             });
         }
         drop(state);
-        let db = self.member_dir.db();
-        let disk = &*self.environment.disk;
         remove_checksums(disk, &self.member_dir);
-        self.removed_files.replace(disk, &received, &db).map_err(|source| Fatal::Io {
-            what: "rename",
-            path: received,
-            source,
-        })?;
+        let replaced = self.removed_files.replace(disk, &received, &self.member_dir.db());
+        replaced.map_err(Fatal::io("rename", &received))?;
         let state = self.open_db()?;
         let consistent_index = state.applied().index;
         if consistent_index < snapshot.index {

@@ -1,5 +1,5 @@
 use std::any::Any;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use state::{Rejected, Version};
@@ -304,6 +304,11 @@ impl Fatal {
             ),
             _ => false,
         }
+    }
+
+    /// Returns a function that adds the failed operation and its path to an I/O error.
+    pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
+        move |source| Self::Io { what, path: path.to_owned(), source }
     }
 
     /// Returns the error for the payload of a caught panic.

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use datadir::parent;
 use env::Disk;
 
-use crate::dirs::{missing_dirs, parent};
+use crate::dirs::missing_dirs;
 
 /// Returns a warning with the command that gives these directories to a member's user; `None`
 /// unless this process runs as root. Call it before they are created: new directories above them

@@ -45,9 +45,3 @@ pub(crate) fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), Erro
 pub fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     disk.sync_dir(dir).map_err(Error::file("sync", dir))
 }
-
-/// Returns the directory that has this path; `.` for a plain name.
-pub fn parent(dir: &Path) -> &Path {
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
-}

@@ -24,8 +24,9 @@ mod warnings;
 pub use checksum::{CHUNK_BYTES, ChecksumVerifier, has_checksum, verify_checksum};
 pub use chown_advice::{chown_advice, quote_for_shell};
 pub use db_opener::{DbOpener, Image};
-pub use dirs::{parent, sync_dir};
+pub use dirs::sync_dir;
 pub use error::{Error, RestoreError};
+pub use first_log::FirstLog;
 pub use prepared_member::write_member;
 pub use restore::{
     RestoreOptions, SAFE_BUMP, Steps, check_destination, copy_db, restore, restore_with_db,

@@ -4,10 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datadir::{MEMBER, MemberDir, PREPARED_MEMBER};
+use datadir::{MEMBER, MemberDir, PREPARED_MEMBER, parent};
 use env::{Access, Disk, File};
 
-use crate::dirs::{missing_dirs, parent, remove_dir, remove_empty_dirs, rename, sync_dir};
+use crate::dirs::{missing_dirs, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::{Error, RestoreError};
 
 /// The name of an empty file in the prepared directory.

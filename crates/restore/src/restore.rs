@@ -21,17 +21,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bolt::FreePageSearch;
-use datadir::{MEMBER, MemberDir, prepared_wal_beside, prepared_wal_inside};
+use datadir::{MEMBER, MemberDir, parent, prepared_wal_beside, prepared_wal_inside};
 use env::Disk;
 use mvcc::Backend;
 use net::{InitialCluster, Url};
 use state::V2Tree;
 
-use crate::dirs::{missing_dirs, parent, remove_dir, remove_empty_dirs, rename, sync_dir};
+use crate::dirs::{missing_dirs, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::new_cluster::{self, NewCluster};
 use crate::prepared_member::PreparedMemberLock;
 use crate::{DbOpener, Error, OnCopied, RestoreError, chown_advice, copy_snapshot};
-use crate::{first_log, warnings};
+use crate::{FirstLog, warnings};
 
 /// The amount by which `--safe` raises the revision. It is that of etcd's documentation: a cluster
 /// with 1500 writes per second does not reach it in the week after the backup.
@@ -240,7 +240,7 @@ impl Target {
             None => state::initial_snapshot_data(members),
         };
         let snap_dir = self.prepared.snap_dir();
-        first_log::write(disk, &snap_dir, &self.prepared_wal, cluster, data, segment_bytes)?;
+        FirstLog::of(cluster, data).write(disk, &snap_dir, &self.prepared_wal, segment_bytes)?;
         sync_dir(&**disk, self.prepared.path())?;
         Ok(warnings)
     }

@@ -66,7 +66,7 @@ impl<'a> ScratchDir<'a> {
 impl Drop for ScratchDir<'_> {
     fn drop(&mut self) {
         // The result of the command does not depend on it.
-        let _ = self.disk.remove_dir_all(::restore::parent(&self.db_path));
+        let _ = self.disk.remove_dir_all(datadir::parent(&self.db_path));
     }
 }
 

@@ -22,10 +22,9 @@ use env::{Disk, Random};
 use mvcc::Backend;
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
-use proto::{Message as _, walpb};
-use restore::{RestoreError, chown_advice, copy_snapshot, write_member};
+use restore::{FirstLog, RestoreError, chown_advice, copy_snapshot, write_member};
 use state::{EntryId, EntryRequest};
-use wal::{EntryRef, MustSync, RecoveredLog, SnapshotId, Wal};
+use wal::{RecoveredLog, SnapshotId, Wal};
 
 use crate::{DbOpener, Error};
 
@@ -130,8 +129,6 @@ fn write_log(
     let mut random = Random::from_os();
     let metadata =
         Metadata { node_id: Some(random.next_u64()), cluster_id: Some(random.next_u64()) };
-    let wal_dir = prepared.wal_dir(options.backup_wal_dir.as_deref());
-    let mut wal = Wal::create(Arc::clone(disk), &wal_dir, &metadata.encode_to_vec())?;
     let entries: Vec<_> = log
         .entries
         .into_iter()
@@ -140,19 +137,11 @@ fn write_log(
             false => Entry { data: None, r#type: Some(EntryType::EntryNormal.into()), ..entry },
         })
         .collect();
-    let entries: Vec<_> = entries.iter().map(EntryRef::from).collect();
     let hard_state = HardState { vote: Some(0), ..log.hard_state };
-    match wal.append(&entries, Some(hard_state))? {
-        MustSync::Yes => wal.sync()?,
-        MustSync::No => {}
-    }
-    if let Some(snapshot) = snapshot {
-        wal::snap::save(&**disk, &prepared.snap_dir(), &snapshot)?;
-        let metadata = snapshot.metadata.unwrap_or_default();
-        let (index, term) = (metadata.index, metadata.term);
-        wal.save_snapshot(&walpb::Snapshot { index, term, conf_state: metadata.conf_state })?;
-    }
-    Ok(wal.close()?)
+    let wal_dir = prepared.wal_dir(options.backup_wal_dir.as_deref());
+    let segment_bytes = wal::Options::default().segment_bytes;
+    let log = FirstLog { metadata, entries, hard_state, snapshot };
+    Ok(log.write(disk, &prepared.snap_dir(), &wal_dir, segment_bytes)?)
 }
 
 /// Returns false for entries about members and, without the keys of the v3 API, for its requests.

@@ -41,8 +41,7 @@ impl RaftLoop {
         if !self.options.history_check || !disk.exists(&path).unwrap_or(false) {
             return Ok(());
         }
-        let failed = |what, source| Fatal::Io { what, path: path.clone(), source };
-        let text = read(disk, &path).map_err(|source| failed("read", source))?;
+        let text = read(disk, &path).map_err(Fatal::io("read", &path))?;
         let (header, reason) = text.split_once('\n').unwrap_or_default();
         let numbers: Result<Vec<u64>, _> = header.split(' ').map(str::parse).collect();
         let raft = &self.parts.raft;
@@ -50,7 +49,7 @@ impl RaftLoop {
             && (raft.storage().term(LogIndex(index)) != Ok(Term(term))
                 || raft.status().hard_state.commit.0 > last)
         {
-            return env::remove_file(disk, &path).map_err(|source| failed("remove", source));
+            return env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
         }
         Err(Fatal::AnotherHistory(format!("{} (recorded in {})", reason.trim(), path.display())))
     }

@@ -42,7 +42,8 @@ impl Files {
     }
 
     pub(super) fn has_log(&self) -> Result<bool, Fatal> {
-        Wal::exists(&*self.disk, &self.wal_dir()).map_err(failed("look into", &self.wal_dir()))
+        let dir = self.wal_dir();
+        Wal::exists(&*self.disk, &dir).map_err(Fatal::io("look into", &dir))
     }
 
     /// Returns the ids of the cluster and the member, if the start of the log can be read.
@@ -66,7 +67,7 @@ impl Files {
         if !self.disk.exists(&path).unwrap_or(false) {
             return Ok(None);
         }
-        let text = marker_file::read(&*self.disk, &path).map_err(failed("read", &path))?;
+        let text = marker_file::read(&*self.disk, &path).map_err(Fatal::io("read", &path))?;
         let Some(marker) = Marker::decode(&text) else {
             return Err(Fatal::Bootstrap(format!(
                 "{} is damaged, or from a newer version of pintle: start that version, or replace \
@@ -89,7 +90,7 @@ impl Files {
 
     pub(super) fn delete_marker(&self) -> Result<(), Fatal> {
         let path = self.marker_path();
-        env::remove_file(&*self.disk, &path).map_err(failed("remove", &path))
+        env::remove_file(&*self.disk, &path).map_err(Fatal::io("remove", &path))
     }
 
     fn old_wal_dir(&self, time: u64) -> Option<PathBuf> {
@@ -103,7 +104,7 @@ impl Files {
         let (disk, member, old) = (&*self.disk, &self.member_dir, self.member_dir.old_copy(time));
         let (db_path, old_dir) = (member.db(), old.path());
         let db = disk.open(&db_path, Access::ReadWrite).ok();
-        db.iter().try_for_each(|db| db.try_lock_db()).map_err(failed("lock", &db_path))?;
+        db.iter().try_for_each(|db| db.try_lock_db()).map_err(Fatal::io("lock", &db_path))?;
         let dirs = [(member.wal_dir(None), old.wal_dir(None)), (member.snap_dir(), old.snap_dir())];
         let files = OLD_FILES.map(|file| (member.own_file(file), old.own_file(file)));
         let wal_move = self.separate_wal_dir.clone().zip(self.old_wal_dir(time));
@@ -112,10 +113,10 @@ impl Files {
                 continue;
             }
             let parent = to.parent().filter(|_| to.starts_with(old_dir)).unwrap_or(old_dir);
-            disk.create_dir_all(parent).map_err(failed("create", parent))?;
+            disk.create_dir_all(parent).map_err(Fatal::io("create", parent))?;
             self.sync_parent(old_dir)?;
             self.sync_parent(parent)?;
-            disk.rename(&from, &to).map_err(failed("move", &from))?;
+            disk.rename(&from, &to).map_err(Fatal::io("move", &from))?;
             self.sync_parent(&to)?;
         }
         // Also for the moves of an interrupted run.
@@ -126,16 +127,15 @@ impl Files {
 
     /// Returns whether there is a file, or a directory that is not empty.
     fn has_content(&self, path: &Path) -> Result<bool, Fatal> {
-        let exists = self.disk.exists(path).map_err(failed("look for", path))?;
+        let exists = self.disk.exists(path).map_err(Fatal::io("look for", path))?;
         Ok(exists && !self.disk.list(path).is_ok_and(|names| names.is_empty()))
     }
 
     fn sync_parent(&self, path: &Path) -> Result<(), Fatal> {
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = parent.unwrap_or(Path::new("."));
+        let parent = datadir::parent(path);
         match self.disk.sync_dir(parent) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            synced => synced.map_err(failed("sync", parent)),
+            synced => synced.map_err(Fatal::io("sync", parent)),
         }
     }
 
@@ -144,7 +144,7 @@ impl Files {
         let dir = self.member_dir.own_dir();
         let names = match self.disk.list(&dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(failed("list", &dir))?,
+            names => names.map_err(Fatal::io("list", &dir))?,
         };
         let times = names.iter().filter_map(|name| name.strip_prefix(OLD_PREFIX)?.parse().ok());
         let mut times: Vec<u64> = times.collect();
@@ -159,16 +159,11 @@ impl Files {
         for &time in copies.iter().filter(|copy| Some(*copy) != kept) {
             let old_dir = self.member_dir.old_copy(time).path().to_owned();
             for dir in self.old_wal_dir(time).into_iter().chain([old_dir]) {
-                if self.disk.exists(&dir).map_err(failed("look for", &dir))? {
-                    self.disk.remove_dir_all(&dir).map_err(failed("remove", &dir))?;
+                if self.disk.exists(&dir).map_err(Fatal::io("look for", &dir))? {
+                    self.disk.remove_dir_all(&dir).map_err(Fatal::io("remove", &dir))?;
                 }
             }
         }
         Ok(())
     }
-}
-
-fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Fatal + use<> {
-    let path = path.to_owned();
-    move |source| Fatal::Io { what, path, source }
 }

@@ -220,7 +220,7 @@ impl Snapshots {
         remove_checksums(&*self.disk, &self.member_dir);
         let replaced = self.removed_files.replace(&*self.disk, received, &self.member_dir.db());
         self.next_purge = self.next_purge.min(now + REPLACED_DB_DELAY);
-        replaced.map_err(|source| Fatal::Io { what: "rename", path: received.to_owned(), source })
+        replaced.map_err(Fatal::io("rename", received))
     }
 
     fn purge_job(&self) -> PurgeJob {

@@ -14,7 +14,7 @@ use print::finding::{Finding, Findings};
 use print::json;
 use print::progress::{Progress, Unit};
 use restore::{
-    CHUNK_BYTES, RestoreOptions, SAFE_BUMP, Steps, check_destination, chown_advice, parent,
+    CHUNK_BYTES, RestoreOptions, SAFE_BUMP, Steps, check_destination, chown_advice,
     restore_with_db, sync_dir,
 };
 use sha2::{Digest as _, Sha256};
@@ -171,7 +171,7 @@ fn write_snapshot(
         append_checksum(&*file, backend.db().size()).map_err(Error::file("write", &part))?;
         check_absent(disk, path)?;
         disk.rename(&part, path).map_err(Error::file("rename", &part))?;
-        sync_dir(disk, parent(path))?;
+        sync_dir(disk, datadir::parent(path))?;
         Ok(state.views().v2_tree.reader().has_client_nodes())
     });
     // The error of the restore says more than that of the removal.
