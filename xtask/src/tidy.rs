@@ -7,6 +7,7 @@ mod cycles;
 mod exceptions;
 mod files;
 mod layers;
+mod layout;
 mod links;
 mod mask;
 mod source;
@@ -39,6 +40,7 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     let mut findings = Vec::new();
     for file in &files {
         source::check(file, &mut exceptions, &mut findings);
+        layout::check(file, &mut findings);
     }
     layers::check(&files, &mut findings);
     cycles::check(&files, &mut findings);

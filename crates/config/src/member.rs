@@ -372,7 +372,7 @@ impl MemberConfig {
 
     /// Returns the directory of snapshots, the db file and, by default, the WAL.
     pub fn member_dir(&self) -> PathBuf {
-        self.data_dir.join("member")
+        self.data_dir.join(datadir::MEMBER)
     }
 
     /// Returns the address from which other members are dialled, if the feature gate is on and an
@@ -384,7 +384,7 @@ impl MemberConfig {
 
     /// Returns the WAL directory.
     pub fn wal_path(&self) -> PathBuf {
-        self.wal_dir.clone().unwrap_or_else(|| self.member_dir().join("wal"))
+        datadir::MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref())
     }
 }
 

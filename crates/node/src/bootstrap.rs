@@ -87,7 +87,7 @@ pub(crate) fn bootstrap_with_segments(
     let (snap_dir, wal_dir) =
         (member_dir.snap_dir(), member_dir.wal_dir(options.wal_dir.as_deref()));
     let removed_files = Arc::default();
-    let opener = StateOpener::new(environment, options, &snap_dir);
+    let opener = StateOpener::new(environment, options);
     let guard = opener.damage_guard().cloned();
     let started = Bootstrapper {
         environment,

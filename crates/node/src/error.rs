@@ -177,9 +177,6 @@ pub enum Fatal {
         /// The description of the damage.
         what: String,
     },
-    /// An error of raft.
-    #[error("raft: {0}")]
-    Raft(String),
     /// Raft cannot start with these options or this log.
     #[error("raft: {0}")]
     RaftStart(#[from] raft::StartError),

@@ -353,7 +353,7 @@ impl RaftLoop {
 
     fn process_ready(&mut self) -> Result<(), Fatal> {
         let mut ready = std::mem::take(&mut self.ready);
-        self.parts.raft.ready(&mut ready).map_err(raft_failure)?;
+        self.parts.raft.ready(&mut ready)?;
         if let Some(soft_state) = ready.soft_state.take() {
             self.soft_state_changed(soft_state)?;
         }
@@ -584,12 +584,4 @@ impl RaftLoop {
     fn leads(&self) -> bool {
         self.leader_term.is_some() && self.parts.raft.status().soft_state.role == StateRole::Leader
     }
-}
-
-fn raft_failure(failure: raft::Fatal) -> Fatal {
-    Fatal::Raft(failure.to_string())
-}
-
-fn storage_failure(failure: raft::StorageError) -> Fatal {
-    Fatal::Raft(failure.to_string())
 }

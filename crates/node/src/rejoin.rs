@@ -199,13 +199,13 @@ impl Rejoin {
 
 /// Checks that a member without a log has no db file with data.
 fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<(), Fatal> {
-    let snap_dir = options.data_dir.join("member").join("snap");
-    let path = snap_dir.join("db");
+    let member_dir = datadir::MemberDir::of(&options.data_dir);
+    let (snap_dir, path) = (member_dir.snap_dir(), member_dir.db());
     let exists = environment.disk.exists(&path);
     if !exists.map_err(|source| Fatal::Io { what: "look for", path: path.clone(), source })? {
         return Ok(());
     }
-    match StateOpener::new(environment, options, &snap_dir).open_own(&path)?.applied().index {
+    match StateOpener::new(environment, options).open_own(&path)?.applied().index {
         0 => Ok(()),
         _ => Err(Fatal::DbWithoutLog(snap_dir)),
     }
@@ -216,8 +216,7 @@ pub(crate) fn record_rollback(context: &Context, reason: String) -> Result<(), F
     let (cluster_id, old_id) = (Some(context.cluster_id), Some(context.member_id));
     let time = context.environment.clock.unix().as_secs();
     let marker = Marker { phase: Phase::Lost, cluster_id, old_id, time, reason };
-    let snap_dir = context.snap_dir();
-    marker.write(&*context.environment.disk, snap_dir.parent().unwrap_or(&snap_dir))
+    marker.write(&*context.environment.disk, &context.member_dir)
 }
 
 /// Fails if the member has begun to replace itself, so that its old id must not start again.

@@ -52,8 +52,7 @@ impl Error {
                 Self::Bootstrap(text)
             }
             Fatal::AnotherHistory(_) => Self::AnotherHistory(text),
-            Fatal::Raft(_)
-            | Fatal::RaftStart(_)
+            Fatal::RaftStart(_)
             | Fatal::RaftFailed(_)
             | Fatal::RaftStorage(_)
             | Fatal::RaftOrder(_)

@@ -207,7 +207,7 @@ pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
     let admin = Admin::new(config, &config.tls.peer).map_err(|error| format!("{error:#}"));
     let credentials = admin.and_then(|admin| admin.read_user());
     // A member that has data ignores the snapshot.
-    let is_new = !config.data_dir.join("member").exists();
+    let is_new = !config.member_dir().exists();
     let snapshot = config.healing.initial_snapshot.as_deref().filter(|_| is_new);
     let snapshot = snapshot.and_then(|path| initial_snapshot::check_file(path).err());
     credentials.err().filter(|_| config.healing.is_on()).into_iter().chain(snapshot).collect()

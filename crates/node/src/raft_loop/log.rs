@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 
-use super::{RaftLoop, storage_failure};
+use super::RaftLoop;
 use crate::observability::lifecycle_log;
 use crate::raft_loop::log_writer::{LogJob, StoredEntry};
 use crate::storage::snapshot::WrittenSnapshot;
@@ -90,7 +90,7 @@ impl RaftLoop {
         let needs_sync = must_sync || !entries.is_empty();
         if needs_sync {
             self.queue_append(&entries);
-            self.parts.raft.storage_mut().append(entries).map_err(storage_failure)?;
+            self.parts.raft.storage_mut().append(entries)?;
         }
         let last_index = self.parts.raft.storage().last_index().0;
         self.await_sync(PendingAppend::Entries { ticket, needs_sync, last_index })
@@ -175,8 +175,7 @@ impl RaftLoop {
             match self.pending_appends.waiting.pop_front().expect("the appends were counted") {
                 PendingAppend::Entries { ticket, last_index, .. } => {
                     durable_index = Some(last_index);
-                    let done = self.parts.raft.on_append_done(ticket, &mut self.released);
-                    done.map_err(|error| Fatal::Raft(error.to_string()))?;
+                    self.parts.raft.on_append_done(ticket, &mut self.released)?;
                 }
                 PendingAppend::Snapshot(written) => self.on_snapshot_recorded(&written)?,
             }
@@ -234,7 +233,7 @@ impl RaftLoop {
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
         self.create_raft_snapshot()?;
-        self.parts.raft.storage_mut().compact(index).map_err(storage_failure)
+        Ok(self.parts.raft.storage_mut().compact(index)?)
     }
 
     /// Tells raft that a snapshot at the applied index can be sent to members that are too far
@@ -246,7 +245,7 @@ impl RaftLoop {
         match storage.create_snapshot(applied, conf_state, Payload::default()) {
             // There is one at this index already.
             Ok(_) | Err(raft::StorageError::SnapshotOutOfDate) => Ok(()),
-            Err(error) => Err(storage_failure(error)),
+            Err(error) => Err(error.into()),
         }
     }
 

@@ -12,17 +12,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
+use datadir::OwnFile;
 use env::Access;
 use state::{EntryId, LeaseId};
 
 use crate::context::Context;
 
 const VERSION: u64 = 1;
-const FILE_NAME: &str = "unrenewed-leases";
 
 type RemainingTimes = BTreeMap<LeaseId, Duration>;
 
@@ -30,9 +29,9 @@ type RemainingTimes = BTreeMap<LeaseId, Duration>;
 pub(crate) fn save(context: &Context, last: EntryId, leases: &RemainingTimes) -> io::Result<()> {
     let next = EntryId { index: last.index + 1, term: last.term + 1 };
     let bytes = encode(header(context, next), leases);
-    let (disk, dir) = (&context.environment.disk, directory(context));
-    disk.create_dir_all(&dir)?;
-    let file = disk.open(&dir.join(FILE_NAME), Access::Create)?;
+    let (disk, member_dir) = (&context.environment.disk, &context.member_dir);
+    disk.create_dir_all(&member_dir.own_dir())?;
+    let file = disk.open(&member_dir.own_file(OwnFile::UnrenewedLeases), Access::Create)?;
     file.set_len(0)?;
     file.write_all_at(&bytes, 0)
 }
@@ -40,16 +39,13 @@ pub(crate) fn save(context: &Context, last: EntryId, leases: &RemainingTimes) ->
 /// Reads and removes the file. Returns `None` if it is missing or damaged, or was not written for
 /// the term that begins with the entry `first`.
 pub(crate) fn take(context: &Context, first: EntryId) -> Option<RemainingTimes> {
-    let (disk, path) = (&context.environment.disk, directory(context).join(FILE_NAME));
+    let disk = &context.environment.disk;
+    let path = context.member_dir.own_file(OwnFile::UnrenewedLeases);
     let file = disk.open(&path, Access::Read).ok()?;
     let mut bytes = vec![0; usize::try_from(file.len().ok()?).ok()?];
     file.read_exact_at(&mut bytes, 0).ok()?;
     disk.remove_file(&path).ok()?;
     decode(&header(context, first), &bytes)
-}
-
-fn directory(context: &Context) -> PathBuf {
-    context.snap_dir().with_file_name("pintle")
 }
 
 fn header(context: &Context, first: EntryId) -> Vec<u8> {

@@ -56,7 +56,7 @@ impl Files {
     }
 
     pub(super) fn marker_path(&self) -> PathBuf {
-        Marker::path(self.member_dir.path())
+        self.member_dir.own_file(OwnFile::Rejoin)
     }
 
     /// Returns the marker. Deletes it instead if an operator has given the member another id since,
@@ -85,7 +85,7 @@ impl Files {
     }
 
     pub(super) fn write_marker(&self, marker: &Marker) -> Result<(), Fatal> {
-        marker.write(&*self.disk, self.member_dir.path())
+        marker.write(&*self.disk, &self.member_dir)
     }
 
     pub(super) fn delete_marker(&self) -> Result<(), Fatal> {

@@ -4,8 +4,7 @@
 //! the phase, the ids of the cluster and of the old member (hexadecimal, or `-` if unknown), and
 //! the Unix time. The reason follows.
 
-use std::path::{Path, PathBuf};
-
+use datadir::{MemberDir, OwnFile};
 use env::Disk;
 
 use crate::Fatal;
@@ -44,14 +43,9 @@ impl Marker {
         self.phase != Phase::Joining
     }
 
-    pub(super) fn path(member_dir: &Path) -> PathBuf {
-        member_dir.join("pintle").join("rejoin")
-    }
-
-    pub(super) fn write(&self, disk: &dyn Disk, member_dir: &Path) -> Result<(), Fatal> {
-        let path = Self::path(member_dir);
-        let written = marker_file::write(disk, &path, &self.encode());
-        written.map_err(|source| Fatal::Io { what: "write", path, source })
+    pub(super) fn write(&self, disk: &dyn Disk, member_dir: &MemberDir) -> Result<(), Fatal> {
+        let path = member_dir.own_file(OwnFile::Rejoin);
+        marker_file::write(disk, &path, &self.encode()).map_err(Fatal::io("write", &path))
     }
 
     pub(super) fn encode(&self) -> String {

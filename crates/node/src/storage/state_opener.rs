@@ -23,7 +23,7 @@ pub(crate) struct StateOpener {
 }
 
 impl StateOpener {
-    pub(crate) fn new(environment: &Environment, options: &Options, _snap_dir: &Path) -> Self {
+    pub(crate) fn new(environment: &Environment, options: &Options) -> Self {
         let tick_ms = u64::try_from(options.tick.as_millis()).unwrap_or(u64::MAX);
         let damage_guard = || {
             let member_dir = MemberDir::of(&options.data_dir);
