@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use datadir::MemberDir;
 use env::{Random, RemovedFiles};
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
@@ -59,6 +60,7 @@ struct Log {
 struct Bootstrapper<'a> {
     environment: &'a Environment,
     options: &'a Options,
+    member_dir: MemberDir,
     snap_dir: PathBuf,
     wal_dir: PathBuf,
     segment_bytes: u64,
@@ -81,15 +83,16 @@ pub(crate) fn bootstrap_with_segments(
     segment_bytes: u64,
 ) -> Result<Bootstrapped, Fatal> {
     crate::rejoin::check_id_is_not_retired(environment, options)?;
-    let member_dir = options.data_dir.join("member");
-    let snap_dir = member_dir.join("snap");
-    let wal_dir = options.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
+    let member_dir = MemberDir::of(&options.data_dir);
+    let (snap_dir, wal_dir) =
+        (member_dir.snap_dir(), member_dir.wal_dir(options.wal_dir.as_deref()));
     let removed_files = Arc::default();
-    let opener = StateOpener::new(environment, options, &snap_dir);
+    let opener = StateOpener::new(environment, options);
     let guard = opener.damage_guard().cloned();
     let started = Bootstrapper {
         environment,
         options,
+        member_dir,
         snap_dir,
         wal_dir,
         segment_bytes,
@@ -118,11 +121,8 @@ impl Bootstrapper<'_> {
             self.create_durable_dir(parent)?;
         }
         self.remove_leftovers();
-        let has_log = Wal::exists(disk, &self.wal_dir).map_err(|source| Fatal::Io {
-            what: "look into",
-            path: self.wal_dir.clone(),
-            source,
-        })?;
+        let has_log =
+            Wal::exists(disk, &self.wal_dir).map_err(Fatal::io("look into", &self.wal_dir))?;
         let snapshot = if has_log { self.find_snapshot()? } else { SnapshotId::default() };
         let mut state = self.open_state(snapshot)?;
         let revision = state.views().reader.current_revision();
@@ -171,29 +171,23 @@ impl Bootstrapper<'_> {
     /// start that created it may have been interrupted.
     fn create_durable_dir(&self, dir: &Path) -> Result<(), Fatal> {
         let disk = &*self.environment.disk;
-        let failed = |what, path: &Path| {
-            let path = path.to_owned();
-            move |source| Fatal::Io { what, path, source }
-        };
         // The data directory and its subdirectories, and each new directory above it.
         let data_parent = self.options.data_dir.parent();
         let mut names = Vec::new();
         for dir in dir.ancestors().filter(|dir| !dir.as_os_str().is_empty()) {
             let in_data_dir =
                 data_parent.is_none_or(|parent| dir != parent && dir.starts_with(parent));
-            if !in_data_dir && disk.exists(dir).map_err(failed("look for", dir))? {
+            if !in_data_dir && disk.exists(dir).map_err(Fatal::io("look for", dir))? {
                 break;
             }
             names.push(dir);
         }
-        disk.create_dir_all(dir).map_err(failed("create", dir))?;
+        disk.create_dir_all(dir).map_err(Fatal::io("create", dir))?;
         if self.options.no_fsync {
             return Ok(());
         }
-        for name in names {
-            let parent = name.parent().filter(|parent| !parent.as_os_str().is_empty());
-            let parent = parent.unwrap_or(Path::new("."));
-            disk.sync_dir(parent).map_err(failed("sync", parent))?;
+        for parent in names.into_iter().map(datadir::parent) {
+            disk.sync_dir(parent).map_err(Fatal::io("sync", parent))?;
         }
         Ok(())
     }
@@ -202,7 +196,7 @@ impl Bootstrapper<'_> {
     fn remove_leftovers(&self) {
         let disk = &*self.environment.disk;
         // They belong to a running member if the db file is locked, which `open_db` will report.
-        let db = disk.open(&self.snap_dir.join("db"), env::Access::ReadWrite);
+        let db = disk.open(&self.member_dir.db(), env::Access::ReadWrite);
         if db.as_ref().is_ok_and(|db| db.try_lock_db().is_err()) {
             return;
         }
@@ -231,27 +225,17 @@ impl Bootstrapper<'_> {
         }
         // The member has crashed after it received a db file and before it replaced its own.
         let received = self.snap_dir.join(wal::snap::db_file_name(snapshot.index));
-        let exists = self.environment.disk.exists(&received);
-        let exists = exists.map_err(|source| Fatal::Io {
-            what: "look for",
-            path: received.clone(),
-            source,
-        })?;
-        if !exists {
+        let disk = &*self.environment.disk;
+        if !disk.exists(&received).map_err(Fatal::io("look for", &received))? {
             return Err(Fatal::DbBehindSnapshot {
                 consistent_index,
                 snapshot_index: snapshot.index,
             });
         }
         drop(state);
-        let db = self.snap_dir.join("db");
-        let disk = &*self.environment.disk;
-        remove_checksums(disk, &self.snap_dir);
-        self.removed_files.replace(disk, &received, &db).map_err(|source| Fatal::Io {
-            what: "rename",
-            path: received,
-            source,
-        })?;
+        remove_checksums(disk, &self.member_dir);
+        let replaced = self.removed_files.replace(disk, &received, &self.member_dir.db());
+        replaced.map_err(Fatal::io("rename", &received))?;
         let state = self.open_db()?;
         let consistent_index = state.applied().index;
         if consistent_index < snapshot.index {
@@ -264,7 +248,7 @@ impl Bootstrapper<'_> {
     }
 
     fn open_db(&self) -> Result<State, Fatal> {
-        let path = self.snap_dir.join("db");
+        let path = self.member_dir.db();
         let begun = self.environment.clock.now();
         let state = self.opener.open_own(&path)?;
         lifecycle_log::db_opened(&path, self.environment.clock.now().saturating_sub(begun));
@@ -288,7 +272,7 @@ impl Bootstrapper<'_> {
             Some(Bootstrap::Join { cluster_id, member_id, .. }) => {
                 // The leader sends the log, which begins with the members.
                 let config = self.raft_config(node_id(*member_id)?);
-                let raft = RawNode::new(config, MemStorage::new()).map_err(start_failure)?;
+                let raft = RawNode::new(config, MemStorage::new())?;
                 (*cluster_id, *member_id, raft)
             }
             None => {
@@ -327,8 +311,7 @@ impl Bootstrapper<'_> {
             let context = Payload::from(bytes::Bytes::from(member.to_json()));
             first.push((node_id(member.id.0)?, Some(context)));
         }
-        RawNode::bootstrap(self.raft_config(node_id(local_id)?), MemStorage::new(), first)
-            .map_err(start_failure)
+        Ok(RawNode::bootstrap(self.raft_config(node_id(local_id)?), MemStorage::new(), first)?)
     }
 
     /// Returns the initial member that has the name of this one.
@@ -476,10 +459,10 @@ impl Bootstrapper<'_> {
         });
         let entries: Result<Vec<_>, _> =
             recovered.entries.into_iter().map(wire::entry_from_pb).collect();
-        storage.append(entries?).map_err(|error| Fatal::Raft(error.to_string()))?;
+        storage.append(entries?)?;
         storage.set_hard_state(hard_state);
         let config = raft::Config { applied, ..self.raft_config(id) };
-        RawNode::new(config, storage).map_err(start_failure)
+        Ok(RawNode::new(config, storage)?)
     }
 
     fn raft_config(&self, id: NodeId) -> raft::Config {
@@ -530,7 +513,7 @@ impl Bootstrapper<'_> {
             member_id,
             process_id: self.options.process_id,
             leader_priority: self.options.leader_priority,
-            db_path: self.snap_dir.join("db"),
+            member_dir: self.member_dir.clone(),
             limits: Limits::new(self.options),
             state_opener: self.opener,
             removed_files: Arc::clone(&self.removed_files),
@@ -553,7 +536,7 @@ impl Bootstrapper<'_> {
         let snapshots = Snapshots {
             metrics: Arc::clone(&context.metrics),
             disk: Arc::clone(&self.environment.disk),
-            snap_dir: self.snap_dir,
+            member_dir: self.member_dir,
             wal_dir: self.wal_dir,
             member_id,
             snapshot_count: self.options.snapshot_count,
@@ -625,8 +608,4 @@ fn raftpb_index(entry: &proto::raftpb::Entry) -> u64 {
 
 fn ids(members: &[Member]) -> impl Iterator<Item = state::MemberId> {
     members.iter().map(|member| member.id)
-}
-
-fn start_failure(error: raft::StartError) -> Fatal {
-    Fatal::Raft(error.to_string())
 }

@@ -27,15 +27,17 @@ impl RaftLoop {
         let first = entries.first().map(|entry| entry.id.index);
         let last = entries.last().map(|entry| entry.id.index);
         for entry in entries {
-            let is_tapped =
-                self.tap.is_some() && entry.id.index.0 > self.parts.state.applied().index;
+            let (index, applied) = (entry.id.index.0, self.parts.state.applied().index);
+            assert!(index <= applied.saturating_add(1), "no gap from entry {applied} to {index}");
+            let is_tapped = self.tap.is_some() && index > applied;
             let stored = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;
+            assert!(self.parts.state.applied().index >= index, "entry {index} counts as applied");
             if let (Some(tap), Some(stored)) = (&mut self.tap, stored) {
                 tap(stored, &self.parts.state);
             }
         }
-        self.parts.raft.on_apply_done(ticket).map_err(|error| Fatal::Raft(error.to_string()))?;
+        self.parts.raft.on_apply_done(ticket)?;
         if let (Some(first), Some(last)) = (first, last) {
             // Members that are behind need only the encoded form.
             let storage = self.parts.raft.storage_mut();
@@ -100,7 +102,7 @@ impl RaftLoop {
                 self.apply_v2_request(at, &request);
                 Ok(())
             }
-            Err(error) => Err(Fatal::Entry { index: at.index, reason: error.to_string() }),
+            Err(reason) => Err(Fatal::Entry { index: at.index, reason }),
         }
     }
 
@@ -241,8 +243,7 @@ impl RaftLoop {
         change: &ConfChange<Payload>,
     ) -> Result<(), Fatal> {
         let [single] = change.changes() else {
-            let reason = "a conf change of several members".to_owned();
-            return Err(Fatal::Entry { index: at.index, reason });
+            return Err(Fatal::SeveralConfChanges(at.index));
         };
         let encoded = wire::conf_change_to_pb(change);
         let changed = self.parts.state.apply_conf_change(at, &encoded)?;
@@ -258,11 +259,7 @@ impl RaftLoop {
             ConfChangeResult::Rejected(rejected) => (&none, Err(rejected)),
             ConfChangeResult::AlreadyApplied => return Ok(()),
         };
-        let conf_state = self
-            .parts
-            .raft
-            .apply_conf_change(LogIndex(at.index), effective_change)
-            .map_err(|error| Fatal::Raft(error.to_string()))?;
+        let conf_state = self.parts.raft.apply_conf_change(LogIndex(at.index), effective_change)?;
         self.parts.state.set_conf_state(wire::conf_state_to_pb(&conf_state));
         self.update_leader_flags();
         if outcome.is_ok() {

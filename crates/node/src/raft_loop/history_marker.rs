@@ -9,6 +9,7 @@
 
 use std::path::PathBuf;
 
+use datadir::OwnFile;
 use raft::{LogIndex, Storage as _, Term};
 
 use super::{Parts, RaftLoop};
@@ -40,8 +41,7 @@ impl RaftLoop {
         if !self.options.history_check || !disk.exists(&path).unwrap_or(false) {
             return Ok(());
         }
-        let failed = |what, source| Fatal::Io { what, path: path.clone(), source };
-        let text = read(disk, &path).map_err(|source| failed("read", source))?;
+        let text = read(disk, &path).map_err(Fatal::io("read", &path))?;
         let (header, reason) = text.split_once('\n').unwrap_or_default();
         let numbers: Result<Vec<u64>, _> = header.split(' ').map(str::parse).collect();
         let raft = &self.parts.raft;
@@ -49,12 +49,12 @@ impl RaftLoop {
             && (raft.storage().term(LogIndex(index)) != Ok(Term(term))
                 || raft.status().hard_state.commit.0 > last)
         {
-            return env::remove_file(disk, &path).map_err(|source| failed("remove", source));
+            return env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
         }
         Err(Fatal::AnotherHistory(format!("{} (recorded in {})", reason.trim(), path.display())))
     }
 }
 
 fn path(context: &Context) -> PathBuf {
-    context.snap_dir().with_file_name("pintle").join("another-history")
+    context.member_dir.own_file(OwnFile::AnotherHistory)
 }
