@@ -18,7 +18,7 @@ use crate::driver::Driver;
 use crate::raft_loop::RaftLoop;
 use crate::raft_loop::queue::Command;
 use crate::supervisor::CHECK_INTERVAL;
-use crate::{PeerReport, PeerTransport};
+use crate::{PeerError, PeerReport, PeerTransport};
 pub(crate) use move_clients::move_clients_while_unavailable;
 pub(crate) use space::watch_space;
 pub(crate) use stall::watch_stalls;
@@ -40,23 +40,30 @@ pub(crate) async fn fetch_reports(driver: &Driver) {
         }
         let Some(transport) = context.peers.get() else { continue };
         for id in context.peers.take_report_requests() {
-            let needs_disk = context.member_status.disk_state() != DiskState::Healthy;
-            let report = fetch_report(Arc::clone(transport), id, needs_disk);
+            let is_sick = context.member_status.disk_state() != DiskState::Healthy;
+            let report = fetch_report(Arc::clone(transport), id, is_sick, context.leader_priority);
             let (report, asked_at) = (timeout(CHECK_INTERVAL * 2, report), context.now());
             requests.spawn(async move { (asked_at, id, report.await.ok().flatten()) });
         }
     }
 }
 
-/// A member that reports nothing about its disk, such as one of etcd, must serve a read instead.
+/// A member that reports nothing about its disk, such as one of etcd, must serve a read instead, if
+/// this leader is sick or has a lower priority.
 async fn fetch_report(
     transport: Arc<dyn PeerTransport>,
     id: u64,
-    needs_disk: bool,
+    is_sick: bool,
+    own_priority: i64,
 ) -> Option<PeerReport> {
     let mut report = transport.report(id).await.ok()?;
-    if needs_disk && report.has_slow_disk.is_none() {
-        report.has_slow_disk = transport.probe_read(id).await.ok().map(|it| it.has_slow_disk);
+    if report.has_slow_disk.is_none() && (is_sick || report.priority > own_priority) {
+        report.has_slow_disk = match transport.probe_read(id).await {
+            Ok(health) => Some(health.has_slow_disk),
+            // etcd before 3.5 cannot be asked for a read.
+            Err(PeerError::NotFound) => None,
+            Err(_) => return None,
+        };
     }
     Some(report)
 }

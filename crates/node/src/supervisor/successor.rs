@@ -12,14 +12,14 @@ use crate::PeerReport;
 /// A reason against a member as the leader. They are ordered from slight to grave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Obstacle {
+    #[error("it does not reach the learner {}", MemberId(*.0))]
+    MissesLearner(u64),
     #[error("it has not answered at its peer URLs")]
     Silent,
     #[error("its syncs of the log are much slower than those of this member")]
     SlowSyncs,
     #[error("it declines the leadership, because of its disk or a lost log")]
     Declines,
-    #[error("it does not reach the learner {}", MemberId(*.0))]
-    MissesLearner(u64),
     #[error("it was tried within the last minute")]
     TriedRecently,
     #[error("it would need a quorum of members that report a healthy disk")]
@@ -92,10 +92,8 @@ fn reported_obstacle(id: u64, report: &PeerReport, needs: &Requirements<'_>) -> 
         false => Obstacle::MissesLearner(member.id),
     });
     let is_slow = report.sync_duration.is_some_and(|sync| may_look_slow(sync, needs.sync_duration));
-    missed
-        .max()
-        .or(report.declines.then_some(Obstacle::Declines))
-        .or(is_slow.then_some(Obstacle::SlowSyncs))
+    let of_disk = [(report.declines, Obstacle::Declines), (is_slow, Obstacle::SlowSyncs)];
+    missed.chain(of_disk.into_iter().filter_map(|(applies, it)| applies.then_some(it))).max()
 }
 
 /// Returns the connected candidate with the least obstacle. Among equal ones it takes the highest

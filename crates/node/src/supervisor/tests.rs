@@ -348,7 +348,9 @@ fn a_learner_that_only_the_leader_reaches_holds_up_no_transfer_for_a_disk() {
     model.health[3] = Health::RemoteLearner;
     model.run(30);
     assert_eq!(model.warnings, [Obstacle::MissesLearner(4)]);
-    assert_eq!(model.transfers_during_stall(), [1, 2]);
+    model.declines_until[1] = 1000;
+    model.run(1);
+    assert_eq!(model.transfers_during_stall(), [2, 1], "one that declines is the last choice");
 }
 
 #[test]
