@@ -12,22 +12,25 @@
 //!
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
-//! `lease_holder`, `slow_disks`, `member_changes`, `final_checks`, `backups`. `rollbacks` and
-//! `healing` are simulations of their own.
+//! `lease_holder`, `slow_disks`, `member_changes`, `healer`, `data_loss`, `operator`,
+//! `final_checks`, `backups`, `cases`. `rollbacks` is a simulation of its own.
 
 mod backups;
+mod cases;
 mod client_workload;
 mod clients;
 mod clock;
 mod committed_state;
+mod data_loss;
 mod event_queue;
 mod faults;
 mod final_checks;
-mod healing;
+mod healer;
 mod host;
 mod lease_holder;
 mod member_changes;
 mod network;
+mod operator;
 mod plan;
 mod renewals;
 mod rollbacks;
@@ -47,18 +50,20 @@ use crate::digest::Digest;
 use crate::v2_watcher::V2Watcher;
 use crate::v2_workload::V2Workload;
 use crate::violation::{CheckResult, Checker, Violation, ensure};
+pub use backups::BackupReport;
 use backups::Backups;
-pub use backups::{BackupReport, run_backups};
+pub use cases::{Case, CaseCounts};
 use clients::{Client, ClientHistory};
 use committed_state::CommittedState;
+use data_loss::DataLoss;
 use event_queue::{Event, EventQueue, HostIndex, SentSnapshot};
-pub use healing::{HealingBug, HealingReport, Losses, run_healing};
-use host::{Host, options, options_of};
+use healer::{Healer, IdHistory};
+use host::{Host, options_of};
 use lease_holder::LeaseHolder;
 use member_changes::JoiningMember;
 use network::{Delivery, LinkQuality, Network};
 use plan::FaultMix;
-pub use plan::{ClusterBug, ClusterPlan, ClusterReport, Scenario};
+pub use plan::{ClusterBug, ClusterPlan, ClusterReport, Healing, Scenario};
 pub use rollbacks::{Rollback, run_rollback};
 use slow_disks::SlowDisks;
 use v2_clients::V2History;
@@ -130,6 +135,12 @@ struct Cluster {
     /// Counts events, so that each has its own timestamp.
     timestamp: Timestamp,
     hosts: Vec<Host>,
+    /// The healer of each host; empty with [`Healing::Off`].
+    healers: Vec<Healer>,
+    /// Counts the waits of all healers.
+    turns: u64,
+    ids: IdHistory,
+    losses: DataLoss,
     /// Hosts by member id.
     by_id: BTreeMap<u64, HostIndex>,
     common: node::Options,
@@ -146,6 +157,8 @@ struct Cluster {
     v2: V2History,
     /// Counts partitions, so that only the end of the last one repairs the links.
     partition_number: u64,
+    /// Set while no faults occur.
+    is_calm: bool,
     /// Set after the last fault.
     recovering: bool,
     failover: Failover,
@@ -156,13 +169,7 @@ impl Cluster {
     fn new(seed: u64, plan: ClusterPlan) -> CheckResult<Self> {
         let mut random = Random::new(seed);
         let members = plan.members.unwrap_or([1, 3, 3, 3, 5][random.index(5)]);
-        let mut common = options(&mut random, members);
-        common.protections.scrub_interval = Some(Duration::from_secs(3));
-        if plan.uses_v2 {
-            common.enable_v2 = true;
-            common.v2_history_len = [15, 60, 250][random.index(3)];
-        }
-        common.protections.slow_leader_transfer = plan.bug != Some(ClusterBug::SlowLeaderStays);
+        let common = plan.options(&mut random, members);
         let digest = Digest::default();
         let hosts = (0..members)
             .map(|at| Host::new(options_of(at, &common), &mut random, &digest))
@@ -173,7 +180,6 @@ impl Cluster {
             true => LinkQuality::GOOD,
             false => LinkQuality::random(&mut random),
         };
-        let min_lease_ttl = state::min_lease_ttl(common.election_ticks, 100);
         let mut clients: Vec<Client> =
             (0..2 + random.index(4)).map(|at| Client::new(random.split(), at)).collect();
         let mut v2 = V2History::default();
@@ -192,20 +198,25 @@ impl Cluster {
             events: EventQueue::default(),
             timestamp: 0,
             hosts,
+            healers: Vec::new(),
+            turns: 0,
+            ids: IdHistory::default(),
+            losses: DataLoss::default(),
             by_id: BTreeMap::new(),
             network: Network::new(random.split(), quality),
             faults,
-            committed_state: CommittedState::new(min_lease_ttl, common.v2_history_len)?,
+            committed_state: CommittedState::new(&common)?,
             clients,
             holder: LeaseHolder::default(),
             slow_disks: None,
-            backups: None,
+            backups: plan.makes_backups.then(|| Backups::new(Random::new(!seed), plan.bug)),
             history: ClientHistory::default(),
             watches: (0..3).map(|_| ClusterWatcher::new(&mut random)).collect(),
             v2,
             common,
             joining: Vec::new(),
             partition_number: 0,
+            is_calm: false,
             recovering: false,
             failover: Failover::default(),
             report: ClusterReport::default(),
@@ -215,6 +226,7 @@ impl Cluster {
 
     fn run(&mut self) -> CheckResult<ClusterReport> {
         for host in 0..self.hosts.len() {
+            self.hosts[host].options.leader_priority = self.plan.priority(&mut self.random);
             self.events.schedule_at(Duration::ZERO, Event::Start { host });
         }
         for client in 0..self.clients.len() {
@@ -230,17 +242,33 @@ impl Cluster {
             self.start_lease_holder();
         }
         self.apply_clock_bug();
-        self.events.schedule_after(Duration::from_secs(2), Event::Fault);
-        self.events.schedule_after(Duration::from_secs(3), Event::MemberChange);
-        self.run_until(self.plan.time)?;
-        self.recover_and_check()?;
-        self.check_histories()?;
+        self.run_with_faults()?;
+        let has_recovered = self.recover_and_check()?;
+        self.check_histories(has_recovered)?;
+        if has_recovered {
+            self.check_backups()?;
+        }
         self.report.entries = self.committed_state.committed();
         self.report.elections = self.committed_state.raft.elections() as u64;
         self.report.compactions = self.committed_state.compactions;
         self.report.changes = self.committed_state.changes;
         self.report.digest = self.digest.value();
         Ok(self.report)
+    }
+
+    fn run_with_faults(&mut self) -> CheckResult {
+        if self.plan.healing == Healing::Off {
+            self.events.schedule_after(Duration::from_secs(2), Event::Fault);
+            self.events.schedule_after(Duration::from_secs(3), Event::MemberChange);
+            return self.run_until(self.plan.time);
+        }
+        self.add_initial_healers();
+        for event in [Event::Fault, Event::DataLoss, Event::Operator] {
+            self.events.schedule_after(Duration::from_millis(self.random.below(3000)), event);
+        }
+        self.run_until(self.plan.time * 2 / 3)?;
+        self.roll_back_volume()?;
+        self.run_until(self.now() + self.plan.time / 3)
     }
 
     fn now(&self) -> Duration {
@@ -308,6 +336,10 @@ impl Cluster {
                 Ok(())
             }
             Event::MemberChange => self.change_members(),
+            Event::Continue { caller, reply } => self.continue_process(caller, reply),
+            Event::Call { host, caller, request, .. } => self.begin_call(host, caller, request),
+            Event::DataLoss => self.lose_data(),
+            Event::Operator => self.run_operator(),
         }
     }
 
@@ -337,20 +369,26 @@ impl Cluster {
     }
 
     fn start(&mut self, host: HostIndex) -> CheckResult {
-        let now = self.now();
-        if self.hosts[host].member.is_some() || self.hosts[host].has_left {
+        if self.has_process(host) || self.hosts[host].has_left {
             return Ok(());
         }
         self.change_wall_clock(host);
+        if self.heals() { self.start_process(host) } else { self.start_member(host) }
+    }
+
+    fn start_member(&mut self, host: HostIndex) -> CheckResult {
+        let now = self.now();
         let machine = &mut self.hosts[host];
         let unsynced = (self.plan.bug == Some(ClusterBug::UnsyncedLog)).then_some(".wal");
         if self.faults.changes_options {
             // Operators change such options one member at a time.
             machine.options.pre_vote = self.random.chance(1, 2);
         }
+        let logged = machine.logged_indexes();
         if let Err(failure) = machine.bootstrap(now, &self.digest, unsynced) {
             return self.handle_failure(host, &failure);
         }
+        machine.record_start(now, logged, &mut self.report.cases);
         let (id, incarnation) = (machine.id, machine.incarnation);
         let corrected = machine.member.as_ref().map_or(0, Stepped::corrected_members);
         ensure(corrected == 0, Checker::State, || format!("{id:x} had a wrong member list"))?;
@@ -358,6 +396,7 @@ impl Cluster {
         ensure(before.is_none_or(|before| before == host), Checker::Bootstrap, || {
             format!("two hosts have member {id:x}")
         })?;
+        self.check_started_id(host)?;
         self.committed_state.raft.restarted(id);
         let pause = self.random.below(300_000);
         self.events.schedule_after(
@@ -370,14 +409,17 @@ impl Cluster {
     /// Handles the failure of a member, which must be caused by a disk failure or its removal.
     fn handle_failure(&mut self, host: HostIndex, failure: &Fatal) -> CheckResult {
         if matches!(failure, Fatal::Removed) {
-            let machine = &mut self.hosts[host];
-            machine.crash(false);
-            machine.has_left = true;
-            return self.drop_connections(host);
+            return if self.heals() { self.handle_removal(host) } else { self.switch_off(host) };
         }
-        let machine = &mut self.hosts[host];
+        let (machine, healer) = (&mut self.hosts[host], self.healers.get(host));
+        if failure.is_damage() && healer.is_some_and(|healer| healer.has_damaged_files) {
+            return self.handle_damage(host, failure);
+        }
         let is_damaged = machine.bit_flips.explains(failure, machine.member.is_none())?;
-        ensure(is_damaged || machine.recording_disk.has_failed(), Checker::Bootstrap, || {
+        let process = healer.and_then(|healer| healer.process.as_ref());
+        let has_disk_failed =
+            machine.recording_disk.has_failed() || process.is_some_and(|it| it.disk.has_failed());
+        ensure(is_damaged || has_disk_failed, Checker::Bootstrap, || {
             format!(
                 "host {host} (member {:x}) failed without a disk failure: {failure}",
                 machine.id
@@ -388,10 +430,24 @@ impl Cluster {
         self.crash_host(host, cut)
     }
 
+    /// Ends the process of a host for good.
+    fn switch_off(&mut self, host: HostIndex) -> CheckResult {
+        self.end_process(host, false);
+        self.hosts[host].has_left = true;
+        self.drop_connections(host)
+    }
+
+    fn end_process(&mut self, host: HostIndex, cut: bool) {
+        if let Some(healer) = self.healers.get_mut(host) {
+            healer.process = None;
+        }
+        self.hosts[host].crash(cut);
+    }
+
     /// Crashes a process and schedules its restart.
     fn crash_host(&mut self, host: HostIndex, cut: bool) -> CheckResult {
         let longest = [300, 2000, 8000][self.random.index(3)];
-        let downtime = if self.recovering { 100 } else { 50 + self.random.below(longest) };
+        let downtime = if self.is_calm { 100 } else { 50 + self.random.below(longest) };
         self.crash_host_for(host, cut, downtime)
     }
 
@@ -400,7 +456,7 @@ impl Cluster {
             true => self.report.power_cuts += 1,
             false => self.report.kills += 1,
         }
-        self.hosts[host].crash(cut);
+        self.end_process(host, cut);
         if self.plan.bug == Some(ClusterBug::SkippedApply) && host == 0 {
             crate::file_damage::skip_an_entry(&self.hosts[host].disk);
         }
@@ -575,7 +631,8 @@ impl Cluster {
         link: u64,
         message: Message,
     ) -> CheckResult {
-        if self.network.link(from, to) != link || self.hosts[to].member.is_none() {
+        let has_receiver = self.hosts[to].member.is_some() && self.hosts[to].id == message.to();
+        if self.network.link(from, to) != link || !has_receiver {
             self.report.lost_messages += 1;
             return Ok(());
         }
@@ -632,7 +689,8 @@ impl Cluster {
         sent: SentSnapshot,
     ) -> CheckResult {
         let to_id = sent.message.to();
-        let reached = !lost && !self.network.is_cut(from, to) && self.hosts[to].is_running();
+        let has_receiver = self.hosts[to].is_running() && self.hosts[to].id == to_id;
+        let reached = !lost && !self.network.is_cut(from, to) && has_receiver;
         let mut arrived = false;
         if reached {
             let received = self.hosts[to].receive(sent.message, &sent.image);

@@ -39,6 +39,8 @@ impl Run {
                 true => self.report.power_cuts += 1,
                 false => self.report.kills += 1,
             }
+            self.report.power_cuts_after_kills += u64::from(cut && self.was_killed);
+            self.was_killed = !cut;
             self.disk = if cut { self.disk.crash() } else { self.disk.kill() };
             self.bit_flips.crashed(&self.disk, cut);
             if self.bit_flips.is_in_meta_page() {
@@ -204,7 +206,8 @@ impl Run {
     /// Reads all entries, including those of purged segments.
     fn read_log(&self) -> CheckResult<Vec<Entry>> {
         let unreadable = |error: String| (Checker::Log, format!("the log cannot be read: {error}"));
-        let complete_log = log_with_purged_segments(&self.disk, &self.removed_segments);
+        let complete_log =
+            log_with_purged_segments(&self.disk, Path::new(WAL), &self.removed_segments);
         let complete_log = complete_log.map_err(|error| unreadable(error.to_string()))?;
         let read = wal::read(&complete_log, Path::new(WAL), SnapshotId::default());
         Ok(read.map_err(|error| unreadable(error.to_string()))?.entries)
@@ -276,6 +279,11 @@ impl Run {
         let (current, oldest) =
             (views.reader.current_revision(), views.reader.compact_revision().max(1));
         let start = oldest + self.random.below((current - oldest + 2).unsigned_abs()) as i64;
+        let mut changes = self.model.changes().iter().enumerate();
+        let has_gap = changes.any(|(at, change)| {
+            change.kv.mod_revision == start && self.model.is_compacted_away(at)
+        });
+        self.report.watches_at_compaction += u64::from(has_gap);
         self.watch = Some(WatchRecorder::open(&views.hub, start)?);
         self.v2_watchers.iter_mut().try_for_each(|watcher| watcher.connect(&views.v2_tree))
     }
@@ -348,13 +356,13 @@ impl Run {
 /// Returns a disk with all segments of a log, including the purged ones.
 pub(crate) fn log_with_purged_segments(
     disk: &SimDisk,
+    wal: &Path,
     removed: &RemovedSegments,
 ) -> std::io::Result<SimDisk> {
     let removed = lock_segments(removed);
     if removed.is_empty() {
         return Ok(disk.clone());
     }
-    let wal = Path::new(WAL);
     let mut segments = removed.clone();
     for name in disk.list(wal)?.into_iter().filter(|name| name.ends_with(".wal")) {
         let file = disk.open(&wal.join(&name), Access::Read)?;

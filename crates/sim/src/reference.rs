@@ -14,9 +14,6 @@ use v2store::{Snapshot, UnixTime};
 use crate::check::without_member;
 use crate::violation::{CheckResult, Checker, ensure};
 
-/// Maximum number of learners in all simulations.
-pub(crate) const MAX_LEARNERS: usize = 2;
-
 pub(crate) struct Reference {
     state: State,
     /// The keys of the v2 API after each entry, beginning with index 0.
@@ -24,15 +21,16 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    pub(crate) fn new(min_lease_ttl: i64, v2_history_len: usize) -> CheckResult<Self> {
+    /// Creates the empty state of a member with these options.
+    pub(crate) fn new(member: &node::Options) -> CheckResult<Self> {
         let disk = Arc::new(SimDisk::new(0));
         let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default());
         let backend = backend.map_err(reference_error)?;
         let options = state::Options {
-            min_lease_ttl,
+            min_lease_ttl: state::min_lease_ttl(member.election_ticks, 100),
             quota: state::QuotaBytes::from_flag(-1),
-            v2_history_len,
-            max_learners: MAX_LEARNERS,
+            v2_history_len: member.v2_history_len,
+            max_learners: member.max_learners,
             ..state::Options::default()
         };
         let state = State::open(backend, options).map_err(reference_error)?;

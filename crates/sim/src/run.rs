@@ -88,6 +88,8 @@ pub struct Report {
     pub power_cuts: u64,
     /// Crashes of the process only.
     pub kills: u64,
+    /// Power cuts that follow a start after a crash of the process only.
+    pub power_cuts_after_kills: u64,
     /// Orderly stops.
     pub stops: u64,
     /// Requests rejected because of the quota.
@@ -114,6 +116,8 @@ pub struct Report {
     pub reads: u64,
     /// Received watch events.
     pub events: u64,
+    /// Watchers that start at the compacted revision, from which changes were removed.
+    pub watches_at_compaction: u64,
     /// Expired leases.
     pub expired: u64,
     /// Received watch events of the v2 API.
@@ -130,6 +134,7 @@ impl Report {
         self.answers += other.answers;
         self.power_cuts += other.power_cuts;
         self.kills += other.kills;
+        self.power_cuts_after_kills += other.power_cuts_after_kills;
         self.stops += other.stops;
         self.over_quota += other.over_quota;
         self.failures += other.failures;
@@ -143,6 +148,7 @@ impl Report {
         self.vacuums += other.vacuums;
         self.reads += other.reads;
         self.events += other.events;
+        self.watches_at_compaction += other.watches_at_compaction;
         self.expired += other.expired;
         self.v2_events += other.v2_events;
         self.damages += other.damages;
@@ -194,6 +200,8 @@ pub(crate) struct Run {
     pub(crate) reference: Reference,
     /// The consistent index of the last successful commit of the db file.
     pub(crate) committed_index: u64,
+    /// Whether the last crash has left the unsynced writes in the cache.
+    pub(crate) was_killed: bool,
     pub(crate) report: Report,
 }
 
@@ -236,7 +244,7 @@ impl Run {
             recording_disk,
             bit_flips: BitFlips::default(),
             clock: ManualClock::default(),
-            reference: Reference::new(min_lease_ttl, options.v2_history_len)?,
+            reference: Reference::new(&options)?,
             options,
             segment_bytes,
             member: None,
@@ -250,6 +258,7 @@ impl Run {
             log: Vec::new(),
             model: Model::new(min_lease_ttl),
             committed_index: 0,
+            was_killed: false,
             report: Report::default(),
         })
     }

@@ -46,6 +46,8 @@ pub enum Checker {
     Watch,
     /// A backup restores each point that it claims, to the state of that point.
     Backup,
+    /// Members that join and replace themselves keep the invariants of healing.
+    Healing,
     /// A healthy leader stays leader.
     Stable,
 }

@@ -96,6 +96,11 @@ impl RaftChecker {
         self.members.remove(&member);
     }
 
+    /// Forgets the votes of a member that has lost them with its disk.
+    pub fn forget_votes(&mut self, member: u64) {
+        self.votes.retain(|(voter, _), _| *voter != member);
+    }
+
     /// Records a vote that a member has sent. It must not change after a restart.
     pub fn voted(&mut self, member: u64, term: u64, candidate: u64) -> Result<(), RuleViolation> {
         let vote = *self.votes.entry((member, term)).or_insert(candidate);

@@ -14,16 +14,16 @@ use env::{Clock as _, ManualClock, Random};
 use node::{Image, PendingImage, Stepped};
 
 use super::event_queue::HostIndex;
-use super::{Cluster, ClusterPlan};
+use super::{Cluster, ClusterBug};
 use crate::member_clock::{MemberClock, WALL_CLOCK_START};
-use crate::violation::Violation;
+use crate::violation::CheckResult;
 use target::FlakyTarget;
 
 /// The most by which the clock of a shipper is ahead of the simulated time.
 const MAX_SKEW: Duration = Duration::from_millis(200);
 
 /// The numbers of things that runs have done.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BackupReport {
     /// Restores whose result was compared.
     pub restores: u64,
@@ -76,21 +76,19 @@ struct Member<'a> {
     committed: u64,
 }
 
-/// Runs one seed, and restores random points. The planted bug ships puts with other values.
-pub fn run_backups(seed: u64, is_bug_planted: bool) -> Result<BackupReport, Violation> {
-    let plan = ClusterPlan { uses_v2: seed % 2 == 1, ..ClusterPlan::default() };
-    let done = Cluster::new(seed, plan).and_then(|mut cluster| {
-        cluster.backups = Some(Backups::new(Random::new(!seed), is_bug_planted));
-        cluster.run()?;
-        cluster.run_until(cluster.now() + Duration::from_secs(10))?;
-        let mut backups = cluster.backups.take().expect("they were set above");
-        backups.check(&cluster).map(|()| backups.report)
-    });
-    done.map_err(|(checker, what)| Violation { seed, action: 0, checker, what })
+impl BackupReport {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.restores += other.restores;
+        self.crossings += other.crossings;
+        self.refusals += other.refusals;
+        self.gaps += other.gaps;
+        self.compared_bases += other.compared_bases;
+        self.pruned += other.pruned;
+    }
 }
 
 impl Backups {
-    fn new(mut random: Random, is_bug_planted: bool) -> Self {
+    pub(super) fn new(mut random: Random, bug: Option<ClusterBug>) -> Self {
         let clock = ManualClock::default();
         let target = Arc::new(FlakyTarget::new(random.split(), clock.clone()));
         let keys = Keys::parse("7".repeat(64).as_bytes()).ok().filter(|_| random.chance(1, 2));
@@ -100,7 +98,7 @@ impl Backups {
             random,
             clock,
             target,
-            is_bug_planted,
+            is_bug_planted: bug == Some(ClusterBug::AlteredBackup),
             processes: BTreeMap::new(),
             apply_times: BTreeMap::new(),
             commit_times: Vec::new(),
@@ -184,6 +182,24 @@ impl Cluster {
     pub(super) fn advance_backup_clock(&self) {
         if let Some(Backups { clock, .. }) = &self.backups {
             clock.advance(self.now().saturating_sub(clock.now()));
+        }
+    }
+
+    /// Lets the last uploads end, and restores random points.
+    pub(super) fn check_backups(&mut self) -> CheckResult {
+        if self.backups.is_some() {
+            self.run_until(self.now() + Duration::from_secs(10))?;
+        }
+        let Some(mut backups) = self.backups.take() else { return Ok(()) };
+        backups.check(self)?;
+        self.report.backups = backups.report;
+        Ok(())
+    }
+
+    /// Stops the backups of a member, which may hold its db file open.
+    pub(super) fn stop_backups(&mut self, host: HostIndex) {
+        if let Some(backups) = &mut self.backups {
+            backups.processes.remove(&host);
         }
     }
 

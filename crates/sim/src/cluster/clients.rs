@@ -211,6 +211,11 @@ impl Cluster {
         }
         let incarnation = self.hosts[host].incarnation;
         for (id, end) in ends {
+            self.end_call(
+                host,
+                id,
+                !matches!(end, RequestResult::Refused | RequestResult::Unknown),
+            );
             let is_waiting = |client: &Client| {
                 client.pending.as_ref().is_some_and(|pending| {
                     (pending.host, pending.incarnation, pending.id) == (host, incarnation, Some(id))

@@ -58,6 +58,11 @@ impl HostClock {
         self.wall_clock_start = Some(WALL_CLOCK_START + ahead);
     }
 
+    /// Sets the wall clock back to a fixed time, as the boot of a machine without a battery does.
+    pub(super) fn reset_wall_clock(&mut self, now: Duration) {
+        self.wall_clock_start = Some(WALL_CLOCK_START - now);
+    }
+
     /// Returns the wall-clock time.
     pub(super) fn wall_clock(&self, now: Duration) -> Duration {
         self.wall_clock_start.map_or_else(|| self.read(now), |start| start + now)

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use proto::etcdserverpb::InternalRaftRequest;
+use node::{Member, MemberId};
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use raft::StateRole;
 use state::Rejected;
@@ -38,13 +39,13 @@ pub(super) struct CommittedState {
 }
 
 impl CommittedState {
-    pub(super) fn new(min_lease_ttl: i64, v2_history_len: usize) -> CheckResult<Self> {
+    pub(super) fn new(options: &node::Options) -> CheckResult<Self> {
         Ok(Self {
             raft: RaftChecker::new(),
             seen: BTreeMap::new(),
             log: Vec::new(),
-            model: Model::new(min_lease_ttl),
-            reference: Reference::new(min_lease_ttl, v2_history_len)?,
+            model: Model::new(state::min_lease_ttl(options.election_ticks, 100)),
+            reference: Reference::new(options)?,
             proposals: HashMap::new(),
             expected_answer: HashMap::new(),
             ended: Vec::new(),
@@ -67,6 +68,20 @@ impl CommittedState {
     /// Returns the index of the last committed entry.
     pub(super) fn committed(&self) -> u64 {
         self.log.len() as u64
+    }
+
+    pub(super) fn members(&self) -> Vec<Member> {
+        self.reference.state().views().members.list()
+    }
+
+    pub(super) fn is_removed(&self, id: u64) -> bool {
+        self.reference.state().views().members.is_removed(MemberId(id))
+    }
+
+    /// Returns the ids that `CORRUPT` alarms name.
+    pub(super) fn corrupt_ids(&self) -> Vec<u64> {
+        let alarms = self.model.alarms_of(AlarmType::Corrupt as i32);
+        alarms.iter().map(|alarm| alarm.member_id).collect()
     }
 
     /// Updates the state from a member after a step, and checks the member.
@@ -134,6 +149,9 @@ impl CommittedState {
             // Only accepted changes have events in the v2 API, and a removal has two.
             self.model.v2.index = self.reference.state().views().v2_tree.reader().index();
         } else if let Some((request, reply)) = self.model.apply_entry(&entry)? {
+            let publisher = request.cluster_member_attr_set.as_ref().map(|set| set.member_id);
+            // The URLs of a member that was removed are not published, and have no event.
+            self.model.v2.index -= u64::from(publisher.is_some_and(|id| self.is_removed(id)));
             self.commit_request(index, request, reply)?;
         }
         self.log.push(entry);

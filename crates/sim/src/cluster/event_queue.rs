@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use node::rejoin::Quorum;
 use proto::raftpb;
 
+use super::healer::{Caller, Request};
 use super::renewals::ForwardedRenewal;
 
 /// The position of a host in the list of hosts.
@@ -59,6 +61,14 @@ pub(super) enum Event {
     RepairLinks { partition_number: u64 },
     /// A member change is proposed.
     MemberChange,
+    /// The pause of a healer ends, or its call. A call that has succeeded has a reply.
+    Continue { caller: Caller, reply: Option<Box<Quorum>> },
+    /// The call of a healer arrives at a member.
+    Call { host: HostIndex, incarnation: u64, caller: Caller, request: Request },
+    /// A fault occurs that makes a member heal.
+    DataLoss,
+    /// The operator looks at a cluster that heals.
+    Operator,
 }
 
 impl Event {
@@ -70,6 +80,7 @@ impl Event {
             | Self::ConnectionLost { host, incarnation, .. }
             | Self::ConnectionRestored { host, incarnation, .. }
             | Self::RemovalNoticed { host, incarnation }
+            | Self::Call { host, incarnation, .. }
             | Self::Synced { host, incarnation, .. }
             | Self::BackgroundWork { host, incarnation } => Some((*host, *incarnation)),
             _ => None,

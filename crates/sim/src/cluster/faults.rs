@@ -28,6 +28,9 @@ impl Cluster {
         }
         let pause = 1 + self.random.below(2 * self.faults.pause_ms);
         self.events.schedule_after(Duration::from_millis(pause), Event::Fault);
+        if self.is_calm {
+            return Ok(());
+        }
         let Some(fault) = self.faults.choose(&mut self.random) else { return Ok(()) };
         self.digest.record("fault", &[fault as u64, self.now().as_micros() as u64], &[]);
         match fault {
@@ -73,7 +76,7 @@ impl Cluster {
         let (host, cut) = (self.any_host(), self.random.chance(1, 2));
         let all = self.random.chance(1, 12);
         for at in 0..self.hosts.len() {
-            if (all || at == host) && self.hosts[at].member.is_some() {
+            if (all || at == host) && self.has_process(at) {
                 if cut && self.random.chance(1, 2) {
                     // During a later disk call.
                     self.hosts[at].disk.crash_after(self.random.below(12));

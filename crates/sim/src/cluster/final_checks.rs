@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft::StateRole;
 
 use super::Cluster;
+use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
 use super::network::LinkQuality;
 use super::plan::ClusterBug;
@@ -19,14 +20,29 @@ use crate::violation::{CheckResult, Checker, ensure};
 
 /// Maximum time for a repaired cluster to elect a leader and to converge.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum time until all members have healed, one after the other.
+const HEALING_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for which a cluster runs on that may have lost its quorum for good.
+const TIME_WITHOUT_QUORUM: Duration = Duration::from_secs(12);
 /// Maximum time until all leases have expired. Longer than any TTL, with the extension by a new
 /// leader and requests still in progress.
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Cluster {
-    pub(super) fn recover_and_check(&mut self) -> CheckResult {
+    /// Returns whether the cluster has recovered. It must, unless a quorum has lost its data.
+    pub(super) fn recover_and_check(&mut self) -> CheckResult<bool> {
         let led = self.stable_leader();
+        self.recovering = true;
         self.repair_everything()?;
+        if self.losses.may_lack_quorum {
+            self.run_until(self.now() + TIME_WITHOUT_QUORUM)?;
+            if !self.is_whole() {
+                self.report.cases.record(Case::LostQuorum);
+                (0..self.hosts.len()).try_for_each(|host| self.disconnect_clients(host))?;
+                return Ok(false);
+            }
+        }
+        self.wait_until_whole()?;
         let end = self.now() + RECOVERY_TIMEOUT;
         while !self.has_converged() {
             ensure(self.now() < end, Checker::Serving, || {
@@ -61,8 +77,28 @@ impl Cluster {
             }
             self.run_until(self.now() + Duration::from_millis(500))?;
         }
+        self.wait_until_whole()?;
         self.wait_until_idle()?;
-        self.compare_members()
+        self.compare_members().map(|()| true)
+    }
+
+    pub(super) fn wait_until_whole(&mut self) -> CheckResult {
+        self.wait_until("all members have healed", |it| !it.heals() || it.is_whole())
+    }
+
+    pub(super) fn wait_until(
+        &mut self,
+        what: &str,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> CheckResult {
+        let end = self.now() + HEALING_TIMEOUT;
+        while !is_done(self) {
+            ensure(self.now() < end, Checker::Serving, || {
+                self.describe_members(&format!("waited until {what}"))
+            })?;
+            self.run_until(self.now() + Duration::from_millis(5))?;
+        }
+        Ok(())
     }
 
     /// Renews all leases, for the planted bug of leases that never expire.
@@ -85,8 +121,8 @@ impl Cluster {
     }
 
     /// Removes all faults and restarts all members.
-    fn repair_everything(&mut self) -> CheckResult {
-        self.recovering = true;
+    pub(super) fn repair_everything(&mut self) -> CheckResult {
+        self.is_calm = true;
         self.network.restore_links();
         self.network.quality = LinkQuality::GOOD;
         let now = self.now();
@@ -103,9 +139,9 @@ impl Cluster {
             host.wake = None;
             if let Some(member) = host.member.as_mut() {
                 member.sync_inline(true);
-                if host.disk.is_off() {
-                    self.crash_host(at, true)?;
-                }
+            }
+            if host.disk.is_off() && self.has_process(at) {
+                self.crash_host(at, true)?;
             }
             match self.hosts[at].member {
                 Some(_) => self.step(at)?,
@@ -170,7 +206,8 @@ impl Cluster {
             }
             None => format!("{:x}: down", host.id),
         });
-        format!("{description}: {}", members.collect::<Vec<_>>().join("; "))
+        let healers = self.healers.iter().map(|healer| healer.describe());
+        format!("{description}: {}", members.chain(healers).collect::<Vec<_>>().join("; "))
     }
 
     /// Waits until every client receives answers again.
@@ -244,6 +281,11 @@ impl Cluster {
         let revision = self.committed_state.model.revision();
         let mut hashes = Vec::new();
         for at in self.members() {
+            let log = self.hosts[at].read_log().unwrap_or_default();
+            let is_complete =
+                log.last().map(|it| it.index()) == Some(self.committed_state.committed());
+            let has_snapshot = log.first().is_some_and(|first| first.index() > 1);
+            self.report.cases.record_if(is_complete && has_snapshot, Case::LogAfterSnapshot);
             let Some(member) = self.hosts[at].member.as_mut() else { continue };
             let broken = |error: node::Fatal| (Checker::Bootstrap, error.to_string());
             while member.step_compaction(1000).map_err(broken)?.is_some() {}
@@ -289,8 +331,8 @@ impl Cluster {
     }
 
     /// Checks the observations of clients and watchers, without using the committed entries.
-    pub(super) fn check_histories(&mut self) -> CheckResult {
-        self.check_v2_history()?;
+    pub(super) fn check_histories(&mut self, has_recovered: bool) -> CheckResult {
+        self.check_v2_history(has_recovered)?;
         let operations = std::mem::take(&mut self.history.operations);
         let events = self.watches.iter().flat_map(|watch| watch.seen()).collect();
         let compacted = self.history.compacted;
@@ -310,7 +352,7 @@ impl Cluster {
         for watch in &self.watches {
             self.report.events += watch.events;
             self.report.resumed += watch.resumed;
-            let until = Some(real.revision);
+            let until = has_recovered.then_some(real.revision);
             check_watch(&watch.watcher, &real, until).map_err(reply(Checker::Watch))?;
         }
         let records: Vec<LeaseRecord> = std::mem::take(&mut self.history.leases);

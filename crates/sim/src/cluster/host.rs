@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Random, SimDisk};
+use env::{Disk as _, Random, SimDisk};
 use node::{
     Bootstrap, DbSnapshot, Environment, Error, Fatal, LeaseTimeToLive, Options, Peer, PeerError,
     PeerHash, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage, Stepped,
@@ -15,13 +15,18 @@ use proto::etcdserverpb::Member;
 use proto::raftpb;
 use wal::{SnapshotId, Wal};
 
+use super::cases::{Case, CaseCounts};
 use super::clock::HostClock;
+use super::healer::Call;
 use super::renewals::{ActiveRenewal, ForwardedRenewal};
 use crate::bit_flips::BitFlips;
 use crate::digest::Digest;
-use crate::recording_disk::{RecordingDisk, RemovedSegments};
+use crate::file_damage::DB;
+use crate::recording_disk::{RecordingDisk, RemovedSegments, lock_segments};
 use crate::recovery::{WAL, log_with_purged_segments};
-use crate::reference::MAX_LEARNERS;
+
+/// The directory that has the old copies of a member that has replaced itself.
+const OWN_DIR: &str = "/data/member/pintle";
 
 /// The messages that a member has sent since the last call.
 #[derive(Default)]
@@ -98,6 +103,25 @@ impl PeerTransport for PeerRecorder {
     }
 }
 
+/// A disk that no host has mounted, and the log segments that were removed from it.
+pub(super) struct Volume {
+    disk: SimDisk,
+    removed_segments: RemovedSegments,
+}
+
+impl Volume {
+    pub(super) fn empty(random: &mut Random) -> Self {
+        Self { disk: SimDisk::new(random.next_u64()), removed_segments: RemovedSegments::default() }
+    }
+}
+
+/// The commit index in a log, and the index of its last snapshot.
+#[derive(Clone, Copy)]
+pub(super) struct LoggedIndexes {
+    commit: u64,
+    snapshot: u64,
+}
+
 pub(super) struct Host {
     pub(super) options: Options,
     segment_bytes: u64,
@@ -108,6 +132,9 @@ pub(super) struct Host {
     pub(super) clock: HostClock,
     pub(super) member: Option<Stepped>,
     pub(super) renewals: Vec<ActiveRenewal>,
+    pub(super) calls: Vec<Call>,
+    /// The wall-clock times at which a member has started.
+    start_times: BTreeSet<(u64, Duration)>,
     peers: Arc<PeerRecorder>,
     /// The member's id, 0 before the first start.
     pub(super) id: u64,
@@ -144,6 +171,8 @@ impl Host {
             clock: HostClock::new(start),
             member: None,
             renewals: Vec::new(),
+            calls: Vec::new(),
+            start_times: BTreeSet::new(),
             peers: Arc::default(),
             id: 0,
             incarnation: 0,
@@ -159,6 +188,18 @@ impl Host {
     /// Returns whether the process runs and is not paused.
     pub(super) fn is_running(&self) -> bool {
         self.member.is_some() && self.paused_until.is_none()
+    }
+
+    /// Returns the disk and the clock for the process around the member.
+    pub(super) fn environment(
+        &self,
+        now: Duration,
+        digest: &Digest,
+    ) -> (RecordingDisk, Environment) {
+        self.clock.set(now);
+        let disk = RecordingDisk::new(self.disk.clone(), digest.clone(), Arc::default(), None);
+        let clock = Arc::new(self.clock.member_clock());
+        (disk.clone(), Environment { disk: Arc::new(disk), clock })
     }
 
     pub(super) fn bootstrap(
@@ -187,13 +228,42 @@ impl Host {
         Ok(())
     }
 
-    /// Crashes the process, or the whole machine if `cut` is set.
-    pub(super) fn crash(&mut self, cut: bool) {
+    /// Counts the rare cases of a start. `logged` is from before the start.
+    pub(super) fn record_start(
+        &mut self,
+        now: Duration,
+        logged: Option<LoggedIndexes>,
+        cases: &mut CaseCounts,
+    ) {
+        let is_first = self.start_times.insert((self.id, self.clock.wall_clock(now)));
+        cases.record_if(!is_first, Case::RepeatedStartTime);
+        let applied = self.member.as_ref().map_or(0, |member| member.applied().index);
+        let is_beyond = logged.is_some_and(|LoggedIndexes { commit, snapshot }| {
+            applied > commit && applied > snapshot + self.options.snapshot_count
+        });
+        cases.record_if(is_beyond, Case::SnapshotBeyondLoggedCommit);
+    }
+
+    pub(super) fn logged_indexes(&self) -> Option<LoggedIndexes> {
+        let snapshot =
+            SnapshotId::from(Wal::valid_snapshots(&self.disk, self.wal_dir()).ok()?.last()?);
+        let log = wal::read(&self.disk, self.wal_dir(), snapshot).ok()?;
+        Some(LoggedIndexes { commit: log.hard_state.commit(), snapshot: snapshot.index })
+    }
+
+    /// Drops the member, and leaves the disk as it is.
+    pub(super) fn stop_member(&mut self) {
         self.member = None;
         self.renewals.clear();
+        self.calls.clear();
         self.incarnation += 1;
         self.paused_until = None;
         (self.wake, self.syncing) = (None, 0);
+    }
+
+    /// Crashes the process, or the whole machine if `cut` is set.
+    pub(super) fn crash(&mut self, cut: bool) {
+        self.stop_member();
         let may_lose_checksums = cut || self.recording_disk.has_failed();
         self.disk = if cut { self.disk.crash() } else { self.disk.kill() };
         self.bit_flips.crashed(&self.disk, may_lose_checksums);
@@ -204,13 +274,57 @@ impl Host {
         self.member.as_mut().map_or(Ok(()), |member| member.step(local_time))
     }
 
+    /// Mounts another volume while no process runs. Returns the previous one.
+    pub(super) fn swap_volume(&mut self, volume: Volume) -> Volume {
+        self.bit_flips = BitFlips::default();
+        self.disk.clear_faults();
+        Volume {
+            disk: std::mem::replace(&mut self.disk, volume.disk),
+            removed_segments: std::mem::replace(
+                &mut self.removed_segments,
+                volume.removed_segments,
+            ),
+        }
+    }
+
+    /// Copies the volume while no process runs.
+    pub(super) fn copy_volume(&mut self) -> Volume {
+        let disk = self.disk.kill();
+        self.disk = self.disk.kill();
+        let removed_segments = lock_segments(&self.removed_segments).clone();
+        Volume { disk, removed_segments: Arc::new(Mutex::new(removed_segments)) }
+    }
+
+    /// Forgets the segments of the previous log, before a new one begins.
+    pub(super) fn forget_removed_segments(&mut self) {
+        self.removed_segments = RemovedSegments::default();
+    }
+
+    pub(super) fn wal_dir(&self) -> &Path {
+        self.options.wal_dir.as_deref().unwrap_or(Path::new(WAL))
+    }
+
+    /// Returns whether a log or a db file is in its place.
+    pub(super) fn has_member_files(&self) -> bool {
+        Wal::exists(&self.disk, self.wal_dir()).unwrap_or(false)
+            || self.disk.exists(Path::new(DB)).unwrap_or(false)
+    }
+
+    /// Returns whether there are files that a member has moved aside.
+    pub(super) fn has_old_copy(&self) -> bool {
+        let names = self.disk.list(Path::new(OWN_DIR)).unwrap_or_default();
+        names.iter().any(|name| name.starts_with("old-"))
+    }
+
     /// Reads the whole log, starting with the first entry or the last received snapshot.
     pub(super) fn read_log(&self) -> Option<Vec<raftpb::Entry>> {
-        let complete_log = log_with_purged_segments(&self.disk, &self.removed_segments).ok()?;
-        let marks = Wal::valid_snapshots(&complete_log, Path::new(WAL)).ok()?;
+        let wal = self.wal_dir();
+        let complete_log =
+            log_with_purged_segments(&self.disk, wal, &self.removed_segments).ok()?;
+        let marks = Wal::valid_snapshots(&complete_log, wal).ok()?;
         let marks = marks.iter().map(SnapshotId::from);
         let mut marks = std::iter::once(SnapshotId::default()).chain(marks);
-        let read = marks.find_map(|mark| wal::read(&complete_log, Path::new(WAL), mark).ok())?;
+        let read = marks.find_map(|mark| wal::read(&complete_log, wal, mark).ok())?;
         Some(read.entries)
     }
 
@@ -256,7 +370,7 @@ pub(super) fn options(random: &mut Random, members: usize) -> Options {
         batch_interval: Duration::from_millis([50, 500, 60_000][random.index(3)]),
         batch_limit: [3, 20, 10_000][random.index(3)],
         request_bytes: 1 << 20,
-        max_learners: MAX_LEARNERS,
+        max_learners: 2,
         initial_election_tick_advance: random.chance(1, 2),
         value_budget_bytes: [0, 500, 1 << 20][random.index(3)],
         page_cache_bytes: [64 << 10, 4 << 20][random.index(2)],

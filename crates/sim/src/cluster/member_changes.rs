@@ -6,12 +6,13 @@ use node::{Bootstrap, Member, MemberId};
 use state::MemberChange;
 
 use super::Cluster;
+use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
 use super::host::{Host, options_of, url};
 use crate::violation::CheckResult;
 
 /// Maximum number of members.
-const MAX_MEMBERS: usize = 6;
+pub(super) const MAX_MEMBERS: usize = 6;
 /// Fraction of the leader's log that a learner must have to be promoted.
 const READY_RATIO: f64 = 0.9;
 
@@ -99,13 +100,16 @@ impl Cluster {
                 |joining: &JoiningMember| members.iter().any(|member| member.id == joining.id);
             for joining in self.joining.extract_if(.., |joining| joined(joining)) {
                 let host = self.hosts.len();
+                let is_voter = members.iter().any(|it| it.id == joining.id && !it.is_learner);
+                self.report.cases.record_if(self.recovering && is_voter, Case::VoterAddedLate);
                 let bootstrap = Bootstrap::Join {
                     cluster_id,
                     member_id: joining.id.0,
                     members: members.clone(),
                 };
                 let options = options_of(host, &self.common);
-                let options = node::Options { bootstrap: Some(bootstrap), ..options };
+                let mut options = node::Options { bootstrap: Some(bootstrap), ..options };
+                options.leader_priority = self.plan.priority(&mut self.random);
                 self.digest.record(&joining.url, &[joining.id.0], &[]);
                 self.hosts.push(Host::new(options, &mut self.random, &self.digest));
                 let delay = Duration::from_millis(self.random.below(1500));

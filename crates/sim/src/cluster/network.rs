@@ -25,6 +25,10 @@ impl LinkQuality {
         reordered_permille: 0,
     };
 
+    pub(super) fn longest_delay(self) -> Duration {
+        Duration::from_micros(self.delay_us.1)
+    }
+
     pub(super) fn random(random: &mut Random) -> Self {
         let longest = [1500, 20_000, 150_000, 600_000][random.index(4)];
         Self {

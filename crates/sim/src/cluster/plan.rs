@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use env::Random;
 
+use super::backups::BackupReport;
+use super::cases::CaseCounts;
+use super::host::options;
 use crate::check::LeaseTolerance;
 
 /// The options of a run.
@@ -19,6 +22,19 @@ pub struct ClusterPlan {
     pub uses_v2: bool,
     /// Whether bits of the db files flip, too.
     pub flips_bits: bool,
+    /// Whether the members have `--data-checksums`.
+    pub has_checksums: bool,
+    /// Whether the members make backups, from which random points are restored at the end.
+    pub makes_backups: bool,
+    /// Whether the members have different values of `--leader-priority`.
+    pub has_priorities: bool,
+    /// Whether wall clocks are 30 days ahead, or start at the same time again. Not with the v2 API,
+    /// whose keys expire by these clocks.
+    pub has_wrong_wall_clocks: bool,
+    /// The way in which members find their cluster, and the data that they lose.
+    pub healing: Healing,
+    /// Whether members that heal have `--auto-rejoin`. Without it, no data is destroyed.
+    pub auto_rejoin: bool,
     /// A planted bug, to test the checkers.
     pub bug: Option<ClusterBug>,
 }
@@ -31,9 +47,73 @@ impl Default for ClusterPlan {
             scenario: Scenario::RandomFaults,
             uses_v2: false,
             flips_bits: false,
+            has_checksums: true,
+            makes_backups: false,
+            has_priorities: false,
+            has_wrong_wall_clocks: false,
+            healing: Healing::Off,
+            auto_rejoin: false,
             bug: None,
         }
     }
+}
+
+impl ClusterPlan {
+    /// Returns the plan with random faults in which a seed chooses all options.
+    pub fn mixed(seed: u64) -> Self {
+        let mut random = Random::new(seed.rotate_left(32));
+        let healing = match random.below(10) {
+            0..3 => Healing::Off,
+            3..9 => Healing::MinorityLoss,
+            _ => Healing::MajorityLoss,
+        };
+        let (heals, has_checksums) = (healing != Healing::Off, random.chance(3, 4));
+        Self {
+            members: heals.then(|| [3, 3, 5][random.index(3)]),
+            uses_v2: random.chance(1, 2),
+            // Where members heal, bits flip only while the others are a quorum.
+            flips_bits: !heals && has_checksums && random.chance(1, 4),
+            has_checksums,
+            makes_backups: random.chance(1, 3),
+            has_priorities: random.chance(1, 2),
+            has_wrong_wall_clocks: random.chance(1, 2),
+            healing,
+            auto_rejoin: heals && random.chance(7, 8),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the options that all members have in common.
+    pub(super) fn options(&self, random: &mut Random, members: usize) -> node::Options {
+        let mut common = options(random, members);
+        common.protections.scrub_interval = Some(Duration::from_secs(3));
+        common.protections.data_checksums = self.has_checksums;
+        common.protections.slow_leader_transfer = self.bug != Some(ClusterBug::SlowLeaderStays);
+        if self.uses_v2 {
+            common.enable_v2 = true;
+            common.v2_history_len = [15, 60, 250][random.index(3)];
+        }
+        if self.healing != Healing::Off {
+            (common.auto_rejoin, common.max_learners) = (self.auto_rejoin, 1 + random.index(2));
+        }
+        common
+    }
+
+    /// Returns the `--leader-priority` of a member.
+    pub(super) fn priority(&self, random: &mut Random) -> i64 {
+        if self.has_priorities { [0, 0, 1, 5][random.index(4)] } else { 0 }
+    }
+}
+
+/// The way in which members find their cluster, and the data that they lose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Healing {
+    /// An operator adds, promotes and removes members. No data is lost.
+    Off,
+    /// Members form, join and heal by themselves. A quorum always keeps its data.
+    MinorityLoss,
+    /// The same, but only one member is sure to keep its data. The others may wait for ever.
+    MajorityLoss,
 }
 
 /// The faults of a run.
@@ -108,6 +188,18 @@ pub enum ClusterBug {
     SlowLeaderStays,
     /// The others look quick to the leader although all disks are slow.
     OnlyLeaderIsSlow,
+    /// Backups contain puts with other values.
+    AlteredBackup,
+    /// A member that does not answer counts as empty.
+    SilenceMeansEmpty,
+    /// The member list shows no member as started, so one without data takes its old id.
+    OldIdAgain,
+    /// A member without data does not learn of `CORRUPT` alarms.
+    HiddenAlarms,
+    /// A clone believes that the requests for its original arrive at itself.
+    CloneSeemsReached,
+    /// A member that was removed does not learn of the id that has replaced it.
+    HiddenReplacement,
 }
 
 /// The statistics of a run.
@@ -179,12 +271,18 @@ pub struct ClusterReport {
     pub v2_cleared: u64,
     /// Expired keys of the v2 API.
     pub v2_expired: u64,
+    /// The statistics of the backups.
+    pub backups: BackupReport,
+    /// Rare situations.
+    pub cases: CaseCounts,
 }
 
 impl ClusterReport {
     /// Adds the statistics of another run.
     pub fn add(&mut self, other: &Self) {
         self.digest = self.digest.rotate_left(1) ^ other.digest;
+        self.backups.add(&other.backups);
+        self.cases.add(&other.cases);
         let own_counts = self.counts_mut();
         for (own_count, (_, other_count)) in own_counts.into_iter().zip(other.counts()) {
             *own_count += other_count;

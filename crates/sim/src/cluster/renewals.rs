@@ -8,6 +8,7 @@ use node::{Error, PeerError, PeerResponse, PendingRenewal};
 use state::LeaseId;
 
 use super::Cluster;
+use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
 use super::plan::ClusterBug;
 use crate::violation::CheckResult;
@@ -129,6 +130,12 @@ impl Cluster {
         renewal: ActiveRenewal,
         result: Result<Option<i64>, Error>,
     ) -> CheckResult {
+        let waits_for_disk = self.hosts[host].member.as_ref().is_some_and(|member| {
+            let is_behind = member.raft().hard_state.commit.0 > member.applied().index;
+            member.leads() && member.next_sync().is_some() && is_behind
+        });
+        let is_renewed = matches!(result, Ok(Some(_)));
+        self.report.cases.record_if(is_renewed && waits_for_disk, Case::RenewalDuringSync);
         match (renewal.origin, result) {
             (Origin::Client { client, request_number }, Ok(ttl)) => {
                 self.complete_renewal(client, request_number, ttl)

@@ -136,6 +136,13 @@ impl Cluster {
                 ahead += Duration::from_secs(3600);
             }
             self.hosts[host].clock.set_wall_clock(ahead);
+        } else if self.plan.has_wrong_wall_clocks {
+            let clock = &mut self.hosts[host].clock;
+            match self.random.below(3) {
+                0 => clock.set_wall_clock(Duration::ZERO),
+                1 => clock.set_wall_clock(Duration::from_secs(30 * 24 * 3600)),
+                _ => clock.reset_wall_clock(self.events.now()),
+            }
         }
     }
 
@@ -172,7 +179,7 @@ impl Cluster {
     }
 
     /// Checks the observations of clients and watchers.
-    pub(super) fn check_v2_history(&mut self) -> CheckResult {
+    pub(super) fn check_v2_history(&mut self, has_recovered: bool) -> CheckResult {
         let V2History { operations, writes, reads, watchers } = std::mem::take(&mut self.v2);
         let model = &self.committed_state.model.v2;
         for (id, answer) in writes {
@@ -197,7 +204,8 @@ impl Cluster {
         let is_expiry = |event: &str| event == "expire";
         let expired = model.changes.iter().filter(|change| is_expiry(change.event.action));
         self.report.v2_expired = expired.count() as u64;
-        for watch in &watchers {
+        // Without a quorum, watchers may never get the last events.
+        for watch in watchers.iter().filter(|_| has_recovered) {
             let checked = watch.watcher.history.check(&model.changes);
             checked.map_err(|broken| (Checker::Watch, broken.to_string()))?;
         }

@@ -1,6 +1,6 @@
 //! Tests that the checkers of clusters detect planted bugs.
 
-use sim::{Checker, ClusterBug, ClusterPlan, Scenario, run_cluster};
+use sim::{Checker, ClusterBug, ClusterPlan, Healing, Scenario, run_cluster};
 
 /// Checks that one of these checkers detects the bug.
 #[track_caller]
@@ -138,4 +138,55 @@ fn detects_a_missing_and_a_needless_transfer_of_the_leadership() {
         let violation = (0..20).find_map(|seed| run_cluster(seed, plan).err());
         assert_eq!(violation.map(|it| it.checker), Some(Checker::Stable), "{bug:?}");
     }
+}
+
+#[test]
+fn detects_a_backup_with_other_entries() {
+    let bug = Some(ClusterBug::AlteredBackup);
+    let plan = ClusterPlan { bug, makes_backups: true, ..ClusterPlan::default() };
+    assert_eq!(run_cluster(0, plan).unwrap_err().checker, Checker::Backup);
+}
+
+/// Checks that a bug breaks the invariant of healing with this text. To save time, the search
+/// starts at a seed that is known to detect the bug.
+#[track_caller]
+fn breaks_invariant(bug: ClusterBug, first_seed: u64, text: &str) {
+    let plan = |seed| ClusterPlan { bug: Some(bug), ..ClusterPlan::mixed(seed) };
+    let mut violations = (first_seed..first_seed + 200)
+        .filter_map(|seed| run_cluster(seed, plan(seed)).err())
+        .filter(|violation| violation.checker == Checker::Healing);
+    assert!(violations.any(|violation| violation.what.contains(text)), "{bug:?}");
+}
+
+#[test]
+fn detects_a_second_cluster() {
+    let plan = ClusterPlan {
+        bug: Some(ClusterBug::SilenceMeansEmpty),
+        members: Some(3),
+        healing: Healing::MajorityLoss,
+        auto_rejoin: true,
+        ..ClusterPlan::default()
+    };
+    let mut violations = (0..200).filter_map(|seed| run_cluster(seed, plan).err());
+    assert!(violations.any(|violation| violation.what.contains("forms a second cluster")));
+}
+
+#[test]
+fn detects_an_id_that_is_used_again() {
+    breaks_invariant(ClusterBug::OldIdAgain, 0, "uses an id again");
+}
+
+#[test]
+fn detects_healing_during_a_corrupt_alarm() {
+    breaks_invariant(ClusterBug::HiddenAlarms, 1, "heals while a CORRUPT alarm");
+}
+
+#[test]
+fn detects_a_clone_that_removes_its_original() {
+    breaks_invariant(ClusterBug::CloneSeemsReached, 0, "removes the member of another machine");
+}
+
+#[test]
+fn detects_a_replaced_member_that_stays_out() {
+    breaks_invariant(ClusterBug::HiddenReplacement, 1, "does not join again");
 }

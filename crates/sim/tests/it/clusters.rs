@@ -1,18 +1,22 @@
 //! Simulations of clusters without planted bugs. A long run:
 //!
 //! ```text
-//! PINTLE_SEEDS=20000 cargo test --release -p sim --test it clusters -- --nocapture
+//! PINTLE_SEEDS=10000 cargo test --release -p sim --test it clusters_recover -- --nocapture
 //! ```
 //!
-//! `PINTLE_FIRST_SEED` sets the first seed. Odd seeds also use the v2 API. Add a separate test
-//! below for each seed that fails.
+//! `PINTLE_FIRST_SEED` sets the first seed. Each seed chooses its options and faults. Add a
+//! separate test for each seed that fails, with a `Case` that shows that it reaches the problem.
 
 use std::time::Duration;
 
-use sim::{ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster};
+use sim::{
+    BackupReport, Case, ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster,
+};
+
+use crate::recorded::reach_cluster_case;
 
 /// The default number of seeds.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 32;
 /// Number of threads. Each seed runs in one of them.
 const THREADS: u64 = 4;
 
@@ -20,7 +24,7 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// The plan of the long runs.
+/// Returns a plan without healing, in which odd seeds use the v2 API.
 fn plan(seed: u64) -> ClusterPlan {
     ClusterPlan { uses_v2: seed % 2 == 1, ..ClusterPlan::default() }
 }
@@ -48,7 +52,7 @@ fn clusters_recover_from_random_faults() {
     std::thread::scope(|scope| {
         let share = |thread| {
             let seeds = (first..end).filter(move |seed| seed % THREADS == thread);
-            move || run_all(seeds, plan)
+            move || run_all(seeds, ClusterPlan::mixed)
         };
         let threads: Vec<_> = (0..THREADS).map(|thread| scope.spawn(share(thread))).collect();
         for thread in threads {
@@ -60,15 +64,35 @@ fn clusters_recover_from_random_faults() {
     eprintln!("{sum:#?}");
     assert!(failed.is_empty(), "{} failed: {}", failed.len(), failed.join("\n"));
     if end - first >= SEEDS {
-        let unseen = sum.counts().into_iter().filter(|(_, count)| *count == 0);
-        let unseen: Vec<&str> = unseen.map(|(what, _)| what).collect();
-        assert_eq!(unseen, [""; 0], "these cases did not occur");
+        assert_eq!(unseen(&sum), [""; 0], "these cases did not occur");
     }
+}
+
+/// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
+fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
+    let BackupReport { restores, crossings, refusals, gaps, compared_bases, pruned } = sum.backups;
+    let others = [
+        ("restores", restores),
+        ("restores across runs", crossings),
+        ("refused restores", refusals),
+        ("gaps in backups", gaps),
+        ("compared bases", compared_bases),
+        ("pruned objects", pruned),
+        ("joins", sum.cases.of(Case::Join)),
+        ("replacements", sum.cases.of(Case::Replacement)),
+        ("late voters", sum.cases.of(Case::LateVoter)),
+        ("interrupted steps", sum.cases.of(Case::InterruptedStep)),
+        ("damage", sum.cases.of(Case::Damage)),
+        ("rollbacks", sum.cases.of(Case::Rollback)),
+    ];
+    let counts = sum.counts().into_iter().chain(others);
+    counts.filter(|(_, count)| *count == 0).map(|(what, _)| what).collect()
 }
 
 #[test]
 fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
-    assert_eq!(run_all([6253], plan).1, [""; 0]);
+    let plan = ClusterPlan { has_wrong_wall_clocks: true, ..ClusterPlan::default() };
+    reach_cluster_case(0, Case::RepeatedStartTime, |_| plan);
 }
 
 #[test]
@@ -115,43 +139,45 @@ fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    let (_, failed) = run_all([131, 171], |seed| ClusterPlan { scenario, ..plan(seed) });
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    for seed in [131, 171] {
+        reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
+            scenario,
+            ..plan(it)
+        });
+    }
 }
 
 /// A voter may be added after the last fault and must still be started. Watchers must find the few
 /// remaining members.
 #[test]
 fn late_member_changes_do_not_prevent_recovery() {
-    let seeds = [500167, 503566, 505024, 505027, 509261];
-    let (_, failed) = run_all(seeds, |_| ClusterPlan::default());
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    // The first change is proposed after three seconds.
+    let plan = ClusterPlan { time: Duration::from_secs(3), ..ClusterPlan::default() };
+    reach_cluster_case(0, Case::VoterAddedLate, |_| plan);
 }
 
 /// A restarted member reads the commit index from its db file. The log must record the index before
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    let (_, failed) = run_all([510419], |_| ClusterPlan::default());
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    reach_cluster_case(510419, Case::SnapshotBeyondLoggedCommit, |_| ClusterPlan::default());
 }
 
-/// A member crashes while it commits many entries, and is the only one to know that they are
-/// committed. After the restart most of them are not in its memory, but in its log, which starts
-/// with a received snapshot.
+/// A member may crash while it commits many entries, and be the only one to know that they are
+/// committed. The simulation then needs them from its log, which may start with a snapshot.
 #[test]
-fn an_interrupted_commit_is_found_after_a_received_snapshot() {
-    let (_, failed) = run_all([641696], |_| ClusterPlan::default());
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+fn committed_entries_are_found_after_a_received_snapshot() {
+    reach_cluster_case(641696, Case::LogAfterSnapshot, |_| ClusterPlan::default());
 }
 
 #[test]
 fn a_cluster_seed_determines_the_whole_run() {
     for seed in 0..4 {
-        let first = run_cluster(seed, plan(seed)).expect("the seed passes");
-        let again = run_cluster(seed, plan(seed)).expect("the seed passes");
+        let plan = ClusterPlan::mixed(seed);
+        let first = run_cluster(seed, plan).expect("the seed passes");
+        let again = run_cluster(seed, plan).expect("the seed passes");
         assert_eq!(first, again, "seed {seed}");
-        let other = run_cluster(seed + 1000, plan(seed)).expect("the seed passes");
+        let other = run_cluster(seed + 1000, plan).expect("the seed passes");
         assert_ne!(first.digest, other.digest);
     }
 }

@@ -1,58 +1,35 @@
-//! Simulations of members that join and heal by themselves. A long run:
-//!
-//! ```text
-//! PINTLE_SEEDS=10000 cargo test --release -p sim --test it healing -- --nocapture
-//! ```
+//! Recorded seeds of the cluster simulation in which members join and heal by themselves.
 
-use sim::{Checker, HealingBug, HealingReport, Losses, run_healing};
+use sim::{Case, ClusterPlan};
 
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("PINTLE_FIRST_SEED").unwrap_or(0);
-    first..first + number("PINTLE_SEEDS").unwrap_or(60)
-}
+use crate::recorded::reach_cluster_case;
 
-fn run_seeds(losses: Losses) -> Vec<HealingReport> {
-    let results = seeds().map(|seed| run_healing(seed, losses, None));
-    let (reports, failed): (Vec<_>, Vec<_>) = results.partition(Result::is_ok);
-    let failed: Vec<_> = failed.into_iter().map(|it| it.unwrap_err().to_string()).collect();
-    assert!(failed.is_empty(), "{} failed: {}", failed.len(), failed.join("\n"));
-    reports.into_iter().flatten().collect()
+#[track_caller]
+fn passes(seed: u64, case: Case) {
+    reach_cluster_case(seed, case, ClusterPlan::mixed);
 }
 
 #[test]
-fn members_heal_and_no_write_is_lost_while_a_quorum_keeps_its_data() {
-    let reports = run_seeds(Losses::Minority);
-    let sum = |count: fn(&HealingReport) -> u64| reports.iter().map(count).sum::<u64>();
-    let sums = [
-        ("replacements", sum(|it| it.replacements)),
-        ("late voters", sum(|it| it.late_voters)),
-        ("interrupted steps", sum(|it| it.interrupted_steps)),
-        ("damages", sum(|it| it.damages)),
-        ("rollbacks", sum(|it| it.rollbacks)),
-        ("writes", sum(|it| it.writes)),
-    ];
-    eprintln!("{sums:?}");
-    assert!(reports.len() < 60 || sums.iter().all(|(_, sum)| *sum > 0));
+fn no_member_heals_while_a_corrupt_alarm_names_one_that_runs() {
+    passes(1, Case::AlarmDuringHealing);
+}
+
+#[test]
+fn a_clone_does_not_remove_its_original() {
+    passes(0, Case::CloneBesideOriginal);
+}
+
+#[test]
+fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
+    passes(1, Case::ReturnAfterReplacement);
 }
 
 #[test]
 fn no_second_cluster_forms_while_one_member_keeps_its_data() {
-    run_seeds(Losses::Majority);
+    passes(2, Case::LostQuorum);
 }
 
 #[test]
 fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
-    run_healing(887, Losses::Minority, None).unwrap();
-}
-
-#[test]
-fn planted_bugs_are_detected() {
-    for (bug, losses, checker) in [
-        (HealingBug::SilenceMeansEmpty, Losses::Majority, Checker::State),
-        (HealingBug::OldIdAgain, Losses::Minority, Checker::Raft),
-    ] {
-        let mut violations = (0..60).filter_map(|seed| run_healing(seed, losses, Some(bug)).err());
-        assert!(violations.any(|violation| violation.checker == checker), "{bug:?}");
-    }
+    passes(0, Case::RollbackBeforeLeader);
 }

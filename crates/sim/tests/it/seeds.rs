@@ -9,6 +9,8 @@
 
 use sim::{Plan, Report, run};
 
+use crate::recorded::reach_case;
+
 /// The default number of seeds.
 const SEEDS: u64 = 200;
 /// Number of threads. Each seed runs in one of them.
@@ -96,26 +98,30 @@ fn a_seed_determines_the_whole_run() {
     }
 }
 
-/// Runs seeds that have failed before.
+/// Runs a recorded seed of the plan without the v2 API, which must reach a case.
 #[track_caller]
-fn passes(seeds: &[u64]) {
-    let (_, failed) = run_all(seeds.iter().copied(), |_| Plan::default());
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+fn passes(seed: u64, count_of_case: fn(&Report) -> u64) {
+    reach_case(seed, |seed| run(seed, Plan::default()).map(|report| count_of_case(&report)));
 }
 
 #[test]
 fn new_directories_survive_a_power_cut() {
-    passes(&[0, 1, 2]);
+    // Each run begins with a power cut, so the second one hits the new directories.
+    for seed in [0, 1, 2] {
+        passes(seed, |report| report.power_cuts - 1);
+    }
 }
 
 #[test]
 fn db_state_read_after_a_crash_survives_a_power_cut() {
-    passes(&[255, 256, 261, 448, 1990, 2186, 2304, 2332, 2521, 2758]);
+    for seed in [255, 256, 261, 448, 1990, 2186, 2304, 2332, 2521, 2758] {
+        passes(seed, |report| report.power_cuts_after_kills);
+    }
 }
 
-/// These seeds change a key several times in that revision, and compaction keeps only the last
+/// The seed changes a key several times in that revision, and compaction keeps only the last
 /// change.
 #[test]
 fn a_watcher_may_start_at_the_compacted_revision() {
-    passes(&[408450, 429153, 435025, 464287, 474497]);
+    passes(408450, |report| report.watches_at_compaction);
 }

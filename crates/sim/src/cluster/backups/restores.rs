@@ -47,7 +47,10 @@ impl Backups {
         let oldest = UnixMillis::new(WALL_CLOCK_START + cluster.now() + MAX_SKEW - time);
         for route in routes.all.iter().filter(|route| route.end.time > oldest) {
             let is_kept = pruned.all.iter().any(|it| (it.base, it.end) == (route.base, route.end));
-            ensure(is_kept, Checker::Backup, || format!("{retention:?} has cut {route:?}"))?;
+            ensure(is_kept, Checker::Backup, || {
+                let left: Vec<_> = pruned.all.iter().map(|it| (it.base.position, it.end)).collect();
+                format!("{retention:?} has cut {route:?}, and has left {left:?}")
+            })?;
         }
         self.restore_points(cluster, &pruned)?;
         let verified = backup::verify(&pruned, usize::MAX, scratch(&disk), &|_, _| {});
@@ -86,8 +89,7 @@ impl Backups {
             }
         }
         plans.sort_by_key(|(_, plan)| plan.end.index);
-        let min_lease_ttl = state::min_lease_ttl(cluster.common.election_ticks, 100);
-        let mut reference = Reference::new(min_lease_ttl, cluster.common.v2_history_len)?;
+        let mut reference = Reference::new(&cluster.common)?;
         for (point, plan) in &plans {
             let applied = reference.state().applied().index as usize;
             let entries = &committed.log[applied..plan.end.index as usize];

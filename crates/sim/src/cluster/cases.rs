@@ -1,0 +1,86 @@
+//! Counters of rare situations. Tests use them to check that a seed reaches its case.
+
+use std::fmt;
+
+/// Defines [`Case`] and the list of its values.
+macro_rules! cases {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A rare situation in a run.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Case {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Case {
+            const ALL: &[Self] = &[$(Self::$name),*];
+        }
+    };
+}
+
+cases! {
+    /// A member starts at the same wall-clock time as before.
+    RepeatedStartTime,
+    /// A member starts with a db file beyond the commit index of its log, and a snapshot is due.
+    SnapshotBeyondLoggedCommit,
+    /// The last committed entry is read from a log that begins with a received snapshot.
+    LogAfterSnapshot,
+    /// A leader renews a lease while committed entries wait for its disk.
+    RenewalDuringSync,
+    /// A voter is started for the first time after the last fault.
+    VoterAddedLate,
+    /// A machine has joined by itself, and votes.
+    Join,
+    /// A member has replaced itself, and votes.
+    Replacement,
+    /// A member takes the id of a voter that has never served.
+    LateVoter,
+    /// The disk fails while a member records a step or moves its files.
+    InterruptedStep,
+    /// A member finds its files damaged, and replaces itself.
+    Damage,
+    /// A member finds its log rolled back.
+    Rollback,
+    /// A log is rolled back to before the entry that has added the leader.
+    RollbackBeforeLeader,
+    /// A clone gets a member list from a quorum while its original runs.
+    CloneBesideOriginal,
+    /// A member without data gets a member list while a `CORRUPT` alarm names one that runs.
+    AlarmDuringHealing,
+    /// A member finds its id replaced, and joins again.
+    ReturnAfterReplacement,
+    /// A member that an operator has removed exits.
+    RemovedMemberExits,
+    /// Too few members have their data for a quorum.
+    LostQuorum,
+    /// A member whose data was lost twice needs an operator to join again.
+    OperatorRepair,
+}
+
+/// The number of times that each case has occurred.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct CaseCounts([u64; Case::ALL.len()]);
+
+impl CaseCounts {
+    /// Returns the count of one case.
+    pub fn of(&self, case: Case) -> u64 {
+        self.0[case as usize]
+    }
+
+    pub(super) fn record(&mut self, case: Case) {
+        self.record_if(true, case);
+    }
+
+    pub(super) fn record_if(&mut self, has_occurred: bool, case: Case) {
+        self.0[case as usize] += u64::from(has_occurred);
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own += other);
+    }
+}
+
+impl fmt::Debug for CaseCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(Case::ALL.iter().zip(self.0)).finish()
+    }
+}

@@ -1,0 +1,203 @@
+//! The invariants of healing. They are checked against the committed entries and the true state of
+//! the hosts, which no member knows.
+//!
+//! 1. A member that has lost data never uses its id again.
+//! 2. Old files move aside only after the removal of their id is committed. One copy stays.
+//! 3. No second cluster forms.
+//! 4. A member that an operator has removed stays out.
+//! 5. The id of a member on another machine is never removed or used.
+//! 6. Nothing heals while a `CORRUPT` alarm names another member that runs.
+//! 7. A member that finds its id replaced joins again.
+//!
+//! Only a quorum can commit a removal, which the checks of Raft cover.
+
+use std::collections::BTreeSet;
+
+use node::rejoin::{Action, Answer, Answers};
+use node::{Bootstrap, MemberId};
+
+use crate::cluster::Cluster;
+use crate::cluster::cases::Case;
+use crate::cluster::event_queue::HostIndex;
+use crate::violation::{CheckResult, Checker, ensure};
+
+/// The past of the member ids.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct IdHistory {
+    /// The ids that have served clients.
+    pub(super) served: BTreeSet<u64>,
+    /// The ids that have found their log rolled back.
+    rolled_back: BTreeSet<u64>,
+    /// The ids whose removal a healer has asked for. That may be committed at any later time.
+    pub(in crate::cluster) given_up: BTreeSet<u64>,
+}
+
+/// The other members that ran under a `CORRUPT` alarm when a round of questions began, each with
+/// its host and incarnation.
+#[derive(Debug)]
+pub(super) struct RunningSuspects(Vec<(HostIndex, u64)>);
+
+impl Cluster {
+    pub(super) fn running_suspects(&self, host: HostIndex) -> RunningSuspects {
+        let others =
+            (0..self.hosts.len()).filter(|other| *other != host && self.is_suspect(*other));
+        RunningSuspects(others.map(|other| (other, self.hosts[other].incarnation)).collect())
+    }
+
+    fn is_suspect(&self, host: HostIndex) -> bool {
+        let (machine, committed) = (&self.hosts[host], &self.committed_state);
+        machine.member.is_some()
+            && committed.corrupt_ids().contains(&machine.id)
+            && !committed.is_removed(machine.id)
+    }
+
+    /// Checks an action before it is carried out.
+    pub(super) fn check_action(
+        &mut self,
+        host: HostIndex,
+        action: &Action,
+        answers: &Answers,
+        suspects: &RunningSuspects,
+    ) -> CheckResult {
+        let has_quorum = answers.quorum.is_ok();
+        let is_unchanged = |(other, incarnation): &(HostIndex, u64)| {
+            self.hosts[*other].incarnation == *incarnation && self.is_suspect(*other)
+        };
+        let has_alarm = has_quorum && suspects.0.iter().any(is_unchanged);
+        let healer = &self.healers[host];
+        let is_twin = |other: HostIndex| {
+            self.healers[other].policy.name == healer.policy.name && self.hosts[other].is_running()
+        };
+        let has_original = healer.is_clone && has_quorum && (0..host).any(is_twin);
+        self.report.cases.record_if(has_original, Case::CloneBesideOriginal);
+        self.report.cases.record_if(has_alarm, Case::AlarmDuringHealing);
+        let check = |is_right, problem: &str| {
+            let name = &healer.policy.name;
+            ensure(is_right, Checker::Healing, || format!("{name} {problem}: {action:?}"))
+        };
+        match action {
+            Action::Wait(_) | Action::Refuse(_) => return Ok(()),
+            Action::Remove(id) => {
+                let is_own = self.by_id.get(&id.0).is_none_or(|owner| *owner == host);
+                check(is_own && !healer.is_clone, "removes the member of another machine")?;
+                self.ids.given_up.insert(id.0);
+            }
+            // One that has never served may form the first cluster late, with outdated answers.
+            Action::Start(Bootstrap::New { .. }) => {
+                check(!healer.has_served, "forms a second cluster")?;
+            }
+            Action::Start(Bootstrap::Join { member_id, .. }) => {
+                check(!self.ids.served.contains(member_id), "uses an id again without its data")?;
+            }
+            Action::AddLearner | Action::Update(_) => {}
+        }
+        let starts = matches!(action, Action::Start(_));
+        check(!(starts && healer.is_clone), "is a clone, and starts with the id of its original")?;
+        check(!healer.is_dismissed, "was removed by an operator, and comes back")?;
+        check(!has_alarm, "heals while a CORRUPT alarm names a member that runs")
+    }
+
+    /// Checks a member that has started, and notes to which id its files belong.
+    pub(in crate::cluster) fn check_started_id(&mut self, host: HostIndex) -> CheckResult {
+        let Some(healer) = self.healers.get_mut(host) else { return Ok(()) };
+        let id = self.hosts[host].id;
+        if healer.files_id.replace(id) != Some(id) && !self.ids.served.contains(&id) {
+            // An id that has never served may start again on an empty disk.
+            self.committed_state.raft.forget_votes(id);
+        }
+        let is_retired = self.ids.rolled_back.contains(&id) && !self.committed_state.is_removed(id);
+        ensure(!is_retired, Checker::Healing, || format!("{id:x} starts again after a rollback"))
+    }
+
+    /// Checks that a member that reports a rollback has lost data.
+    pub(super) fn check_rollback(&mut self, host: HostIndex) -> CheckResult {
+        let id = self.hosts[host].id;
+        self.ids.rolled_back.insert(id);
+        ensure(self.healers[host].has_lost_data, Checker::Healing, || {
+            format!("{id:x} reports a rollback, but has lost nothing")
+        })
+    }
+
+    /// Checks a decision that may have moved the files of a member aside.
+    pub(super) fn check_moved_files(&mut self, host: HostIndex, had_files: bool) -> CheckResult {
+        let machine = &self.hosts[host];
+        if !had_files || machine.has_member_files() || machine.disk.is_off() {
+            return Ok(());
+        }
+        let id = self.healers[host].files_id;
+        ensure(id.is_none_or(|id| self.committed_state.is_removed(id)), Checker::Healing, || {
+            format!("the files of {id:x?} were moved before its removal")
+        })?;
+        self.check_old_copy(host, true)
+    }
+
+    pub(super) fn check_old_copy(&self, host: HostIndex, is_expected: bool) -> CheckResult {
+        let machine = &self.hosts[host];
+        let is_kept = !is_expected || machine.has_old_copy() || machine.disk.is_off();
+        ensure(is_kept, Checker::Healing, || format!("host {host} has no copy of its old files"))
+    }
+
+    /// Checks whether a member is right to join again after its removal, or to exit.
+    pub(super) fn check_removal_outcome(
+        &self,
+        host: HostIndex,
+        joins_again: bool,
+        answers: &[Answer],
+    ) -> CheckResult {
+        let (healer, id) = (&self.healers[host], self.hosts[host].id);
+        if healer.is_dismissed {
+            return ensure(!joins_again, Checker::Healing, || {
+                format!("{id:x} was removed by an operator, and comes back")
+            });
+        }
+        ensure(self.ids.given_up.contains(&id), Checker::Healing, || {
+            format!("{id:x} was removed, and nobody has asked for that")
+        })?;
+        let is_successor = |MemberId(other): MemberId| {
+            other != id && self.by_id.get(&other) == Some(&host) && self.ids.served.contains(&other)
+        };
+        let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
+        let mut listed = lists.flat_map(|list| &list.members).filter(|it| it.is_started());
+        let is_replaced = listed.any(|member| is_successor(member.id));
+        ensure(joins_again || !is_replaced, Checker::Healing, || {
+            format!("{id:x} has found its id replaced, and does not join again")
+        })
+    }
+
+    /// Checks the exit of a process that has refused to go on.
+    pub(in crate::cluster) fn check_refusal(
+        &self,
+        host: HostIndex,
+        answers: &Answers,
+    ) -> CheckResult {
+        let healer = &self.healers[host];
+        let is_unlisted = answers
+            .quorum
+            .as_ref()
+            .is_ok_and(|quorum| quorum.list.member_at(&healer.policy.peer_urls).is_none());
+        let may_not_replace =
+            !self.common.auto_rejoin && (healer.is_clone || healer.missing_volume.is_some());
+        let has_lost_place = healer.is_clone || healer.is_dismissed || healer.has_lost_data;
+        ensure(may_not_replace || is_unlisted && has_lost_place, Checker::Healing, || {
+            format!("{} exits: {}", healer.policy.name, healer.reason)
+        })
+    }
+
+    /// Returns whether each machine has a voter that serves, and the cluster lists no other member.
+    pub(in crate::cluster) fn is_whole(&self) -> bool {
+        let committed = &self.committed_state;
+        let is_wanted = |at: &HostIndex| {
+            let is_removed =
+                self.healers[*at].is_dismissed && committed.is_removed(self.hosts[*at].id);
+            !self.healers[*at].is_clone && !is_removed
+        };
+        let wanted: Vec<HostIndex> = (0..self.hosts.len()).filter(is_wanted).collect();
+        let list = committed.members();
+        let votes = |at: &HostIndex| {
+            let (healer, id) = (&self.healers[*at], self.hosts[*at].id);
+            let is_voter = list.iter().any(|member| member.id.0 == id && !member.is_learner);
+            is_voter && healer.is_settled && healer.serves() && healer.missing_volume.is_none()
+        };
+        list.len() == wanted.len() && wanted.iter().all(votes) && committed.corrupt_ids().is_empty()
+    }
+}
