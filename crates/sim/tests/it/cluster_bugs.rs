@@ -188,5 +188,5 @@ fn detects_a_clone_that_removes_its_original() {
 
 #[test]
 fn detects_a_replaced_member_that_stays_out() {
-    breaks_invariant(ClusterBug::HiddenReplacement, 1, "does not join again");
+    breaks_invariant(ClusterBug::HiddenReplacement, 17, "does not join again");
 }

@@ -153,21 +153,21 @@ fn renewals_do_not_wait_for_the_disk_of_the_leader() {
 fn late_member_changes_do_not_prevent_recovery() {
     // The first change is proposed after three seconds.
     let plan = ClusterPlan { time: Duration::from_secs(3), ..ClusterPlan::default() };
-    reach_cluster_case(0, Case::VoterAddedLate, |_| plan);
+    reach_cluster_case(15, Case::VoterAddedLate, |_| plan);
 }
 
 /// A restarted member reads the commit index from its db file. The log must record the index before
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(510419, Case::SnapshotBeyondLoggedCommit, |_| ClusterPlan::default());
+    reach_cluster_case(19, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are
 /// committed. The simulation then needs them from its log, which may start with a snapshot.
 #[test]
 fn committed_entries_are_found_after_a_received_snapshot() {
-    reach_cluster_case(641696, Case::LogAfterSnapshot, |_| ClusterPlan::default());
+    reach_cluster_case(3, Case::LogAfterSnapshot, ClusterPlan::mixed);
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn new_directories_survive_a_power_cut() {
 
 #[test]
 fn db_state_read_after_a_crash_survives_a_power_cut() {
-    for seed in [255, 256, 261, 448, 1990, 2186, 2304, 2332, 2521, 2758] {
+    for seed in [255, 256, 261, 448, 1990, 2186, 2305, 2332, 2521, 2758] {
         passes(seed, |report| report.power_cuts_after_kills);
     }
 }
