@@ -16,7 +16,7 @@ use datadir::MemberDir;
 use env::RemovedFiles;
 
 use crate::context::lessor::SharedLessor;
-use crate::context::member_status::MemberStatus;
+use crate::context::member_status::{DiskState, MemberStatus};
 use crate::context::request_ids::RequestIds;
 use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
@@ -25,7 +25,7 @@ use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::storage::state_opener::StateOpener;
 use crate::transport::PeersHandle;
-use crate::{Environment, Fatal, Options};
+use crate::{Environment, Fatal, Options, PeerReport};
 
 /// The identity, settings and shared state of a member.
 pub(crate) struct Context {
@@ -94,6 +94,19 @@ impl Context {
     /// Returns the logger for events of this member in the cluster.
     pub(crate) fn member_log(&self) -> MemberLog {
         MemberLog { cluster_id: self.cluster_id, member_id: self.member_id }
+    }
+
+    /// Returns the report of this member on its fitness to lead.
+    pub(crate) fn report(&self, views: &state::Views) -> PeerReport {
+        let (status, transport) = (&self.member_status, self.peers.get());
+        let ids = views.members.list().into_iter().map(|member| member.id.0);
+        PeerReport {
+            priority: self.leader_priority,
+            declines: status.declines_leadership(self.now()),
+            has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
+            sync_duration: Some(status.sync_duration()),
+            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
+        }
     }
 
     /// Stops the member after an error that it cannot continue after.

@@ -51,15 +51,7 @@ impl<'a> Status<'a> {
 
     /// Returns the `--leader-priority` of this member, and its fitness to lead.
     pub fn report(self) -> PeerReport {
-        let (status, transport) = (&self.context.member_status, self.context.peers.get());
-        let ids = self.driver.views().members.list().into_iter().map(|member| member.id.0);
-        PeerReport {
-            priority: self.context.leader_priority,
-            declines: status.declines_leadership(self.context.now()),
-            has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
-            sync_duration: Some(status.sync_duration()),
-            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
-        }
+        self.context.report(&self.driver.views())
     }
 
     /// Returns the active alarms.

@@ -12,8 +12,8 @@
 //!
 //! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
-//! `lease_holder`, `slow_disks`, `member_changes`, `healer`, `data_loss`, `operator`,
-//! `final_checks`, `backups`, `cases`. `rollbacks` is a simulation of its own.
+//! `lease_holder`, `slow_disks`, `supervision`, `member_changes`, `healer`, `data_loss`,
+//! `operator`, `final_checks`, `backups`, `cases`. `rollbacks` is a simulation of its own.
 
 mod backups;
 mod cases;
@@ -35,6 +35,7 @@ mod plan;
 mod renewals;
 mod rollbacks;
 mod slow_disks;
+mod supervision;
 mod v2_clients;
 mod watchers;
 
@@ -495,7 +496,11 @@ impl Cluster {
             return Ok(());
         }
         self.report.steps += 1;
+        let transfers = self.begin_supervision(host);
         let stepped = self.hosts[host].step(now);
+        if stepped.is_ok() {
+            self.end_supervision(host, transfers)?;
+        }
         let member = self.hosts[host].member.as_ref();
         self.report.delays += u64::from(member.is_some_and(|member| member.delays_proposals()));
         self.process_results(host, stepped)

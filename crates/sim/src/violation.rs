@@ -48,7 +48,7 @@ pub enum Checker {
     Backup,
     /// Members that join and replace themselves keep the invariants of healing.
     Healing,
-    /// A healthy leader stays leader.
+    /// A healthy leader stays leader, or hands over to a member that is fit and preferred.
     Stable,
 }
 

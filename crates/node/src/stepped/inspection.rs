@@ -48,6 +48,11 @@ impl Stepped {
         self.context.member_status.delays_proposals.is_set()
     }
 
+    /// Returns the number of transfers that the member has started for `--leader-priority`.
+    pub fn priority_transfers(&self) -> u64 {
+        self.context.metrics.priority_transfers.get()
+    }
+
     /// Returns the last applied entry.
     pub fn applied(&self) -> EntryId {
         self.raft_loop.state().applied()

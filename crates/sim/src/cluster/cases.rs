@@ -28,6 +28,8 @@ cases! {
     RenewalDuringSync,
     /// A voter is started for the first time after the last fault.
     VoterAddedLate,
+    /// A leader hands over to a member with a higher `--leader-priority`.
+    PriorityTransfer,
     /// A machine has joined by itself, and votes.
     Join,
     /// A member has replaced itself, and votes.

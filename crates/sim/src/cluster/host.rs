@@ -19,6 +19,7 @@ use super::cases::{Case, CaseCounts};
 use super::clock::HostClock;
 use super::healer::Call;
 use super::renewals::{ActiveRenewal, ForwardedRenewal};
+use super::supervision::Connections;
 use crate::bit_flips::BitFlips;
 use crate::digest::Digest;
 use crate::file_damage::DB;
@@ -44,6 +45,7 @@ struct PeerRecorder {
     known: Mutex<BTreeSet<u64>>,
     /// The ids of members that have sent it a message, and so can be reached.
     reachable: Mutex<BTreeSet<u64>>,
+    connections: Mutex<Connections>,
 }
 
 impl PeerRecorder {
@@ -76,8 +78,8 @@ impl PeerTransport for PeerRecorder {
         self.sent().snapshots.push((message.encode(), image));
     }
 
-    fn active_for(&self, _: u64) -> Option<Duration> {
-        None
+    fn active_for(&self, id: u64) -> Option<Duration> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner).active_for(id)
     }
 
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {
@@ -331,6 +333,10 @@ impl Host {
     /// Records the sender of a message to this member.
     pub(super) fn add_sender(&self, from: u64) {
         self.peers.reachable.lock().unwrap_or_else(PoisonError::into_inner).insert(from);
+    }
+
+    pub(super) fn connections(&self) -> MutexGuard<'_, Connections> {
+        self.peers.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn take_sent(&mut self) -> SentMessages {

@@ -33,3 +33,8 @@ fn no_second_cluster_forms_while_one_member_keeps_its_data() {
 fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not_know() {
     passes(0, Case::RollbackBeforeLeader);
 }
+
+#[test]
+fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
+    passes(0, Case::PriorityTransfer);
+}
