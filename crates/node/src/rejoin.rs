@@ -6,8 +6,8 @@
 //! 1. A member that has lost data never uses its id again: it has forgotten votes and
 //!    acknowledgements.
 //! 2. A quorum of the others commits its removal. Without one, it waits.
-//! 3. It removes only the entry with its own name and peer URLs, and only if a quorum of the
-//!    others looks for that member at this very process.
+//! 3. It removes or takes only the entry with its own name and peer URLs, and only if a quorum of
+//!    the others looks for that member at this very process.
 //! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
 //! 5. Silence never means that there is no cluster: one is formed only if all initial members
 //!    answer that they are empty.

@@ -200,9 +200,11 @@ impl Round<'_> {
         self.answers.check_learner_place(&quorum.list, own_id).map_err(Action::Wait)
     }
 
-    /// Starts with the id of an entry that has never served.
+    /// Starts with the id of an entry that has never served, if the others look for it here. A copy
+    /// of a machine would otherwise take the id that its original has just added.
     fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
         self.check_no_obstacle(quorum)?;
+        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)?;
         if !entry.is_learner && self.local.updated != Some(entry.id) {
             return Ok(Step::Act(Action::Update(entry.clone())));
         }

@@ -142,6 +142,17 @@ fn only_the_own_entry_is_removed_and_only_by_the_process_at_its_urls() {
 }
 
 #[test]
+fn an_unused_id_is_taken_only_by_the_process_that_the_others_reach() {
+    let mut case = Case::new();
+    case.list.members[0].is_learner = true;
+    case.list.members[0].client_urls.clear();
+    let callers = std::mem::take(&mut case.callers);
+    assert_says(&case.act(&mut case.open()), "Wait", "no connection from m2, m3 has arrived");
+    case.callers = callers;
+    assert_says(&case.act(&mut case.open()), "Start(Join", "");
+}
+
+#[test]
 fn an_alarm_stops_a_replacement_only_if_its_member_may_run() {
     let mut case = Case::new();
     case.corrupt = vec![case.list.members[0].id, case.list.members[1].id, MemberId(99)];
