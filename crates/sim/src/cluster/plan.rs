@@ -71,7 +71,7 @@ impl ClusterPlan {
         Self {
             members: heals.then(|| [3, 3, 5][random.index(3)]),
             uses_v2: random.chance(1, 2),
-            // Where members heal, bits flip only while the others are a quorum.
+            // In runs with healing, `data_loss` flips the bits instead.
             flips_bits: !heals && has_checksums && random.chance(1, 4),
             has_checksums,
             makes_backups: random.chance(1, 3),

@@ -139,7 +139,7 @@ fn a_slow_leader_hands_over_unless_all_disks_are_slow() {
 #[test]
 fn renewals_do_not_wait_for_the_disk_of_the_leader() {
     let scenario = Scenario::LeaderFaults;
-    for seed in [131, 171] {
+    for seed in [134, 171] {
         reach_cluster_case(seed, Case::RenewalDuringSync, |it| ClusterPlan {
             scenario,
             ..plan(it)
@@ -153,7 +153,7 @@ fn renewals_do_not_wait_for_the_disk_of_the_leader() {
 fn late_member_changes_do_not_prevent_recovery() {
     // The first change is proposed after three seconds.
     let plan = ClusterPlan { time: Duration::from_secs(3), ..ClusterPlan::default() };
-    reach_cluster_case(15, Case::VoterAddedLate, |_| plan);
+    reach_cluster_case(44, Case::VoterAddedLate, |_| plan);
 }
 
 /// A restarted member reads the commit index from its db file. The log must record the index before

@@ -11,7 +11,7 @@ fn passes(seed: u64, case: Case) {
 
 #[test]
 fn no_member_heals_while_a_corrupt_alarm_names_one_that_runs() {
-    passes(1, Case::AlarmDuringHealing);
+    passes(4, Case::AlarmDuringHealing);
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(1, Case::ReturnAfterReplacement);
+    passes(20, Case::ReturnAfterReplacement);
 }
 
 #[test]
