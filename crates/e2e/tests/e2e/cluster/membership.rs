@@ -88,6 +88,7 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
     for seed in e2e::round_seeds("cluster lagging member", 1) {
         let load = Load::start(&cluster, seed);
         cluster.kill(lagging).unwrap();
+        super::wait_until_the_leader_drops_entries(&cluster);
         let before = newest_snapshot(&cluster, lagging);
         load.update_endpoints(&cluster);
         load.wait_for_writes(300);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use e2e::{Cluster, GrpcClient, Server};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 
-use super::FLAGS;
+use super::{FLAGS, wait_until_the_leader_drops_entries};
 
 const READS: usize = 64;
 
@@ -21,7 +21,7 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
             cluster.runtime().block_on(GrpcClient::connect(cluster.member(paused).address()));
         let grpc = grpc.unwrap();
         cluster.pause(paused).unwrap();
-        let leader = cluster.wait_for_leader().unwrap();
+        let leader = wait_until_the_leader_drops_entries(&cluster);
         for _ in 0..60 {
             let put = PutRequest { key: "stale".into(), ..PutRequest::default() };
             cluster.call_until_ok(leader, &put).unwrap();
