@@ -27,6 +27,10 @@ pub trait Host: Sized + Send + Sync + 'static {
     fn keepalive(&self) -> Keepalive;
     /// Returns the signal that is set when the server stops.
     fn stop(&self) -> &watch::Sender<bool>;
+    /// Completes when the streams of a server that has begun to stop must end.
+    fn stream_grace(&self) -> BoxFuture<()> {
+        Box::pin(std::future::ready(()))
+    }
     /// Checks a call before its handler runs. Streams have no `request` at this point.
     fn admit(
         &self,

@@ -68,7 +68,7 @@ pub(super) async fn open<H: Host>(
     if require_leader {
         handler = Box::pin(until_leader_lost(host.leaderless(), handler));
     }
-    let mut stop = host.stop().subscribe();
+    let (mut stop, stopping_host) = (host.stop().subscribe(), Arc::clone(host));
     let mut stream = JsonStream {
         active: Some(ActiveCall {
             handler,
@@ -77,6 +77,7 @@ pub(super) async fn open<H: Host>(
             stop: Box::pin(async move {
                 // A dropped sender also means that the member has stopped.
                 let _ = stop.wait_for(|stop| *stop).await;
+                stopping_host.stream_grace().await;
             }),
             count,
         }),

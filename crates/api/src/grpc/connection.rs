@@ -132,6 +132,7 @@ struct ConnectionLoop<IO, H> {
     /// The deadlines of calls, with their slots.
     deadlines: BTreeSet<(Instant, usize)>,
     timer: Timer,
+    /// Completes at the stop, and then once more when the streams must end.
     stop: Option<(BoxFuture<()>, SlotPoller)>,
     is_stopping: bool,
     /// `None` after the client has been sent to another member.
@@ -350,9 +351,13 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
         if poller.poll(stop).is_pending() {
             return;
         }
+        if !self.is_stopping {
+            self.is_stopping = true;
+            self.http2.drain();
+            *stop = self.host.stream_grace();
+            return self.check_stop();
+        }
         self.stop = None;
-        self.is_stopping = true;
-        self.http2.drain();
         // Streams would not end by themselves. Clients reopen them at another member, or here after
         // a restart.
         for key in self.calls.keys() {

@@ -156,6 +156,11 @@ impl Host for Services {
         &self.stop
     }
 
+    fn stream_grace(&self) -> BoxFuture<()> {
+        let node = self.node.clone();
+        Box::pin(async move { node.status().stream_grace().await })
+    }
+
     fn admit(
         &self,
         caller: &Caller,

@@ -87,13 +87,7 @@ async fn run(
             })?;
             let reply = node.v2().member_state().reply_to_watch(watcher.start_index());
             let head = response::head(&reply);
-            let body = WatchBody::new(
-                Arc::clone(&api.event_lines),
-                api.stop.clone(),
-                watcher,
-                counted,
-                client_gone,
-            );
+            let body = WatchBody::new(api, watcher, counted, client_gone);
             Ok(head.map(|()| HttpBody::Stream(body.boxed_unsync())))
         }
         Operation::Replicated(write) if write.method() != "QGET" => {

@@ -7,10 +7,10 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
-use tokio::sync::watch;
 use v2store::{Event, Watcher, event_line};
 
 use crate::rpc::BoxFuture;
+use super::V2Api;
 use crate::watch_limits::CountedStream;
 
 /// Maximum size of a part of the body. A connection takes the next part when the client has read
@@ -31,15 +31,17 @@ pub(super) struct WatchBody {
 
 impl WatchBody {
     pub(super) fn new(
-        lines: Arc<EventLines>,
-        mut stop: watch::Receiver<bool>,
+        api: &V2Api,
         watcher: Watcher,
         counted: CountedStream,
         client_gone: Option<BoxFuture<()>>,
     ) -> Self {
+        let (lines, node, mut stop) =
+            (Arc::clone(&api.event_lines), api.node.clone(), api.stop.clone());
         let stop = Box::pin(async move {
             // A dropped sender also means that the member has stopped.
             let _ = stop.wait_for(|stop| *stop).await;
+            node.status().stream_grace().await;
         });
         Self { lines, watcher, _counted: counted, unsent: Bytes::new(), client_gone, stop }
     }

@@ -51,6 +51,8 @@ pub(crate) struct MemberStatus {
     pub(crate) syncs_log: Flag,
     /// This member has lost a part of its raft log, and does not vote until it is restarted.
     pub(crate) log_lost: Flag,
+    /// This member has lost contact with the others, and has not caught up since.
+    pub(crate) catches_up: Flag,
     /// This member is a learner.
     pub(crate) learner: Flag,
     /// The member is stopping or has failed.

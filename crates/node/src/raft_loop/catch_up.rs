@@ -59,5 +59,6 @@ impl RaftLoop {
             self.catch_up.read = Some(result);
             self.pending_reads.add(&mut vec![read]);
         }
+        self.context.member_status.catches_up.set(self.catch_up.is_pending());
     }
 }

@@ -69,6 +69,33 @@ fn the_leader_stays_if_all_members_are_suspended() {
     assert_eq!([0, 1, 2].map(|at| losses(&cluster, at)), before);
 }
 
+#[test]
+fn a_member_that_stops_while_it_is_behind_still_delivers_the_missed_events() {
+    let flags = ["--election-timeout=4000"];
+    let cluster = Cluster::start("behind", &[&Server::pintle(); 3], &flags).unwrap();
+    cluster.move_leader(0).unwrap();
+    let address = cluster.member(2).address();
+    let mut watch = cluster.runtime().block_on(async {
+        let mut call = GrpcClient::connect(address).await.unwrap().open(rpc::WATCH.path).await?;
+        let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
+        call.send(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })?;
+        call.next::<WatchResponse>().await.map(|_| call)
+    });
+    cluster.isolate(2);
+    cluster.call_until_ok(0, &PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
+    let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
+    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+
+    cluster.member(2).stop_without_waiting().unwrap();
+    let is_closed = || std::net::TcpStream::connect(address).err();
+    e2e::wait_until(TIMEOUT, is_closed).expect("new clients are refused");
+    cluster.heal();
+    let watch = watch.as_mut().unwrap();
+    let mut next = || cluster.runtime().block_on(watch.next::<WatchResponse>());
+    assert_eq!(next().unwrap().unwrap().events.len(), 1);
+    assert_eq!(next().unwrap_err().message, "etcdserver: server stopped");
+}
+
 /// Watches of kube-apiserver require a leader, and its controllers start again when one is refused.
 /// A short election must not cause that.
 #[test]
