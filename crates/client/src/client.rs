@@ -44,6 +44,8 @@ pub struct Tls {
     pub by_default: bool,
     /// The proxies. Requests for HTTP/1.1 may take those of gRPC too, but not the reverse.
     pub proxies: Proxies,
+    /// The one address to which the client connects, among those of an endpoint's name.
+    pub remote_address: Option<std::net::IpAddr>,
 }
 
 impl Tls {
@@ -56,7 +58,8 @@ impl Tls {
     }
 
     pub(crate) fn dialer(&self) -> Dialer {
-        Dialer { tls: self.client.clone(), local_address: None, proxies: self.proxies.clone() }
+        let Self { client: tls, proxies, remote_address, .. } = self.clone();
+        Dialer { tls, local_address: None, proxies, remote_address }
     }
 }
 

@@ -152,7 +152,7 @@ fn read_tls_info(context: &Context) -> Result<(TlsInfo, bool), Error> {
 pub(crate) fn tls(info: &TlsInfo, by_default: bool, protocols: &[&str]) -> Result<Tls, Error> {
     let client = ClientTls::new(info, protocols);
     let client = client.map_err(|error| Error::bad_arguments(error.to_string()))?;
-    Ok(Tls { client: Some(client), by_default, proxies: Proxies::for_grpc() })
+    Ok(Tls { client: Some(client), by_default, proxies: Proxies::for_grpc(), remote_address: None })
 }
 
 /// Returns the user of the flags `--user` and `--password`; none if the password is empty, as in

@@ -67,6 +67,9 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
         let text = "the cluster stops if one of its two voting members fails";
         let remedy = cluster.command("member add NAME --learner --peer-urls=URL");
         findings.push(Finding::warning(text, remedy));
+    } else if count.is_multiple_of(2) {
+        let text = format!("{count} voting members survive no more failures than {}", count - 1);
+        findings.push(Finding::warning(text, "add or remove a voting member"));
     }
 }
 
@@ -109,19 +112,29 @@ fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
 /// Finds a member with `--auto-rejoin` that would wait after a loss of its data.
 fn no_rejoin(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
     state.metrics.value("pintle_member_rejoin_ready").filter(|is_ready| *is_ready == 0.0)?;
+    // A missing voter is the reason, and has a finding of its own.
+    let answers =
+        |member: &Member| cluster.answering().any(|(it, _)| it.member_id == Some(member.id));
+    if cluster.members().iter().any(|member| !member.is_learner && !answers(member)) {
+        return None;
+    }
     let text = format!("{} could not replace itself after a loss of data", cluster.title(state));
     let is_other_learner =
         |member: &&Member| member.is_learner && Some(member.id) != state.member_id;
     Some(match cluster.members().iter().find(is_other_learner) {
         Some(learner) => Finding::warning(
-            format!("{text}: the learner {} has the place that it needs", cluster.name(learner.id)),
-            "promote or remove the learner, or raise --max-learners on all members",
+            format!(
+                "{text}: the learner {} may have the place that it needs",
+                cluster.name(learner.id)
+            ),
+            "promote or remove the learner, or raise --max-learners on all members. After 30 s, the \
+             member's log has the reason",
         ),
         None => Finding::warning(
             text,
             "if this lasts for 30 s, its log has the reason. It needs three voters, their URLs in \
-             --join or --initial-cluster, and with auth the role root for its certificate or for \
-             --join-user",
+             --join or --initial-cluster, advertised URLs at which the members reach each other, and \
+             with auth the role root for its certificate or for --join-user",
         ),
     })
 }
@@ -163,12 +176,18 @@ fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
             let text = format!("{name} cannot be examined: its client URL is \"{urls}\"");
             let remedy = "set --advertise-client-urls to a URL at which clients reach this member";
             findings.push(Finding::error(text, remedy));
-        } else if member.is_learner {
+        } else if member.is_learner && !stays_learner(cluster, id) {
             let text = format!("{} is a learner, which does not vote", member.name);
             let remedy = cluster.command(&format!("member promote {id:x}"));
             findings.push(Finding::warning(text, remedy));
         }
     }
+}
+
+/// Returns whether a member is a learner because of `--max-voters`.
+fn stays_learner(cluster: &Cluster, id: u64) -> bool {
+    let mut own = cluster.endpoints.iter().filter(|state| state.member_id == Some(id));
+    own.any(|state| state.metrics.value("pintle_member_stays_learner").is_some())
 }
 
 /// Finds a member that runs with other peer URLs than the cluster has for it. The member reports

@@ -41,6 +41,9 @@ pub struct Dialer {
     pub local_address: Option<IpAddr>,
     /// The proxies, and the servers that are reached without them.
     pub proxies: Proxies,
+    /// The one address to which it connects, whatever the host of a URL is. TLS still checks that
+    /// host.
+    pub remote_address: Option<IpAddr>,
 }
 
 impl Dialer {
@@ -49,10 +52,13 @@ impl Dialer {
     /// For plain HTTP/1.1, the other side may be a proxy that forwards requests. So pass each
     /// request to [`Dialer::address_request`].
     pub async fn connect(&self, url: &Url) -> io::Result<Stream> {
-        let stream = match self.proxies.find(url) {
-            None => connect_directly(self.local_address, url).await?,
+        let stream = match (self.proxies.find(url), self.remote_address) {
+            (None, None) => connect_directly(self.local_address, url).await?,
+            (None, Some(to)) => {
+                Stream::Tcp(connect_tcp(self.local_address, &to.to_string(), tcp_port(url)?).await?)
+            }
             // The kind of the error is not passed on: it says nothing about the server.
-            Some(proxy) => self
+            (Some(proxy), _) => self
                 .connect_through(proxy, url)
                 .await
                 .map_err(|error| io::Error::other(format!("proxy {}: {error}", proxy.address())))?,

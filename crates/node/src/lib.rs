@@ -73,7 +73,7 @@ pub use observability::request_text::text;
 pub use options::{AutoCompaction, Bootstrap, Environment, Feature, Options, Protections};
 pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
-pub use raft_loop::Tap;
+pub use raft_loop::{Tap, no_op_request};
 pub use reads::{RangeRead, Reads};
 pub use running::Running;
 pub use state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission};

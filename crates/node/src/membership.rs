@@ -62,6 +62,18 @@ impl<'a> Membership<'a> {
         self.driver.views().members.is_removed(MemberId(id))
     }
 
+    /// Returns the members that have connected to a peer URL of this one.
+    pub fn callers(self) -> Vec<MemberId> {
+        let has_called =
+            |id: &MemberId| self.context.peers.get().is_some_and(|it| it.is_reached_by(id.0));
+        self.driver.views().members.list().iter().map(|it| it.id).filter(has_called).collect()
+    }
+
+    /// Returns when this member has synced and applied a new entry, which has no effect.
+    pub async fn sync_new_entry(self) -> Result<(), Error> {
+        self.driver.propose(crate::raft_loop::no_op_request()).await.map(drop)
+    }
+
     /// Adds a member with these peer URLs. Returns it, and all members.
     pub async fn add(
         self,

@@ -89,6 +89,10 @@ pub struct Options {
     pub disarm_when_space: bool,
     /// `--auto-rejoin`.
     pub auto_rejoin: bool,
+    /// `--rejoin-if-removed`.
+    pub rejoin_if_removed: bool,
+    /// `--rejoin-delay`.
+    pub rejoin_delay: Duration,
     /// `--leader-priority`.
     pub leader_priority: i64,
     /// The random number by which other members tell this process from others.
@@ -233,6 +237,8 @@ impl Options {
             v2_history_len: v2store::DEFAULT_HISTORY_LEN,
             disarm_when_space: false,
             auto_rejoin: false,
+            rejoin_if_removed: false,
+            rejoin_delay: Duration::ZERO,
             leader_priority: 0,
             process_id: 0,
             hold_cpu: false,

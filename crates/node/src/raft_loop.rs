@@ -59,6 +59,7 @@ use leases::LeaseSchedule;
 use log::PendingAppends;
 use lost_log::LeaderCheck;
 use messages::OutgoingSnapshots;
+pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use propose::{Marker, MemberChangeProposal};
 use read_index::PendingReads;

@@ -11,8 +11,8 @@
 //! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
 //! 5. Silence never means that there is no cluster: one is formed only if all initial members
 //!    answer that they are empty.
-//! 6. A member that an operator has removed stays out. One that finds its name and peer URLs under
-//!    another id was replaced while its files were away, and joins again.
+//! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One that
+//!    finds its peer URLs under another id was replaced while its files were away, and joins again.
 //! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
 //!
 //! ```text
@@ -25,21 +25,25 @@
 //! what that returns. Each step follows from the marker file and the member list alone, so a crash
 //! or a lost reply only repeats one.
 //!
-//! Files in reading order: `answers`, `decision`, `marker`, `files`.
+//! Files in reading order: `answers`, `decision`, `promotion`, `marker`, `files`.
 
 mod answers;
 mod decision;
 mod files;
 mod marker;
+mod promotion;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use state::MemberId;
+use state::{Member, MemberId};
 
-pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest};
-pub use decision::{Action, Policy};
+pub use answers::{
+    Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest, other_cluster,
+};
+pub use decision::{Action, Policy, check_replaceable};
+pub use promotion::Promotion;
 
 use crate::context::Context;
 use crate::storage::state_opener::StateOpener;
@@ -59,6 +63,15 @@ pub struct Rejoin {
     marker: Option<Marker>,
     /// The voter whose entry a quorum of the others has updated since this process began.
     updated: Option<MemberId>,
+    /// Whether this process has had a place in the cluster.
+    was_member: bool,
+    /// The learners and its own entry, in the last list that a quorum has confirmed.
+    watched: Vec<MemberId>,
+    /// Whether it has found `--max-voters` voters before it has joined. A vote that is free later
+    /// may be that of a member that replaces itself.
+    has_seen_all_voters: bool,
+    /// The end of `--rejoin-delay`, by the monotonic clock.
+    delayed_until: Duration,
 }
 
 impl Rejoin {
@@ -66,7 +79,17 @@ impl Rejoin {
     pub fn open(environment: &Environment, options: Options) -> Result<Self, Fatal> {
         let files = Files::new(environment, &options);
         let marker = files.read_current_marker(options.force_new_cluster)?;
-        Ok(Self { environment: environment.clone(), options, files, marker, updated: None })
+        Ok(Self {
+            environment: environment.clone(),
+            options,
+            files,
+            marker,
+            updated: None,
+            was_member: false,
+            watched: Vec::new(),
+            has_seen_all_voters: false,
+            delayed_until: Duration::ZERO,
+        })
     }
 
     /// Returns whether the member has a log with which it may start. A db file without one counts
@@ -93,6 +116,18 @@ impl Rejoin {
     /// Returns the id of the member's cluster, if its files tell it.
     pub fn cluster_id(&self) -> Option<u64> {
         self.marker.as_ref().and_then(|marker| marker.cluster_id)
+    }
+
+    /// Returns the id that the member had before it began to replace itself, if that is known.
+    pub fn old_id(&self) -> Option<u64> {
+        self.marker.as_ref()?.old_id
+    }
+
+    /// Returns the ids of the cluster and of the member in its files, if it needs to know whether
+    /// that member was removed.
+    pub fn ids_to_ask_about(&self) -> Option<(u64, u64)> {
+        let in_marker = || self.cluster_id().zip(self.old_id());
+        self.options.rejoin_if_removed.then(|| self.files.ids_in_log().or_else(in_marker))?
     }
 
     /// Returns the reason why the member replaces itself, if it does.
@@ -125,28 +160,57 @@ impl Rejoin {
         true
     }
 
-    /// Notes that the cluster has removed the id of this member. Returns whether it joins again,
-    /// because another id has run with its name and peer URLs since. An entry without a name may be
-    /// meant for another machine.
+    /// Notes that this process belongs to the cluster, so that a removal from now on is a new one.
+    pub fn note_membership(&mut self) {
+        self.was_member = true;
+    }
+
+    /// Notes that the cluster has removed the id of this member. Returns whether it joins again.
+    ///
+    /// It does if it was replaced while its files were away: another id with its peer URLs has its
+    /// name, or is a learner that has not started. Otherwise an operator has removed it.
     pub fn note_removal(&mut self, peer_urls: &[String], answers: &[Answer]) -> bool {
         let Some((cluster_id, old_id)) = self.files.ids_in_log() else { return false };
         let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
         let lists = lists.filter(|list| list.cluster_id == cluster_id);
-        let mut entries = lists.filter_map(|list| list.member_at(peer_urls));
-        let newer = entries.find(|it| it.id.0 != old_id && it.name == self.options.name);
-        let Some(newer) = newer.filter(|_| self.options.auto_rejoin) else { return false };
-        self.note_loss(format!(
-            "its files belong to the id {}, which the id {} has replaced",
-            MemberId(old_id),
-            newer.id
-        ));
+        let is_own = |entry: &&Member| {
+            let is_unused = entry.is_learner && !entry.is_started();
+            entry.id.0 != old_id && (entry.name == self.options.name || is_unused)
+        };
+        let newer = lists.filter_map(|list| list.member_at(peer_urls)).find(is_own);
+        let Options { auto_rejoin, rejoin_if_removed, rejoin_delay, .. } = self.options;
+        let fate = match newer {
+            Some(newer) if auto_rejoin => format!("the id {} has replaced", newer.id),
+            _ if rejoin_if_removed && !self.was_member => "the cluster has removed".to_owned(),
+            _ if rejoin_if_removed && !rejoin_delay.is_zero() => {
+                self.start_delay();
+                "the cluster has just removed".to_owned()
+            }
+            _ => return false,
+        };
+        self.note_loss(format!("its files belong to the id {}, which {fate}", MemberId(old_id)));
         true
     }
 
+    fn start_delay(&mut self) {
+        self.delayed_until = self.environment.clock.now() + self.options.rejoin_delay;
+    }
+
     fn note_loss(&mut self, reason: String) {
-        let (cluster_id, old_id) = self.files.ids_in_log().unzip();
-        let time = self.environment.clock.unix().as_secs();
-        self.marker = Some(Marker { phase: Phase::Lost, cluster_id, old_id, time, reason });
+        let was_voter = self.was_voter();
+        let marker = Marker::lost(self.files.ids_in_log(), self.unused_time(), reason);
+        self.marker = Some(Marker { was_voter, ..marker });
+    }
+
+    fn was_voter(&self) -> bool {
+        self.marker.as_ref().is_some_and(|marker| marker.was_voter)
+    }
+
+    /// Returns the Unix time in seconds, or the next one that names no old copy.
+    fn unused_time(&self) -> u64 {
+        let copies = self.files.old_copies().unwrap_or_default();
+        let now = self.environment.clock.unix().as_secs();
+        copies.into_iter().fold(now, |time, copy| time + u64::from(copy == time))
     }
 
     /// Reads the marker again, which the raft loop writes when it finds its log rolled back.
@@ -158,17 +222,28 @@ impl Rejoin {
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
+        if let Ok(Quorum { list, .. }) = &answers.quorum {
+            self.note_removals(policy, list);
+            self.has_seen_all_voters |=
+                policy.is_full(list) && list.member_at(&policy.peer_urls).is_none();
+        }
         loop {
             let local = Local {
                 marker: self.marker.as_ref(),
                 updated: self.updated,
                 may_replace: self.options.auto_rejoin,
-                now: self.environment.clock.unix(),
+                may_return: self.options.rejoin_if_removed,
+                is_delayed: self.environment.clock.now() < self.delayed_until,
+                time: self.unused_time(),
             };
             let marker = match decide(policy, &local, answers) {
                 Step::Act(action) => {
-                    // The member may acknowledge entries with this id before it asks again.
-                    self.updated.take_if(|_| matches!(action, Action::Start(_)));
+                    match action {
+                        // The member may acknowledge entries with this id before it asks again.
+                        Action::Start(_) => (self.updated, self.was_member) = (None, true),
+                        Action::Remove(own) => self.watched.retain(|id| *id != own),
+                        _ => {}
+                    }
                     return Ok(action);
                 }
                 Step::Record(marker) => marker,
@@ -177,6 +252,22 @@ impl Rejoin {
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);
         }
+    }
+
+    /// Starts the delay if a learner or the own entry was removed. A member that has waited would
+    /// otherwise add itself in the middle of a scale-down, and stay behind when it is switched off.
+    fn note_removals(&mut self, policy: &Policy, list: &MemberList) {
+        if self.watched.iter().any(|id| list.members.iter().all(|member| member.id != *id)) {
+            self.start_delay();
+        }
+        let learners = list.members.iter().filter(|member| member.is_learner);
+        self.watched = learners.chain(list.member_at(&policy.peer_urls)).map(|it| it.id).collect();
+    }
+
+    /// Returns the decision about the promotion of this member, which now has this id.
+    pub fn promotion(&self, id: MemberId, max_voters: Option<usize>) -> Promotion {
+        let max_voters = if self.has_seen_all_voters { Some(0) } else { max_voters };
+        Promotion::new(id, max_voters.filter(|_| !self.was_voter()))
     }
 
     /// Notes that an [`Action::Update`] has succeeded.
@@ -213,9 +304,8 @@ fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<()
 
 /// Records that a running member has found its log rolled back, which a restart would hide.
 pub(crate) fn record_rollback(context: &Context, reason: String) -> Result<(), Fatal> {
-    let (cluster_id, old_id) = (Some(context.cluster_id), Some(context.member_id));
     let time = context.environment.clock.unix().as_secs();
-    let marker = Marker { phase: Phase::Lost, cluster_id, old_id, time, reason };
+    let marker = Marker::lost(Some((context.cluster_id, context.member_id)), time, reason);
     marker.write(&*context.environment.disk, &context.member_dir)
 }
 

@@ -46,6 +46,7 @@ impl<'a> Status<'a> {
             has_keys: self.driver.views().reader.current_revision() > 1,
             priority: self.context.leader_priority,
             max_learners: self.context.limits.max_learners,
+            wants_vote: self.context.member_status.wants_vote.is_set(),
         })
     }
 
@@ -180,6 +181,21 @@ impl<'a> Status<'a> {
     /// Returns whether this member is a learner.
     pub fn is_learner(self) -> bool {
         self.context.member_status.learner.is_set()
+    }
+
+    /// Tells the other members whether this learner is about to ask for its promotion.
+    pub fn set_wants_vote(self, wants_vote: bool) {
+        self.context.member_status.wants_vote.set(wants_vote);
+    }
+
+    /// Returns whether this learner has its final role, because there are enough voters.
+    pub fn stays_learner(self) -> bool {
+        self.is_learner() && self.context.member_status.stays_learner.is_set()
+    }
+
+    /// Records that this learner has its final role.
+    pub fn stay_learner(self) {
+        self.context.member_status.stays_learner.set(true);
     }
 
     /// Returns the schema version of the db file; empty if the file is too old to have one.

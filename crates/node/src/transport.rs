@@ -111,6 +111,11 @@ pub trait PeerTransport: Send + Sync + 'static {
     /// not connected.
     fn active_for(&self, id: u64) -> Option<Duration>;
 
+    /// Returns whether a member has connected to a peer URL of this one. By default none has.
+    fn is_reached_by(&self, _id: u64) -> bool {
+        false
+    }
+
     /// Requests a member to renew a lease. Returns the renewed TTL in seconds.
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64>;
 

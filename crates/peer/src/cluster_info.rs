@@ -130,6 +130,25 @@ pub async fn fetch_members_at(
     Ok((cluster, members.into_iter().map(Member::from).collect()))
 }
 
+/// Returns whether the member at a URL says that its cluster has removed an id. That a member list
+/// lacks the id would not show this: the list may be that of a founder that has lost its data.
+pub async fn knows_removal(
+    dialer: &Dialer,
+    url: &str,
+    (cluster_id, member_id): (u64, u64),
+    timeout: Duration,
+) -> bool {
+    // A request for a stream that names no recipient is always refused, by etcd too.
+    let request = || {
+        let mut request = get(&format!("/raft/stream/message/{member_id:x}"));
+        headers::insert_identity(request.headers_mut(), member_id, cluster_id, &[]);
+        request
+    };
+    let pool = ConnectionPool::new(dialer);
+    let response = tokio::time::timeout(timeout, pool.send(url, request, timeout)).await;
+    matches!(response, Ok(Err(error)) if crate::rejection::is_removal(&error))
+}
+
 /// Returns the versions of the member at a URL.
 pub async fn fetch_version(
     dialer: &Dialer,

@@ -28,6 +28,8 @@ struct StatusJson {
     has_keys: bool,
     priority: i64,
     max_learners: usize,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    wants_vote: bool,
     /// The last fields are missing while the member waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     declines_leadership: Option<bool>,
@@ -54,7 +56,8 @@ pub(crate) fn encode_with(
     report: Option<&PeerReport>,
     backups: BackupRoles,
 ) -> String {
-    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners } = *status;
+    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, wants_vote } =
+        *status;
     let reaches = report.and_then(|it| it.reaches.as_ref());
     let json = StatusJson {
         process_id: format!("{process_id:x}"),
@@ -63,6 +66,7 @@ pub(crate) fn encode_with(
         has_keys,
         priority,
         max_learners,
+        wants_vote,
         declines_leadership: report.map(|it| it.declines),
         log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
@@ -73,17 +77,17 @@ pub(crate) fn encode_with(
 }
 
 fn decode(body: &[u8]) -> Option<PeerStatus> {
-    let StatusJson { process_id, state, cluster_id, has_keys, priority, max_learners, .. } =
-        serde_json::from_slice(body).ok()?;
+    let json: StatusJson = serde_json::from_slice(body).ok()?;
     let id = |text: String| u64::from_str_radix(&text, 16);
     Some(PeerStatus {
-        process_id: id(process_id).ok()?,
+        process_id: id(json.process_id).ok()?,
         // A state of a later version may mean that there is data.
-        state: STATES.iter().find(|it| it.1 == state).map_or(DataState::Member, |it| it.0),
-        cluster_id: cluster_id.map(id).transpose().ok()?,
-        has_keys,
-        priority,
-        max_learners,
+        state: STATES.iter().find(|it| it.1 == json.state).map_or(DataState::Member, |it| it.0),
+        cluster_id: json.cluster_id.map(id).transpose().ok()?,
+        has_keys: json.has_keys,
+        priority: json.priority,
+        max_learners: json.max_learners,
+        wants_vote: json.wants_vote,
     })
 }
 

@@ -168,8 +168,15 @@ pub(crate) async fn check_versions(
 
 /// Returns whether the options would form a cluster of this member alone if its data were lost.
 pub(crate) fn names_only_itself(config: &MemberConfig) -> bool {
-    let is_sole = config.bootstrap.members().is_ok_and(|cluster| cluster.members().len() == 1);
-    is_sole && config.healing.join.is_empty()
+    let is_sole =
+        |cluster: InitialCluster| cluster.members().len() == 1 && is_among(config, &cluster);
+    config.bootstrap.members().is_ok_and(is_sole) && config.healing.join.is_empty()
+}
+
+/// Returns whether the initial members have the name of this member, or one of its peer URLs.
+pub(crate) fn is_among(config: &MemberConfig, cluster: &InitialCluster) -> bool {
+    let mut urls = cluster.members().values().flatten();
+    cluster.urls_of(&config.name).is_some() || urls.any(|url| config.advertise.peer.contains(url))
 }
 
 impl<L: DnsLookup> Bootstrapper<'_, L> {

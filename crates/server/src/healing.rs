@@ -2,13 +2,14 @@
 //! other members, and changes the member list through their client API, which etcd has too.
 //!
 //! Files in reading order: this one, `questions`, `admin`, `directories`, `waiting_room`,
-//! `initial_snapshot`, `running`.
+//! `initial_snapshot`, `final_role`, `readiness`.
 
 mod admin;
 mod directories;
+mod final_role;
 mod initial_snapshot;
 mod questions;
-mod running;
+mod readiness;
 mod waiting_room;
 
 use std::time::Duration;
@@ -16,8 +17,8 @@ use std::time::Duration;
 use anyhow::bail;
 use config::{ClusterState, MemberConfig};
 use logging::Logger;
-use node::rejoin::{Action, Answers, DataState, PeerStatus, Policy, Rejoin};
-use node::{Bootstrap, Environment, Fatal};
+use node::rejoin::{Action, Answers, DataState, MemberList, PeerStatus, Policy, Rejoin};
+use node::{Bootstrap, Environment, Fatal, Node};
 use peer::Dialer;
 use tokio::time::{Instant, sleep};
 
@@ -27,8 +28,8 @@ use crate::part_options::node_options;
 use crate::start::BoundMember;
 use admin::Admin;
 use initial_snapshot::InitialSnapshot;
-use questions::Questions;
-use running::HealingMetrics;
+use questions::{Questions, member_list};
+use readiness::HealingMetrics;
 use waiting_room::WaitingRoom;
 
 /// The pause between two rounds of questions: short at first, and longer once a wait is logged.
@@ -43,6 +44,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Healer {
     rejoin: Rejoin,
     admin: Admin,
+    process_id: u64,
     /// The peer URLs of the members that this one has seen while it ran.
     seen_urls: Vec<String>,
     /// Serves the client URLs until the member does.
@@ -63,6 +65,7 @@ impl Healer {
         Ok(Some(Self {
             admin: Admin::new(config, &member.listeners.peer_tls)?,
             rejoin: Rejoin::open(environment, node_options(member, None))?,
+            process_id: member.process_id,
             seen_urls: Vec::new(),
             waiting_room: None,
             metrics: HealingMetrics::new(),
@@ -84,6 +87,60 @@ impl Healer {
         self.rejoin.note_damage(failure)
     }
 
+    /// With `--rejoin-if-removed`, asks the others once before the member starts with its own log.
+    /// Returns whether it joins again instead. With `--strict-membership` too, fails if they run
+    /// another cluster without it.
+    pub(crate) async fn is_removed_at_start(
+        &mut self,
+        config: &MemberConfig,
+        dialer: Dialer,
+    ) -> anyhow::Result<bool> {
+        let Some((cluster_id, id)) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
+        if config.healing.rejoin_delay_at_start {
+            self.rejoin.note_membership();
+        }
+        let questions = Questions::new(config, dialer, urls_in_options(config).await.into_iter());
+        let questions = questions.about_removal_of(Some((cluster_id, id)));
+        let questions = questions.without_login(MemberList::default());
+        let (answers, own_urls) = (questions.ask_others(&self.admin).await, own_peer_urls(config));
+        let mut listed = answers.iter().flat_map(|it| &it.list).flat_map(|list| &list.members);
+        if answers.iter().any(|answer| answer.knows_removal) {
+            return Ok(self.rejoin.note_removal(&own_urls, &answers));
+        }
+        if listed.any(|member| member.id.0 == id) {
+            self.rejoin.note_membership();
+        }
+        let other = node::rejoin::other_cluster(&answers, cluster_id, &own_urls);
+        match other.filter(|_| config.healing.strict_membership) {
+            None => Ok(false),
+            Some(other) => bail!(
+                "{} has data of the cluster {cluster_id:x}, but the others run {other:x}. It may be \
+                 the only right copy: stop them if they are wrong, or empty the directory to join them",
+                config.data_dir.display()
+            ),
+        }
+    }
+
+    /// Returns whether a member that has stopped because of its removal joins again.
+    pub(crate) async fn rejoins_after_removal(
+        &mut self,
+        config: &MemberConfig,
+        dialer: Dialer,
+    ) -> bool {
+        if !config.healing.auto_rejoin && !config.healing.rejoin_if_removed {
+            return false;
+        }
+        let urls = urls_in_options(config).await.into_iter().chain(self.seen_urls.clone());
+        let questions = Questions::new(config, dialer, urls).without_login(MemberList::default());
+        let answers = questions.ask_others(&self.admin).await;
+        self.rejoin.note_removal(&own_peer_urls(config), &answers)
+    }
+
+    /// Remembers the peer URLs of the members, to ask them after this one has stopped.
+    pub(crate) fn remember_members(&mut self, node: &Node) {
+        self.seen_urls = own_list(node).members.into_iter().flat_map(|it| it.peer_urls).collect();
+    }
+
     /// Waits until the member has a place in a cluster. `cluster` is `None` with `--join`.
     pub(crate) async fn find_place(
         &mut self,
@@ -93,10 +150,11 @@ impl Healer {
     ) -> anyhow::Result<Bootstrap> {
         let BoundMember { config, listeners, logger, .. } = member;
         let snapshot = InitialSnapshot::of(config, cluster);
-        let policy = policy(member, cluster, snapshot.as_ref()).await?;
+        let policy = policy(member, cluster, snapshot.as_ref(), self.is_joining()).await?;
         let questions = self.questions(config, cluster, dialer)?;
         if let Some(reason) = self.rejoin.reason() {
-            logger.warn("this member has lost data, and replaces itself").error(reason).send();
+            let message = "this member has lost data or its id, and replaces itself";
+            logger.warn(message).error(reason).send();
         }
         self.leave_waiting_room();
         let room = WaitingRoom::open(listeners, self.status(config, &policy))?;
@@ -161,7 +219,7 @@ impl Healer {
                 self.rejoin.reason().unwrap_or("there is no log")
             );
         }
-        Ok(questions)
+        Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
     }
 
     fn status(&self, config: &MemberConfig, policy: &Policy) -> PeerStatus {
@@ -172,6 +230,7 @@ impl Healer {
             has_keys: false,
             priority: config.raft.leader_priority,
             max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
+            wants_vote: false,
         }
     }
 
@@ -217,22 +276,58 @@ async fn policy(
     member: &BoundMember,
     cluster: Option<&ClusterSpec>,
     snapshot: Option<&InitialSnapshot>,
+    is_joining: bool,
 ) -> anyhow::Result<Policy> {
     let BoundMember { config, logger, process_id, .. } = member;
     let state = config.bootstrap.state;
     let mut initial_members = None;
-    if let Some(cluster) = cluster.filter(|_| state != ClusterState::Existing) {
+    let may_form = |cluster: &&ClusterSpec| match state {
+        _ if is_joining => false,
+        ClusterState::New => true,
+        ClusterState::Auto => bootstrap::is_among(config, &cluster.members),
+        ClusterState::Existing => false,
+    };
+    if let Some(cluster) = cluster.filter(may_form) {
         let token = snapshot.map_or(&cluster.token, |snapshot| &snapshot.cluster.token);
         initial_members = Some(bootstrap::initial_members(config, logger, cluster, token).await?);
     }
     Ok(Policy {
-        name: config.name.clone(),
-        peer_urls: url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect(),
-        process_id: *process_id,
         may_add: cluster.is_none() || state == ClusterState::Auto,
         initial_members,
         restores_snapshot: snapshot.is_some(),
+        ..identity(config, *process_id)
     })
+}
+
+/// Returns the policy of a member that neither forms a cluster nor is new to one.
+fn identity(config: &MemberConfig, process_id: u64) -> Policy {
+    Policy {
+        name: config.name.clone(),
+        peer_urls: own_peer_urls(config),
+        process_id,
+        may_add: false,
+        initial_members: None,
+        restores_snapshot: false,
+        max_voters: config.healing.max_voters,
+    }
+}
+
+fn own_peer_urls(config: &MemberConfig) -> Vec<String> {
+    url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect()
+}
+
+fn own_list(node: &Node) -> MemberList {
+    member_list(node.cluster_id(), node.membership().list())
+}
+
+/// Returns the URLs at which a member without data would look for the others.
+async fn urls_in_options(config: &MemberConfig) -> Vec<String> {
+    if !config.healing.join.is_empty() {
+        return config.healing.join.iter().map(ToString::to_string).collect();
+    }
+    let cluster = bootstrap::resolve_cluster(config, &Logger::memory().0).await.ok();
+    let members = cluster.iter().flat_map(|cluster| cluster.members.members().values());
+    members.flatten().map(ToString::to_string).collect()
 }
 
 fn log_start(logger: &Logger, bootstrap: &Bootstrap, answers: &Answers) {

@@ -82,6 +82,8 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         v2_history_len: to_usize(config.extensions.v2_history),
         disarm_when_space: config.extensions.alarm_auto_disarm,
         auto_rejoin: config.healing.auto_rejoin,
+        rejoin_if_removed: config.healing.rejoin_if_removed,
+        rejoin_delay: config.healing.rejoin_delay,
         leader_priority: config.raft.leader_priority,
         process_id: member.process_id,
         hold_cpu: config.extensions.hold_cpu,

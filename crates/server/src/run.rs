@@ -9,7 +9,7 @@ use config::{ClusterState, MemberConfig};
 use env::{RealClock, RealDisk};
 use logging::{Level, LogLine, Logger};
 use net::LocalAddress;
-use node::{Environment, Fatal, Running};
+use node::{Environment, Fatal, Node, Running};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -255,7 +255,7 @@ async fn serve(
                 phase.send_replace(Phase::Ready);
                 return std::future::pending().await;
             };
-            healer.settle(config, logger, running.node()).await?;
+            healer.settle(config, logger, dialer, running.node()).await?;
             phase.send_replace(Phase::Ready);
             healer.watch(config, logger, dialer, running.node()).await
         };
@@ -281,7 +281,34 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
     let defragmented = running.node().maintenance().defragment_at_start(threshold).await;
     defragmented.map_err(as_kind(Error::Storage))?;
     running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
+    if config.healing.strict_membership {
+        check_peer_urls(config, running.node()).await?;
+    }
     running.publish().await.map_err(as_kind(Error::Bootstrap))
+}
+
+/// Fails if the member list has none of the advertised URLs, also after the member has caught up.
+async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error> {
+    let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
+    let differing_entry = || {
+        let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
+        own.filter(|own| !net::have_common_url(&own.peer_urls, &advertised))
+    };
+    if let Some(own) = differing_entry() {
+        let listed = own.peer_urls.join(",");
+        tracing::warn!(listed, "waiting for a quorum, because the peer URLs of this member differ");
+    }
+    while differing_entry().is_some() && node.read_barrier().await.is_err() {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let Some(own) = differing_entry() else { return Ok(()) };
+    Err(Error::Bootstrap(format!(
+        "the cluster knows this member by another peer URL than {}: start it with {}, or change that \
+         with `etcdctl member update {:x}`",
+        advertised.join(","),
+        own.peer_urls.join(","),
+        own.id
+    )))
 }
 
 fn rejoin_after(rollback: Result<(), Fatal>) -> Result<End, Error> {

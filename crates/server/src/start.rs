@@ -110,7 +110,13 @@ async fn find_cluster(
     let BoundMember { config, listeners, logger, .. } = member;
     log_local_address(config, logger);
     let mut healer = healer.filter(|_| config.healing.asks_others);
-    let is_restart = healer.as_mut().map_or_else(|| Ok(has_wal(config)), |it| it.can_restart())?;
+    let is_restart = match &mut healer {
+        Some(healer) => {
+            let dialer = || peer_dialer(config, None, &listeners.peer_tls);
+            healer.can_restart()? && !healer.is_removed_at_start(config, dialer()?).await?
+        }
+        None => has_wal(config),
+    };
     let cluster = match is_restart || !config.healing.join.is_empty() {
         true => None,
         false => Some(bootstrap::resolve_cluster(config, logger).await?),
@@ -139,7 +145,7 @@ fn peer_dialer(
     let info = with_srv_server_name(config.bootstrap.srv.as_ref(), members, info.clone());
     let tls = Some(ClientTls::new(&info, &[])?);
     let local_address = config.member_local_address();
-    Ok(peer::Dialer { tls, local_address, proxies: Proxies::for_http() })
+    Ok(peer::Dialer { tls, local_address, proxies: Proxies::for_http(), remote_address: None })
 }
 
 /// Sets the domain as the expected server name of members found by SRV discovery, if no CA is

@@ -44,7 +44,7 @@ impl Connector {
         let trusted_ca_file = cacert.unwrap_or_default().into();
         let tls = ClientTls::new(&TlsInfo { trusted_ca_file, ..TlsInfo::default() }, &[]);
         let tls = Some(tls.map_err(|error| format!("cacert: {error}"))?);
-        let dialer = Dialer { tls, local_address: None, proxies: Proxies::for_http() };
+        let dialer = Dialer { tls, proxies: Proxies::for_http(), ..Dialer::default() };
         Ok(Self { dialer, idle: Arc::default() })
     }
 

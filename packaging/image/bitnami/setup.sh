@@ -10,10 +10,6 @@ setup() {
   own_url=$(own_peer_url)
   flags=$*
   if [ ! -f "$config_file" ]; then
-    if was_removed; then
-      set_data_aside "$ETCD_DATA_DIR/member.removed"
-      export ETCD_INITIAL_CLUSTER_STATE=existing
-    fi
     set_cluster_options "$(initial_snapshot)"
     if has_others || [ -n "${ETCD_JOIN:-}" ]; then
       set_credentials

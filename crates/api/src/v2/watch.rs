@@ -9,8 +9,8 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use v2store::{Event, Watcher, event_line};
 
-use crate::rpc::BoxFuture;
 use super::V2Api;
+use crate::rpc::BoxFuture;
 use crate::watch_limits::CountedStream;
 
 /// Maximum size of a part of the body. A connection takes the next part when the client has read

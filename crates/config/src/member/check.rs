@@ -101,6 +101,7 @@ const CHECKS: &[Check] = &[
     Check::Warning(default_name),
     Check::Problem(&["tls-min-version", "tls-max-version", "cipher-suites"], tls_versions),
     Check::Problem(&["max-learners"], max_learners),
+    Check::Problem(&["rejoin-delay"], |settings| negative(settings, "rejoin-delay")),
     Check::Problem(&["v2-history"], v2_history),
     Check::Problem(&["disk-stall-timeout"], |settings| negative(settings, "disk-stall-timeout")),
     Check::Problem(&["backup-url"], |settings| backups::urls(settings).err()),

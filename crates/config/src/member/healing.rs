@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use net::Url;
 
@@ -16,6 +17,16 @@ pub struct Healing {
     pub auto_rejoin: bool,
     /// Ask for the promotion of this member while it is a learner.
     pub auto_promote: bool,
+    /// The number of voters from which it does not ask; `None` for no limit.
+    pub max_voters: Option<usize>,
+    /// Join again after a removal.
+    pub rejoin_if_removed: bool,
+    /// The time for which a member that has seen a removal does not add itself.
+    pub rejoin_delay: Duration,
+    /// Whether that time also applies to a removal before the start.
+    pub rejoin_delay_at_start: bool,
+    /// Refuse to serve with other peer URLs than the member list has, or beside another cluster.
+    pub strict_membership: bool,
     /// The user who changes the members, with the file of its password.
     pub user: Option<(String, PathBuf)>,
     /// The certificate for the client URLs of other members; empty for that of the peers.
@@ -44,6 +55,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
     let (join, auto_rejoin) = (settings.urls("join"), settings.flag("auto-rejoin"));
     let asks_others = !join.is_empty()
         || auto_rejoin
+        || settings.flag("rejoin-if-removed")
         || settings.text("initial-cluster-state") == "auto"
         || path("initial-snapshot").is_some();
     Healing {
@@ -53,6 +65,11 @@ pub(super) fn healing(settings: &Settings) -> Healing {
             Source::Default => asks_others,
             _ => settings.flag("auto-promote"),
         },
+        max_voters: usize::try_from(settings.uint("max-voters")).ok().filter(|most| *most > 0),
+        rejoin_if_removed: settings.flag("rejoin-if-removed"),
+        rejoin_delay: settings.duration("rejoin-delay").to_std(),
+        rejoin_delay_at_start: settings.flag("rejoin-delay-at-start"),
+        strict_membership: settings.flag("strict-membership"),
         user: path("join-password-file").map(|file| (settings.text("join-user"), file)),
         cert: settings.path("join-cert"),
         key: settings.path("join-key"),
@@ -80,7 +97,7 @@ pub(super) fn conflicting_bootstrap(settings: &Settings) -> Option<String> {
     let has_service =
         !settings.text("discovery").is_empty() || !settings.list("discovery-endpoints").is_empty();
     if healing.asks_others && healing.join.is_empty() && has_service {
-        let options = "--auto-rejoin, --initial-cluster-state=auto and --initial-snapshot";
+        let options = "--auto-rejoin, --rejoin-if-removed, --initial-cluster-state=auto and --initial-snapshot";
         return Some(format!(
             "{options} do not work with a discovery service: form the cluster without them, then \
              set --join"

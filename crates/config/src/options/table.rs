@@ -528,6 +528,28 @@ pub const OPTIONS: &[OptionRow] = &[
     ),
     extension("auto-promote", BOOL, "false", "Have this member promoted while it is a learner.")
         .second_line("On by default with --join or --auto-rejoin."),
+    extension("max-voters", UINT32, "7", "Stay a learner if the cluster has this many voters.")
+        .second_line("Applies to --auto-promote. 0 is no limit."),
+    extension(
+        "rejoin-if-removed",
+        BOOL,
+        "false",
+        "Join again if this member finds at its start that it was removed.",
+    ),
+    extension("rejoin-delay", DURATION, "0s", "Time to wait before joining, after a removal.")
+        .second_line("With --rejoin-if-removed, a removed member then waits instead of exiting."),
+    extension(
+        "rejoin-delay-at-start",
+        BOOL,
+        "false",
+        "Wait for --rejoin-delay also if the removal was before the start.",
+    ),
+    extension(
+        "strict-membership",
+        BOOL,
+        "false",
+        "Exit at the start if the cluster does not fit this member's URLs or data.",
+    ),
     extension("join-user", TEXT, "", "User with the role root, to join a cluster with auth."),
     extension("join-password-file", PATH, "", "File with the password of --join-user."),
     extension("join-cert", PATH, "", "Client certificate to join; default: that of the peers."),

@@ -1,14 +1,18 @@
 //! `endpoint`: health, status and hashes of each endpoint.
 
+use std::io::ErrorKind;
+use std::time::Duration;
+
 use cli::{Flag, FlagKind, GoDuration, flag};
 use client::{ClusterClient, Error as CallError};
+use net::{DnsLookup as _, Stream, SystemDns, Url};
 use print::Format;
 use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
 use proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::alarm::active_alarms;
 use super::{Command, MAINTENANCE};
@@ -57,6 +61,14 @@ pub(super) const COMMAND: Command = Command {
                 ),
             ],
             run: Some(|context| Box::pin(hash_kv(context))),
+            ..Command::EMPTY
+        },
+        Command {
+            usage: "probe",
+            short: "Shows whether anything listens at each endpoint, for scripts",
+            long: "Connects to each endpoint without TLS or a proxy, and prints one word for it:\n\
+                   open, closed (refused, or no such name), silent, or unresolved (the lookup failed).",
+            run: Some(|context| Box::pin(probe(context))),
             ..Command::EMPTY
         },
     ],
@@ -156,6 +168,31 @@ async fn hash_kv(context: &mut Context) -> Result<(), Error> {
     }
     context.print(&results).await?;
     last_error.map_or(Ok(()), |error| Err(error.into()))
+}
+
+async fn probe(context: &mut Context) -> Result<(), Error> {
+    let time_limit = context.flags().duration("dial-timeout").to_std();
+    for endpoint in context.endpoints().await? {
+        context.write_line(port_state(&client::endpoint_url(&endpoint)?, time_limit).await)?;
+    }
+    Ok(())
+}
+
+async fn port_state(url: &Url, time_limit: Duration) -> &'static str {
+    if !url.scheme().is_unix() {
+        match timeout(time_limit, SystemDns.addresses(url.hostname(), 0)).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) if error.kind() == ErrorKind::NotFound => return "closed",
+            Ok(Err(_)) => return "unresolved",
+            Err(_) => return "silent",
+        }
+    }
+    match timeout(time_limit, Stream::connect(url)).await.map(|it| it.map_err(|error| error.kind()))
+    {
+        Ok(Ok(_)) => "open",
+        Ok(Err(ErrorKind::ConnectionRefused | ErrorKind::NotFound)) => "closed",
+        Ok(Err(_)) | Err(_) => "silent",
+    }
 }
 
 /// Returns the endpoints from the flags, or with `--cluster` the client URLs of all members.

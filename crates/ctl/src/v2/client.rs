@@ -320,7 +320,12 @@ fn read_tls(context: &Context) -> Result<Tls, Error> {
         ..TlsInfo::default()
     };
     let client = ClientTls::new(&info, &[]).map_err(|error| refused(error.to_string()))?;
-    Ok(Tls { client: Some(client), by_default: false, proxies: Proxies::for_http() })
+    Ok(Tls {
+        client: Some(client),
+        by_default: false,
+        proxies: Proxies::for_http(),
+        remote_address: None,
+    })
 }
 
 /// Returns the user of `--username`, and asks for the password if it is missing.

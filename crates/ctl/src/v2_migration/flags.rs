@@ -141,7 +141,7 @@ fn tls(flags: &Flags, prefix: &str, protocols: &[&str]) -> Result<Tls, Failure> 
     let client = ClientTls::new(&info, protocols);
     let client = client.map_err(|error| Failure::Refused(error.to_string()))?;
     let proxies = if protocols == ["h2"] { Proxies::for_grpc() } else { Proxies::for_http() };
-    Ok(Tls { client: Some(client), by_default, proxies })
+    Ok(Tls { client: Some(client), by_default, proxies, remote_address: None })
 }
 
 /// Parses `name:password`. Without a password, it is taken from an environment variable, which

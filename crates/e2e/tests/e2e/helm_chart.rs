@@ -198,13 +198,15 @@ fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
         |it| it.stdout == "blue\n",
     );
 
-    // Scale down: first the hook, then Kubernetes deletes the pod. Its container has restarted.
+    // Scale down: first the hook, then Kubernetes deletes the pod, which stays out until then.
     pods.upgrade(&[&SECURE[..], &["--set=replicaCount=3"]].concat());
     let output = pods.run_hook();
     assert_eq!(output.code, 0, "{output:?}");
-    pods.wait_for_end(3);
-    pods.start(3);
-    pods.wait_for_log(3, "this member was removed from the cluster");
+    pods.wait_for_log(3, "which the cluster has just removed");
+    pods.wait_for_log(3, "waits for --rejoin-delay");
+    // So does its next container.
+    pods.restart_container(3);
+    pods.wait_for_log(3, "waits for --rejoin-delay");
     pods.delete_pod(3);
     pods.wait_for_members(3);
 
@@ -245,14 +247,12 @@ fn a_release_is_scaled_through_zero_and_a_removed_member_returns_after_silence()
     // The second pod starts first, and cannot learn from the other that its member was removed.
     pods.upgrade(&[&values(2), QUICK]);
     pods.start(1);
-    pods.wait_for_log(1, "Running: ");
+    pods.wait_for_log(1, "now serving peer");
     pods.start(0);
-    pods.wait_for_end(1);
-    pods.wait_for(0, &["sh", "/scripts/pod.sh", "ctl", "get", "color"], |it| it.code == 0);
-    pods.start(1);
     pods.wait_for_members(2);
     assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
-    assert!(pods.volume("data-etcd-1").join("data.old/member").exists());
+    let own_files = std::fs::read_dir(pods.volume("data-etcd-1").join("data/member/pintle"));
+    assert!(own_files.unwrap().any(|file| file.unwrap().path().join("snap/db").exists()));
 }
 
 #[test]

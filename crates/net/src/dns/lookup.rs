@@ -1,8 +1,9 @@
 //! The interface to the DNS, which tests replace.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr};
 
+use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
 use tokio::sync::oneshot;
 
 use super::{DnsError, SrvRecord, SrvResolver};
@@ -10,7 +11,8 @@ use super::{DnsError, SrvRecord, SrvResolver};
 /// Lookups in the DNS.
 #[expect(async_fn_in_trait, reason = "callers await the futures on their own thread")]
 pub trait DnsLookup {
-    /// Returns the addresses of a host, at least one.
+    /// Returns the addresses of a host, at least one. The kind of the error is `NotFound` if the
+    /// name is known not to exist.
     async fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>>;
 
     /// Returns the SRV records of a service, at least one.
@@ -28,13 +30,27 @@ impl DnsLookup for SystemDns {
         // A lookup cannot be cancelled, and takes many seconds if the name server is silent. On a
         // blocking thread of the runtime, it would delay the stop of that runtime.
         let (host, (sender, receiver)) = (host.to_owned(), oneshot::channel());
-        let look_up = move || drop(sender.send((host, port).to_socket_addrs()));
+        let look_up = move || drop(sender.send(look_up_host(&host, port)));
         std::thread::Builder::new().name("lookup".to_owned()).spawn(look_up)?;
-        let found: Vec<_> = receiver.await.map_err(io::Error::other)??.collect();
+        let found = receiver.await.map_err(io::Error::other)??;
         if found.is_empty() { Err(io::Error::other("no such host")) } else { Ok(found) }
     }
 
     async fn services(&self, name: &str) -> Result<Vec<SrvRecord>, DnsError> {
         SrvResolver::system().lookup(name).await
     }
+}
+
+/// Asks the C library. The standard library would not tell an unknown name from a failed lookup.
+fn look_up_host(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
+    let found = getaddrinfo(Some(host), None, Some(hints)).map_err(|error| match error.kind() {
+        LookupErrorKind::NoName | LookupErrorKind::NoData => {
+            io::Error::new(io::ErrorKind::NotFound, error)
+        }
+        _ => io::Error::other(error),
+    })?;
+    let mut addresses: Vec<_> = found.flatten().map(|it| it.sockaddr).collect();
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    Ok(addresses)
 }

@@ -55,6 +55,10 @@ pub(crate) struct MemberStatus {
     pub(crate) catches_up: Flag,
     /// This member is a learner.
     pub(crate) learner: Flag,
+    /// This learner is about to ask for its promotion.
+    pub(crate) wants_vote: Flag,
+    /// This learner does not ask for its promotion, because there are enough voters.
+    pub(crate) stays_learner: Flag,
     /// The member is stopping or has failed.
     pub(crate) stopped: Flag,
     /// The end of [`DECLINE_TIME`], in milliseconds of the member's clock.

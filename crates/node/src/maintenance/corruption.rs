@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mvcc::HashKv;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
+use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest};
 use state::MemberId;
 
 use super::Maintenance;
@@ -207,6 +207,33 @@ impl Maintenance<'_> {
             hashes.push((id, request.await));
         }
         hashes
+    }
+
+    /// Disarms an alarm of an id that this member has replaced. Returns whether it has done so.
+    ///
+    /// A `CORRUPT` alarm stays unless all other voters have the hash of this member. It may have
+    /// named the only right copy that was compared.
+    pub async fn disarm_alarm_of_old_id(self, alarm: AlarmMember) -> Result<bool, Error> {
+        let AlarmMember { member_id, alarm } = alarm;
+        if alarm == AlarmType::Corrupt as i32 && !self.all_voters_agree().await? {
+            return Ok(false);
+        }
+        let alarm = AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
+        self.driver
+            .propose(InternalRaftRequest { alarm: Some(alarm), ..Default::default() })
+            .await?;
+        Ok(true)
+    }
+
+    async fn all_voters_agree(self) -> Result<bool, Error> {
+        let own = self.hash_kv(0).await?;
+        let members = self.driver.views().members.list();
+        let is_voter = |id: &MemberId| members.iter().any(|it| it.id == *id && !it.is_learner);
+        let mut answers = self.peer_hashes(own.revision).await;
+        answers.retain(|(id, _)| is_voter(id));
+        Ok(answers
+            .iter()
+            .all(|(_, answer)| answer.as_ref().is_ok_and(|it| it.hash.hash == own.hash)))
     }
 
     async fn raise_corrupt_alarm(self, id: MemberId) -> Result<(), Error> {

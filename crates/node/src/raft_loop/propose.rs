@@ -247,10 +247,9 @@ impl RaftLoop {
         id
     }
 
-    /// Proposes a request that every version of etcd applies without an effect. Returns its id.
+    /// Proposes a request without an effect. Returns its id.
     pub(crate) fn propose_no_op(&mut self) -> u64 {
-        let list_alarms = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
-        self.propose_own(InternalRaftRequest { alarm: Some(list_alarms), ..Default::default() })
+        self.propose_own(no_op_request())
     }
 
     pub(super) fn raise_no_space_alarm(&mut self) {
@@ -271,6 +270,12 @@ fn proposal_error(failure: &StepError) -> Error {
         StepError::Dropped(DropReason::Removed) | StepError::Fatal(_) => Error::Stopped,
         _ => Error::NoLeader,
     }
+}
+
+/// Returns a request that every version of etcd applies without an effect.
+pub fn no_op_request() -> InternalRaftRequest {
+    let list_alarms = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
+    InternalRaftRequest { alarm: Some(list_alarms), ..Default::default() }
 }
 
 /// Returns the request that activates the NOSPACE alarm of a member.

@@ -30,10 +30,12 @@ pub struct PeerStatus {
     pub priority: i64,
     /// Its `--max-learners`.
     pub max_learners: usize,
+    /// Whether it is a learner that is about to ask for its promotion.
+    pub wants_vote: bool,
 }
 
 /// The members of a cluster, as one of them lists them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberList {
     /// The id of the cluster.
     pub cluster_id: u64,
@@ -53,7 +55,8 @@ impl MemberList {
         self.members.iter().find(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
     }
 
-    pub(super) fn voters(&self) -> impl Iterator<Item = &Member> {
+    /// Returns the members that vote.
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_learner)
     }
 }
@@ -67,6 +70,26 @@ pub struct Answer {
     pub status: Option<PeerStatus>,
     /// `None` while the member waits. It may be outdated.
     pub list: Option<MemberList>,
+    /// Whether it says that the id in the files of the asking member was removed.
+    pub knows_removal: bool,
+}
+
+impl Answer {
+    /// Returns the answer of a member that was not asked about a removal.
+    pub fn new(url: String, status: Option<PeerStatus>, list: Option<MemberList>) -> Self {
+        Self { url, status, list, knows_removal: false }
+    }
+}
+
+/// Returns the id of another cluster that serves at the URLs of the others, and does not list this
+/// member. Both clusters would serve the same clients if this member started with its files.
+///
+/// If a member of the own cluster runs, the other one is the stranger.
+pub fn other_cluster(answers: &[Answer], cluster_id: u64, own_urls: &[String]) -> Option<u64> {
+    let lists = answers.iter().filter_map(|it| it.list.as_ref()).filter(|list| list.has_served());
+    let (own, others): (Vec<_>, Vec<_>) = lists.partition(|list| list.cluster_id == cluster_id);
+    let other = others.into_iter().find(|list| list.member_at(own_urls).is_none());
+    other.filter(|_| own.is_empty()).map(|list| list.cluster_id)
 }
 
 /// A member list that a quorum has confirmed.
@@ -107,24 +130,48 @@ impl Answers {
         self.at_urls.iter().filter(|answer| urls.contains(&answer.url))
     }
 
-    /// Checks that all members accept another learner beside those that are not this member. Each
-    /// applies its own limit, so with more the lists would diverge. That of etcd is unknown.
-    pub fn check_learner_place(&self, list: &MemberList, own_id: u64) -> Result<(), String> {
-        let limit_of = |member: &Member| {
-            let status = self.at(&member.peer_urls).find_map(|answer| answer.status);
-            status.map_or(1, |status| status.max_learners)
+    /// Checks that all members accept `count` learners beside those at other URLs than these. Each
+    /// member applies its own limit, so with more learners the lists would diverge.
+    ///
+    /// A silent learner does not count: it has no vote, and gets none with a list that differs.
+    pub(super) fn check_learner_places(
+        &self,
+        list: &MemberList,
+        own_urls: &[String],
+        count: usize,
+    ) -> Result<(), String> {
+        let own = list.member_at(own_urls);
+        let others = || list.members.iter().filter(|member| Some(*member) != own);
+        let learners: Vec<_> = others().filter(|member| member.is_learner).collect();
+        let limit_at = |urls| self.at(urls).find_map(|it| it.status).map(|it| it.max_learners);
+        let limits = others().map(|member| member.peer_urls.as_slice()).chain([own_urls]);
+        let lowest = limits.filter_map(limit_at).min();
+        let unknown = others().find(|member| {
+            let has_answered = self.at(&member.peer_urls).next().is_some();
+            limit_at(&member.peer_urls).is_none() && (has_answered || !member.is_learner)
+        });
+        let (cause, remedy) = match (lowest, unknown) {
+            (Some(limit), _) if limit < learners.len() + count => {
+                (format!("the limit is {limit}"), "Raise --max-learners on all members")
+            }
+            (_, Some(member)) if learners.len() + count > 1 => (
+                format!("the member {} {:?} does not tell its limit", member.id, member.name),
+                "Start that member with pintle",
+            ),
+            _ => return Ok(()),
         };
-        let limit = list.members.iter().map(limit_of).min().unwrap_or(1);
-        let learners = list.members.iter().filter(|it| it.is_learner && it.id.0 != own_id);
-        let learners: Vec<_> = learners.map(|it| format!("{} {:?}", it.id, it.name)).collect();
-        if learners.len() < limit {
-            return Ok(());
-        }
+        let learners: Vec<_> =
+            learners.iter().map(|it| format!("{} {:?}", it.id, it.name)).collect();
         Err(format!(
-            "there is no place for a learner: the limit is {limit}, and the learners are [{}]. \
-             Promote or remove one, or raise --max-learners on all members",
+            "there is no place for a learner: {cause}, and the learners are [{}]. {remedy}, or \
+             promote or remove a learner with `etcdctl member`",
             learners.join(", ")
         ))
+    }
+
+    /// Returns whether a voter of this list says that the id of this member was removed.
+    pub(super) fn confirm_removal(&self, list: &MemberList) -> bool {
+        list.voters().any(|voter| self.at(&voter.peer_urls).any(|answer| answer.knows_removal))
     }
 
     /// Checks that a quorum of the other voters looks for a member at this very process. They do
@@ -148,11 +195,11 @@ impl Answers {
         ))
     }
 
-    /// Returns whether enough voters answer for a quorum without this member.
-    pub fn others_are_quorum(&self, list: &MemberList, own_id: u64) -> bool {
+    /// Returns whether enough voters of a list run for a quorum.
+    pub(super) fn show_quorum_of(&self, list: &MemberList) -> bool {
         let runs = |member: &&Member| {
             let mut lists = self.at(&member.peer_urls).filter_map(|answer| answer.list.as_ref());
-            member.id.0 != own_id && lists.any(|theirs| theirs.cluster_id == list.cluster_id)
+            lists.any(|theirs| theirs.cluster_id == list.cluster_id)
         };
         list.voters().filter(runs).count() >= quorum(list.voters().count())
     }

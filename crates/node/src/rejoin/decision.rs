@@ -1,12 +1,11 @@
 //! The next step of a member that has no data, or must not use it. This is pure.
 
-use std::time::Duration;
-
 use state::{Member, MemberId};
 
 use super::answers::{Answer, Answers, DataState, MemberList, Quorum};
 use super::marker::{Marker, Phase};
 use crate::Bootstrap;
+use crate::quorum::quorum;
 
 /// The identity of a member, and the changes that its options allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,9 +22,16 @@ pub struct Policy {
     pub initial_members: Option<Vec<Member>>,
     /// Whether it forms that cluster from a snapshot.
     pub restores_snapshot: bool,
+    /// `--max-voters`; `None` for no limit.
+    pub max_voters: Option<usize>,
 }
 
 impl Policy {
+    /// Returns whether a cluster has `--max-voters` voters.
+    pub(super) fn is_full(&self, list: &MemberList) -> bool {
+        self.max_voters.is_some_and(|most| list.voters().count() >= most)
+    }
+
     /// Returns the id of the cluster that this member may form.
     pub fn initial_cluster_id(&self) -> Option<u64> {
         let members = self.initial_members.as_ref()?;
@@ -58,8 +64,12 @@ pub(super) struct Local<'a> {
     pub(super) updated: Option<MemberId>,
     /// Whether it replaces itself after a loss of data.
     pub(super) may_replace: bool,
-    /// The Unix time.
-    pub(super) now: Duration,
+    /// Whether it joins again after an operator has removed it.
+    pub(super) may_return: bool,
+    /// Whether it has seen a removal within `--rejoin-delay`.
+    pub(super) is_delayed: bool,
+    /// The Unix time in seconds, or the next one that names no old copy of the files.
+    pub(super) time: u64,
 }
 
 /// Any step.
@@ -82,6 +92,32 @@ pub(super) fn decide(policy: &Policy, local: &Local<'_>, answers: &Answers) -> S
         Err(reason) => round.without_quorum(reason),
     });
     decision.unwrap_or_else(Step::Act)
+}
+
+/// Checks that a member that runs could replace itself if it lost its data now. It takes the same
+/// decision as then, from the answers that it gets now.
+pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), String> {
+    let list = &answers.quorum.as_ref()?.list;
+    let own = list.member_at(&policy.peer_urls);
+    if list.voters().filter(|voter| Some(*voter) != own).count() < quorum(list.voters().count()) {
+        return Err("the other voters are too few for a quorum: add members".to_owned());
+    }
+    // It would wait then, and so list no members.
+    let mut answers = answers.clone();
+    let own_answers = answers.at_urls.iter_mut().filter(|it| policy.peer_urls.contains(&it.url));
+    own_answers.for_each(|answer| answer.list = None);
+    let local = Local {
+        marker: None,
+        updated: None,
+        may_replace: true,
+        may_return: false,
+        is_delayed: false,
+        time: 0,
+    };
+    match decide(policy, &local, &answers) {
+        Step::Act(Action::Wait(reason) | Action::Refuse(reason)) => Err(reason),
+        _ => Ok(()),
+    }
 }
 
 struct Round<'a> {
@@ -123,21 +159,46 @@ impl Round<'_> {
                 Ok(Step::Act(Action::Remove(entry.id)))
             }
             (_, Some(entry)) => self.replace(entry, quorum, &marker.reason),
-            (Phase::Lost, None) if entry.is_none() => Err(Action::Refuse(format!(
-                "this member has lost data ({}), and the cluster lists no member at its peer URLs \
-                 {}. If it was removed and shall join again, move its data directory away and \
-                 start it with --join",
-                marker.reason,
-                self.policy.peer_urls.join(",")
-            ))),
-            (Phase::Lost, None) if let Some(newer) = entry.filter(|it| it.is_started()) => {
-                // This member was replaced while its files were away. They stay in their place
-                // until it is certain that it can replace the newer id in turn.
-                self.check_replacement(newer, quorum)?;
+            (Phase::Lost, None) => {
+                // The files stay in their place until it is certain that the member can join.
+                match entry {
+                    None => self.check_return(marker, quorum)?,
+                    Some(newer) if newer.is_started() => self.check_replacement(newer, quorum)?,
+                    Some(unused) => self.check_unused(unused, quorum)?,
+                }
                 Ok(Step::Record(Marker { phase: Phase::Removing, ..marker.clone() }))
             }
             _ => Ok(Step::MoveFiles(Marker { phase: Phase::Joining, ..marker.clone() })),
         }
+    }
+
+    /// Checks that a member that has files, and that the cluster does not list, may join again.
+    fn check_return(&self, marker: &Marker, quorum: &Quorum) -> Result<(), Action> {
+        // If the files do not tell their id, nobody can be asked, and they can never start again.
+        let is_removed = marker.old_id.is_none() || self.answers.confirm_removal(&quorum.list);
+        if !self.local.may_return || !is_removed {
+            let reason = format!(
+                "this member cannot use its files ({}), and the cluster lists no member at its peer \
+                 URLs {}. If it was removed and shall join again, move its data directory away and \
+                 start it with --join",
+                marker.reason,
+                self.policy.peer_urls.join(",")
+            );
+            // The voters may only have missed the question.
+            return Err(if self.local.may_return {
+                Action::Wait(reason)
+            } else {
+                Action::Refuse(reason)
+            });
+        }
+        self.check_no_delay()?;
+        self.check_addition(quorum, &self.policy.peer_urls)
+    }
+
+    fn check_no_delay(&self) -> Result<(), Action> {
+        let reason = "a member was just removed, so this one waits for --rejoin-delay in case the \
+                      cluster is being made smaller: restart it to let it join now";
+        if self.local.is_delayed { Err(Action::Wait(reason.to_owned())) } else { Ok(()) }
     }
 
     /// Begins to replace the entry of this member.
@@ -147,8 +208,9 @@ impl Round<'_> {
             phase: Phase::Removing,
             cluster_id: Some(quorum.list.cluster_id),
             old_id: Some(entry.id.0),
-            time: self.local.now.as_secs(),
+            time: self.local.time,
             reason: reason.to_owned(),
+            was_voter: !entry.is_learner || self.local.marker.is_some_and(|it| it.was_voter),
         }))
     }
 
@@ -175,8 +237,10 @@ impl Round<'_> {
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
-        let has_removed_itself = self.local.marker.is_some_and(|marker| marker.old_id.is_some());
-        if !self.policy.may_add && !has_removed_itself {
+        let was_member = self.local.marker.is_some_and(|marker| {
+            marker.old_id.is_some() || (self.local.may_return && !marker.reason.is_empty())
+        });
+        if !self.policy.may_add && !was_member {
             return Err(Action::Refuse(format!(
                 "the cluster lists no member at the peer URLs {}: start this one with --join to add \
                  it",
@@ -184,7 +248,26 @@ impl Round<'_> {
             )));
         }
         self.check_addition(quorum, &self.policy.peer_urls)?;
+        if !self.local.marker.is_some_and(|marker| marker.was_voter) {
+            self.check_no_delay()?;
+        }
+        if !was_member {
+            self.check_spare_place(&quorum.list)?;
+        }
         Ok(Step::Act(Action::AddLearner))
+    }
+
+    /// Checks that a new member that will stay a learner leaves a place for one that heals.
+    fn check_spare_place(&self, list: &MemberList) -> Result<(), Action> {
+        if !self.policy.is_full(list) || !self.local.may_replace {
+            return Ok(());
+        }
+        self.answers.check_learner_places(list, &self.policy.peer_urls, 2).map_err(|reason| {
+            Action::Wait(format!(
+                "this member would stay a learner because of --max-voters, and a member that loses \
+                 its data could not replace itself then. Beside this one, {reason}"
+            ))
+        })
     }
 
     /// Checks that a learner with these URLs of this member can be added.
@@ -196,15 +279,19 @@ impl Round<'_> {
             )));
         }
         self.check_no_obstacle(quorum)?;
-        let own_id = quorum.list.member_at(urls).map_or(0, |own| own.id.0);
-        self.answers.check_learner_place(&quorum.list, own_id).map_err(Action::Wait)
+        self.answers.check_learner_places(&quorum.list, urls, 1).map_err(Action::Wait)
     }
 
-    /// Starts with the id of an entry that has never served, if the others look for it here. A copy
-    /// of a machine would otherwise take the id that its original has just added.
-    fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
+    /// Checks that this member may have the id of an entry that has never served. The others must
+    /// look for it here, or a copy of a machine would take the id that its original has just added.
+    fn check_unused(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
         self.check_no_obstacle(quorum)?;
-        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)?;
+        self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
+    }
+
+    /// Starts with the id of an entry that has never served.
+    fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
+        self.check_unused(entry, quorum)?;
         if !entry.is_learner && self.local.updated != Some(entry.id) {
             return Ok(Step::Act(Action::Update(entry.clone())));
         }
@@ -214,9 +301,9 @@ impl Round<'_> {
     fn start_as(&self, entry: &Member, list: &MemberList) -> Step {
         let MemberList { cluster_id, members } = list.clone();
         if self.local.marker.is_none() {
-            let (phase, time, reason) = (Phase::Joining, self.local.now.as_secs(), String::new());
-            let cluster_id = Some(cluster_id);
-            return Step::Record(Marker { phase, cluster_id, old_id: None, time, reason });
+            let marker = Marker::lost(None, self.local.time, String::new());
+            let (phase, cluster_id) = (Phase::Joining, Some(cluster_id));
+            return Step::Record(Marker { phase, cluster_id, ..marker });
         }
         Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id: entry.id.0, members }))
     }
@@ -250,7 +337,7 @@ impl Round<'_> {
     /// Returns the remedy for a lost quorum, unless the answers show that none is lost.
     fn advice(&self) -> &'static str {
         let mut lists = self.answers.at_urls.iter().filter_map(|answer| answer.list.as_ref());
-        let has_quorum = lists.any(|list| self.answers.others_are_quorum(list, 0));
+        let has_quorum = lists.any(|list| self.answers.show_quorum_of(list));
         let has_no_data = |member: &Member| {
             let mut statuses = self.answers.at(&member.peer_urls).filter_map(|it| it.status);
             statuses.any(|status| status.state != DataState::Member)

@@ -2,7 +2,7 @@
 //!
 //! It is text. The first line is `pintle rejoin 1`, with the version of the format. The second has
 //! the phase, the ids of the cluster and of the old member (hexadecimal, or `-` if unknown), and
-//! the Unix time. The reason follows.
+//! the Unix time. The reason follows. Its last line is `it was a voter` if the old id had a vote.
 
 use datadir::{MemberDir, OwnFile};
 use env::Disk;
@@ -11,6 +11,7 @@ use crate::Fatal;
 use crate::storage::marker_file;
 
 const FIRST_LINE: &str = "pintle rejoin 1\n";
+const VOTER_LINE: &str = "\nit was a voter";
 const PHASES: [(Phase, &str); 3] =
     [(Phase::Lost, "lost"), (Phase::Removing, "removing"), (Phase::Joining, "joining")];
 
@@ -35,9 +36,17 @@ pub(super) struct Marker {
     pub(super) time: u64,
     /// Empty for a new member.
     pub(super) reason: String,
+    /// Whether the old id is known to have had a vote.
+    pub(super) was_voter: bool,
 }
 
 impl Marker {
+    /// Returns the marker of a member that has just found its files unusable.
+    pub(super) fn lost(ids: Option<(u64, u64)>, time: u64, reason: String) -> Self {
+        let (cluster_id, old_id) = ids.unzip();
+        Self { phase: Phase::Lost, cluster_id, old_id, time, reason, was_voter: false }
+    }
+
     /// Returns whether the files of the member belong to an id that must not start again.
     pub(super) fn retires_id(&self) -> bool {
         self.phase != Phase::Joining
@@ -52,7 +61,8 @@ impl Marker {
         let phase = PHASES.iter().find(|(phase, _)| *phase == self.phase).map_or("", |it| it.1);
         let [cluster, member] = [self.cluster_id, self.old_id]
             .map(|id| id.map_or("-".to_owned(), |id| format!("{id:x}")));
-        format!("{FIRST_LINE}{phase} {cluster} {member} {}\n{}\n", self.time, self.reason)
+        let vote = if self.was_voter { VOTER_LINE } else { "" };
+        format!("{FIRST_LINE}{phase} {cluster} {member} {}\n{}{vote}\n", self.time, self.reason)
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
@@ -67,7 +77,8 @@ impl Marker {
             cluster_id: id(cluster).ok()?,
             old_id: id(member).ok()?,
             time: time.parse().ok()?,
-            reason: reason.trim_end().to_owned(),
+            reason: reason.trim_end().trim_end_matches(VOTER_LINE).to_owned(),
+            was_voter: reason.trim_end().ends_with(VOTER_LINE),
         })
     }
 }

@@ -42,6 +42,7 @@ impl Case {
             may_add: false,
             initial_members: Some(initial_members()),
             restores_snapshot: false,
+            max_voters: None,
         };
         let cluster_id = policy.initial_cluster_id();
         let served = |member: Member| Member { client_urls: member.peer_urls.clone(), ..member };
@@ -50,9 +51,17 @@ impl Case {
         let answer = |at| {
             let (state, process_id) = (DataState::Member, PROCESS + at - 1);
             let (has_keys, priority, max_learners) = (false, 0, 2);
-            let status =
-                PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners };
-            Answer { url: url(at), status: Some(status), list: None }
+            let wants_vote = false;
+            let status = PeerStatus {
+                process_id,
+                state,
+                cluster_id,
+                has_keys,
+                priority,
+                max_learners,
+                wants_vote,
+            };
+            Answer::new(url(at), Some(status), None)
         };
         let list = MemberList { cluster_id: cluster_id.unwrap(), members };
         let (disk, clock) = (SimDisk::new(1), ManualClock::default());
@@ -84,13 +93,30 @@ impl Case {
         rejoin.note_damage(&Fatal::Metadata("bad".to_owned())).then_some(rejoin)
     }
 
-    fn act(&self, rejoin: &mut Rejoin) -> Action {
+    /// Opens the files of a member that has run, with `--rejoin-if-removed` and this delay.
+    fn returning(&self, rejoin_delay: Duration) -> Rejoin {
+        self.start(&Self::options()).unwrap().close().unwrap();
+        let options = Options { rejoin_if_removed: true, rejoin_delay, ..Self::options() };
+        Rejoin::open(&self.environment(), options).unwrap()
+    }
+
+    fn answers(&self) -> Answers {
         let (list, corrupt) = (self.list.clone(), self.corrupt.clone());
         let callers = self.callers.iter().filter_map(|at| list.members.get(*at));
         let requests = callers.map(|it| StreamRequest { from: it.id, to: list.members[0].id });
         let (at_urls, stream_requests) = (self.at_urls.clone(), requests.collect());
         let quorum = Ok(Quorum { list, obstacle: None, corrupt });
-        rejoin.next_action(&self.policy, &Answers { at_urls, quorum, stream_requests }).unwrap()
+        Answers { at_urls, quorum, stream_requests }
+    }
+
+    fn act(&self, rejoin: &mut Rejoin) -> Action {
+        rejoin.next_action(&self.policy, &self.answers()).unwrap()
+    }
+
+    fn add_learner(&mut self) {
+        let learner = Member { id: MemberId(4), is_learner: true, ..Member::default() };
+        self.list.members.push(Member { peer_urls: vec![url(4)], ..learner });
+        self.at_urls.push(Answer { url: url(4), ..self.at_urls[2].clone() });
     }
 
     fn act_without_quorum(&self) -> Action {
@@ -170,7 +196,7 @@ fn a_removed_member_joins_again_only_if_it_was_replaced_and_the_newer_id_is_gone
     let note_removal = |case: &Case, change: fn(&mut MemberList)| {
         let (mut rejoin, mut list) = (case.open(), case.list.clone());
         change(&mut list);
-        let answer = Answer { url: url(2), status: None, list: Some(list) };
+        let answer = Answer::new(url(2), None, Some(list));
         rejoin.note_removal(&[url(1)], &[answer]).then_some(rejoin)
     };
     assert!(note_removal(&case, |_| {}).is_none(), "the list is outdated");
@@ -195,23 +221,150 @@ fn a_removed_member_joins_again_only_if_it_was_replaced_and_the_newer_id_is_gone
 }
 
 #[test]
-fn a_second_learner_needs_a_limit_of_two_on_every_member() {
+fn an_old_volume_takes_the_learner_that_was_added_for_this_process() {
     let mut case = Case::new();
-    let learner = Member { id: MemberId(4), is_learner: true, ..Member::default() };
-    case.list.members.push(Member { peer_urls: vec![url(4)], ..learner });
-    case.at_urls.push(Answer { url: url(4), ..case.at_urls[2].clone() });
+    case.start(&Case::options()).unwrap().close().unwrap();
+    let peer_urls = vec![url(1)];
+    case.list.members[0] =
+        Member { id: MemberId(99), peer_urls, is_learner: true, ..Member::default() };
+    let mut rejoin = case.open();
+    assert!(rejoin.note_removal(&[url(1)], &[Answer::new(url(2), None, Some(case.list.clone()))]));
+    let callers = std::mem::take(&mut case.callers);
+    assert_says(&case.act(&mut rejoin), "Wait", "may still run on another machine");
+    assert!(case.open().can_restart().unwrap());
+    case.callers = callers;
+    assert_says(&case.act(&mut rejoin), "Start(Join", "member_id: 99");
+}
+
+#[test]
+fn a_removed_member_returns_only_if_a_voter_of_the_quorum_knows_of_the_removal() {
+    let mut case = Case::new();
+    let mut rejoin = case.returning(Duration::ZERO);
+    case.list.members.remove(0);
+    assert!(rejoin.note_removal(&[url(1)], &[]));
+    // This may be the list of a founder that has lost its data.
+    assert_says(&case.act(&mut rejoin), "Wait", "lists no member");
+    assert!(case.open().can_restart().unwrap());
+    case.at_urls[1].knows_removal = true;
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs())));
+
+    // A second copy within the same second gets another name.
+    let mut rejoin = case.returning(Duration::ZERO);
+    assert!(rejoin.note_removal(&[url(1)], &[]));
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs() + 1)));
+}
+
+#[test]
+fn a_member_that_has_seen_its_removal_exits_or_waits_for_the_delay() {
+    let (mut case, delay) = (Case::new(), Duration::from_secs(300));
+    case.list.members.remove(0);
+    case.at_urls[1].knows_removal = true;
+    let removed = |delay| {
+        let mut rejoin = case.returning(delay);
+        rejoin.note_membership();
+        rejoin.note_removal(&[url(1)], &[]).then_some(rejoin)
+    };
+    assert!(removed(Duration::ZERO).is_none());
+    let mut rejoin = removed(delay).unwrap();
+    assert_says(&case.act(&mut rejoin), "Wait", "--rejoin-delay");
+    assert!(case.open().can_restart().unwrap());
+    case.clock.advance(delay);
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+}
+
+#[test]
+fn the_removal_of_a_learner_delays_a_new_member_but_no_replacement() {
+    for is_new in [true, false] {
+        let mut case = Case::new();
+        let options = Options { rejoin_delay: Duration::from_secs(300), ..Case::options() };
+        let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
+        case.policy.may_add = true;
+        case.list.members.retain(|member| !is_new || member.name != "m1");
+        case.add_learner();
+        case.set_status(1, |status| status.max_learners = 1);
+        assert_says(&case.act(&mut rejoin), "Wait", "no place for a learner");
+        case.list.members.pop();
+        if is_new {
+            assert_says(&case.act(&mut rejoin), "Wait", "--rejoin-delay");
+            continue;
+        }
+        assert_says(&case.act(&mut rejoin), "Remove", "");
+        case.list.members.remove(0);
+        assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+        let promotion = case.open().promotion(MemberId(9), Some(1));
+        assert!(!promotion.is_needless(&case.list), "it was a voter, also after a restart");
+    }
+}
+
+#[test]
+fn a_member_that_will_stay_a_learner_leaves_a_place_for_a_replacement() {
+    let mut case = Case::new();
+    case.list.members.remove(0);
+    (case.policy.may_add, case.policy.max_voters) = (true, Some(2));
+    assert_eq!(case.act(&mut case.open()), Action::AddLearner);
+    case.set_status(1, |status| status.max_learners = 1);
+    assert_says(&case.act(&mut case.open()), "Wait", "Raise --max-learners");
+    let mut waiting = case.open();
+    case.act(&mut waiting);
+    case.policy.max_voters = Some(3);
+    assert_eq!(case.act(&mut waiting), Action::AddLearner);
+    let promotion = waiting.promotion(MemberId(9), Some(3));
+    assert!(promotion.is_needless(&case.list), "the vote may be that of a member that heals");
+}
+
+#[test]
+fn a_removed_member_returns_although_its_log_does_not_tell_its_id() {
+    let mut case = Case::new();
+    let mut rejoin = case.returning(Duration::ZERO);
+    case.disk.remove_dir_all(Path::new("/data/member/wal")).unwrap();
+    assert!(rejoin.note_damage(&Fatal::Metadata("bad".to_owned())));
+    case.list.members.remove(0);
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+}
+
+#[test]
+fn a_second_learner_needs_a_limit_of_two_on_every_member_but_a_silent_learner() {
+    let mut case = Case::new();
+    case.add_learner();
     let with_limits = case.at_urls.clone();
-    let changes: [fn(&mut Case); 3] = [
-        |case| case.set_status(1, |status| status.max_learners = 1),
-        |case| case.at_urls[1].status = None,
-        |case| drop(case.at_urls.remove(2)),
+    let changes: [(fn(&mut Case), _); 5] = [
+        (|case| case.set_status(0, |status| status.max_learners = 1), "Raise --max-learners"),
+        (|case| case.set_status(3, |status| status.max_learners = 1), "Raise --max-learners"),
+        (|case| case.at_urls[1].status = None, "\\\"m2\\\" does not tell its limit"),
+        (|case| case.at_urls[3].status = None, "Start that member with pintle"),
+        (|case| drop(case.at_urls.remove(2)), "\\\"m3\\\" does not tell its limit"),
     ];
-    for change in changes {
+    for (change, words) in changes {
         change(&mut case);
-        assert_says(&case.act(&mut case.open()), "Wait", "no place for a learner");
+        assert_says(&case.act(&mut case.open()), "Wait", words);
         case.at_urls = with_limits.clone();
     }
+    case.at_urls.pop();
     assert_says(&case.act(&mut case.open()), "Remove", "");
+}
+
+#[test]
+fn a_running_member_is_replaceable_exactly_if_it_would_replace_itself() {
+    let changes: [fn(&mut Case); 7] = [
+        |_| {},
+        |case| case.corrupt = vec![case.list.members[0].id],
+        |case| case.corrupt = vec![MemberId(0)],
+        |case| case.callers = vec![1],
+        |case| drop(case.at_urls.remove(0)),
+        |case| drop(case.list.members.pop()),
+        |case| case.policy.peer_urls = vec![url(9)],
+    ];
+    let outcomes = changes.map(|change| {
+        let mut case = Case::new();
+        change(&mut case);
+        let would_replace = matches!(case.act(&mut case.open()), Action::Remove(_));
+        case.at_urls.iter_mut().for_each(|answer| answer.list = Some(case.list.clone()));
+        assert_eq!(check_replaceable(&case.policy, &case.answers()).is_ok(), would_replace);
+        would_replace
+    });
+    assert_eq!(outcomes, [true, true, false, false, false, false, false]);
 }
 
 #[test]

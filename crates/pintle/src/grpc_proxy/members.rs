@@ -73,7 +73,12 @@ fn tls(logger: &Logger, flags: &Flags) -> Result<Tls, CommandError> {
     if by_default {
         logger.info("gRPC proxy client TLS").text("tls-info", info.to_string()).send();
     }
-    Ok(Tls { client: Some(client), by_default, proxies: net::Proxies::for_grpc() })
+    Ok(Tls {
+        client: Some(client),
+        by_default,
+        proxies: net::Proxies::for_grpc(),
+        remote_address: None,
+    })
 }
 
 /// Returns the TLS settings for HTTP/1 requests to members.

@@ -64,7 +64,12 @@ fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> {
     };
     let by_default = !config.insecure_transport || info != TlsInfo::default();
     let client = ClientTls::new(&info, &["h2"]).map_err(|error| error.to_string())?;
-    Ok(client::Tls { client: Some(client), by_default, proxies: Proxies::for_grpc() })
+    Ok(client::Tls {
+        client: Some(client),
+        by_default,
+        proxies: Proxies::for_grpc(),
+        remote_address: None,
+    })
 }
 
 /// A client of the discovery service.

@@ -58,7 +58,7 @@ impl<'a> V2DiscoveryClient<'a> {
             let url = net::loggable_proxy_url(&config.proxy);
             logger.info("running proxy with discovery").text("proxy-url", url).send();
         }
-        let tls = Tls { client: Some(tls), by_default: false, proxies };
+        let tls = Tls { client: Some(tls), by_default: false, proxies, remote_address: None };
         let client = V2Client::new(vec![server.to_owned()], V2Options { tls, user: None });
         let client = client.map_err(|error| invalid(&error.to_string()))?;
         let directory = urltext::clean_path(&path).into_owned();

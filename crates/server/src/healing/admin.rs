@@ -1,6 +1,7 @@
 //! The calls that a member makes at the client URLs of the others, as an operator would.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use proto::Rpc;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthUserListRequest, MemberAddRequest, MemberListRequest,
     MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest, StatusRequest,
+    StatusResponse,
 };
 use tokio::task::JoinSet;
 
@@ -64,9 +66,14 @@ impl Admin {
         Ok(Some(User { name: name.clone(), password: read_password(file)? }))
     }
 
-    fn client_of(&self, url: String, user: Option<User>) -> Result<Client, String> {
-        let endpoints = vec![url];
-        Client::new(client::Options { endpoints, user, ..self.options.clone() }).map_err(explain)
+    fn client_of(
+        &self,
+        (url, remote_address): (String, Option<IpAddr>),
+        user: Option<User>,
+    ) -> Result<Client, String> {
+        let (endpoints, mut options) = (vec![url], self.options.clone());
+        options.tls.remote_address = remote_address;
+        Client::new(client::Options { endpoints, user, ..options }).map_err(explain)
     }
 
     /// Returns the user with which this member may log in at a URL.
@@ -78,15 +85,21 @@ impl Admin {
 
     /// Returns the member list at a URL of `--join`, which may be outdated. The URL may lead to
     /// any program, so this member logs in only after an answer that asks for that as etcd does.
+    /// With a `stand_in` it never does, and returns that list for such an answer.
     pub(super) fn list_at(
         &self,
         url: String,
+        address: Option<IpAddr>,
+        stand_in: Option<MemberList>,
     ) -> impl Future<Output = Result<MemberList, String>> + use<> {
-        let logged_in = self.user_at(&url).and_then(|user| self.client_of(url.clone(), user));
-        let anonymous = self.client_of(url, None);
+        let client_with = |user| self.client_of((url.clone(), address), user);
+        let (logged_in, anonymous) = (self.user_at(&url).and_then(client_with), client_with(None));
         async move {
             match list(&mut anonymous?, false).await {
-                Err(error) if error.needs_new_token() => list(&mut logged_in?, false).await,
+                Err(error) if error.needs_new_token() => match stand_in {
+                    Some(list) => Ok(list),
+                    None => list(&mut logged_in?, false).await,
+                },
                 listed => listed,
             }
             .map_err(explain)
@@ -101,7 +114,7 @@ impl Admin {
         own_peer_urls: &[String],
     ) -> Result<MemberList, String> {
         if let Some(session) = &mut self.session
-            && let Ok(list) = confirm(&mut session.client, cluster_id).await
+            && let Ok(list) = confirm(&mut session.client, cluster_id, own_peer_urls).await
         {
             return Ok(list);
         }
@@ -112,8 +125,11 @@ impl Admin {
         let urls = members.filter(is_other_voter).flat_map(|member| &member.client_urls);
         let mut asking = JoinSet::new();
         for url in urls.cloned().collect::<BTreeSet<_>>() {
-            let mut client = self.client_of(url.clone(), self.user_at(&url)?)?;
-            asking.spawn(async move { (confirm(&mut client, cluster_id).await, client, url) });
+            let mut client = self.client_of((url.clone(), None), self.user_at(&url)?)?;
+            let own_urls = own_peer_urls.to_vec();
+            asking.spawn(async move {
+                (confirm(&mut client, cluster_id, &own_urls).await, client, url)
+            });
         }
         let mut errors = BTreeSet::new();
         while let Some(Ok((list, client, url))) = asking.join_next().await {
@@ -128,18 +144,17 @@ impl Admin {
         Err(format!("no quorum has confirmed the members{}", String::from_iter(errors)))
     }
 
-    /// Checks that the user may change the members. Returns the size of the data in bytes.
-    pub(super) async fn check_rights(&mut self) -> Result<u64, String> {
+    /// Checks that the user may change the members. Returns the status of the other member.
+    pub(super) async fn check_rights(&mut self) -> Result<StatusResponse, String> {
         if self.session.as_ref().is_none_or(|session| !session.is_root) {
             // Every version of etcd allows this only to root.
             self.call("list the users", &AuthUserListRequest {}).await?;
             self.session.iter_mut().for_each(|session| session.is_root = true);
         }
-        let status = self.call("report its status", &StatusRequest {}).await?;
-        Ok(status.db_size.try_into().unwrap_or_default())
+        self.call("report its status", &StatusRequest {}).await
     }
 
-    /// Returns the ids that `CORRUPT` alarms name.
+    /// Returns the ids that `CORRUPT` alarms name. This adds an entry to the log.
     pub(super) async fn corrupt_members(&mut self) -> Result<Vec<MemberId>, String> {
         let alarms = self.call("list its alarms", &AlarmRequest::default()).await?.alarms;
         let corrupt = alarms.iter().filter(|alarm| alarm.alarm == AlarmType::Corrupt as i32);
@@ -178,14 +193,21 @@ impl Admin {
 }
 
 /// Returns the member list after a linearizable read, which etcd 3.4 does not offer for the list.
-async fn confirm(client: &mut Client, cluster_id: u64) -> Result<MemberList, String> {
+async fn confirm(
+    client: &mut Client,
+    cluster_id: u64,
+    own_peer_urls: &[String],
+) -> Result<MemberList, String> {
     let read = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
-    client.unary(&read).await.map_err(explain)?;
+    let header = client.unary(&read).await.map_err(explain)?.header.unwrap_or_default();
     let list = list(client, true).await.map_err(explain)?;
-    match list.cluster_id == cluster_id {
-        true => Ok(list),
-        false => Err(format!("it belongs to another cluster, {:x}", list.cluster_id)),
+    if list.cluster_id != cluster_id {
+        return Err(format!("it belongs to another cluster, {:x}", list.cluster_id));
     }
+    if list.member_at(own_peer_urls).is_some_and(|own| own.id.0 == header.member_id) {
+        return Err("it leads to this member: correct --advertise-client-urls of the others".into());
+    }
+    Ok(list)
 }
 
 async fn list(client: &mut Client, linearizable: bool) -> Result<MemberList, Error> {

@@ -1,14 +1,16 @@
 //! One round of questions to the other members.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use config::MemberConfig;
 use env::{Disk as _, RealDisk};
 use http::StatusCode;
-use net::Url;
+use net::{DnsLookup as _, SystemDns, Url};
 use node::rejoin::{Answer, Answers, DataState, MemberList, Quorum};
 use peer::{Dialer, cluster_info, member_status};
+use proto::etcdserverpb::StatusResponse;
 use tokio::task::JoinSet;
 
 use super::admin::Admin;
@@ -26,6 +28,10 @@ pub(super) struct Questions<'a> {
     dialer: Dialer,
     own_urls: Vec<String>,
     other_urls: BTreeSet<String>,
+    /// The ids of the cluster and of this member, if the others are asked about its removal.
+    own_ids: Option<(u64, u64)>,
+    /// The list that stands for a URL of `--join` that asks for a login.
+    stand_in: Option<MemberList>,
 }
 
 impl<'a> Questions<'a> {
@@ -38,7 +44,25 @@ impl<'a> Questions<'a> {
         let (own_urls, client_urls) =
             (texts(&config.advertise.peer), texts(&config.advertise.client));
         let other_urls = urls.filter(|url| !own_urls.contains(url) && !client_urls.contains(url));
-        Self { config, dialer, other_urls: other_urls.collect(), own_urls }
+        Self {
+            config,
+            dialer,
+            other_urls: other_urls.collect(),
+            own_urls,
+            own_ids: None,
+            stand_in: None,
+        }
+    }
+
+    /// Also asks each member that does not list this id of its cluster whether that was removed.
+    pub(super) fn about_removal_of(self, own_ids: Option<(u64, u64)>) -> Self {
+        Self { own_ids, ..self }
+    }
+
+    /// Sends no password to the URLs of `--join`, and takes this list for the answer of one that
+    /// asks for it. These URLs may be long outdated in a member that has its data.
+    pub(super) fn without_login(self, stand_in: MemberList) -> Self {
+        Self { stand_in: Some(stand_in), ..self }
     }
 
     pub(super) fn knows_no_other_member(&self) -> bool {
@@ -55,6 +79,9 @@ impl<'a> Questions<'a> {
         let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();
         at_urls.extend(self.ask(admin, listed).await.0);
         let quorum = match choose_cluster(&at_urls, cluster_id, &errors) {
+            Ok((other, _)) if self.stand_in.is_some() && Some(other) != cluster_id => {
+                Err(format!("the URLs in its options lead only to another cluster, {other:x}"))
+            }
             Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,
             Err(reason) => Err(reason),
         };
@@ -72,21 +99,23 @@ impl<'a> Questions<'a> {
         admin: &Admin,
         urls: impl IntoIterator<Item = String>,
     ) -> (Vec<Answer>, Vec<String>) {
-        let timeout = Duration::from_millis(1000 + self.config.raft.election_timeout_ms);
-        let mut asking = JoinSet::new();
+        let (timeout, own_ids, mut asking) = (self.timeout(), self.own_ids, JoinSet::new());
         for url in urls {
-            let may_serve_clients = self.config.healing.join.iter().any(|it| it.as_str() == url);
-            let as_client = may_serve_clients.then(|| admin.list_at(url.clone()));
-            let dialer = self.dialer.clone();
-            asking.spawn(async move {
-                match (ask_peer(&dialer, &url, timeout).await, as_client) {
-                    (Err(error), Some(as_client)) => match as_client.await {
-                        Ok(list) => Ok(Answer { url, status: None, list: Some(list) }),
-                        Err(other) => Err(format!("{error}; as a client URL: {other}")),
-                    },
-                    (answer, _) => answer,
-                }
-            });
+            let is_of_join = self.config.healing.join.iter().any(|it| it.as_str() == url);
+            for remote_address in if is_of_join { self.addresses(&url).await } else { vec![None] } {
+                let as_client = is_of_join
+                    .then(|| admin.list_at(url.clone(), remote_address, self.stand_in.clone()));
+                let (url, dialer) = (url.clone(), Dialer { remote_address, ..self.dialer.clone() });
+                asking.spawn(async move {
+                    match (ask_peer(&dialer, &url, own_ids, timeout).await, as_client) {
+                        (Err(error), Some(as_client)) => match as_client.await {
+                            Ok(list) => Ok(Answer::new(url, None, Some(list))),
+                            Err(other) => Err(format!("{error}; as a client URL: {other}")),
+                        },
+                        (answer, _) => answer,
+                    }
+                });
+            }
         }
         let (mut answers, mut errors) = (Vec::new(), Vec::new());
         for answer in asking.join_all().await {
@@ -96,7 +125,23 @@ impl<'a> Questions<'a> {
             }
         }
         errors.sort();
+        errors.dedup();
         (answers, errors)
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(1000 + self.config.raft.election_timeout_ms)
+    }
+
+    /// Returns the addresses of a name that has several, each of which may be another machine.
+    /// Otherwise the only item is `None`, which leaves the name to the dialer.
+    async fn addresses(&self, url: &str) -> Vec<Option<IpAddr>> {
+        let is_direct = |url: &Url| !url.scheme().is_unix() && !self.dialer.proxies.apply_to(url);
+        let Some(url) = Url::parse(url).ok().filter(is_direct) else { return vec![None] };
+        match tokio::time::timeout(self.timeout(), SystemDns.addresses(url.hostname(), 0)).await {
+            Ok(Ok(found)) if found.len() > 1 => found.iter().map(|it| Some(it.ip())).collect(),
+            _ => vec![None],
+        }
     }
 
     /// Returns whether no cluster can be serving: all members that answer are empty, and the ports
@@ -126,19 +171,22 @@ impl<'a> Questions<'a> {
         let members = lists.iter().flat_map(|list| &list.members);
         let list = admin.confirm_members(cluster_id, members, &self.own_urls).await?;
         let corrupt = match self.check_fit(admin, &list, answers).await {
-            Ok(()) => admin.corrupt_members().await,
+            // The status names all alarms among its errors.
+            Ok(status) if status.errors.is_empty() => Ok(Vec::new()),
+            Ok(_) => admin.corrupt_members().await,
             Err(obstacle) => Err(obstacle),
         };
         Ok(Quorum { list, obstacle: corrupt.clone().err(), corrupt: corrupt.unwrap_or_default() })
     }
 
-    /// Checks what would keep this member from getting a new id and its data.
+    /// Checks what would keep this member from getting a new id and its data. Returns the status of
+    /// the member that has confirmed the list.
     async fn check_fit(
         &self,
         admin: &mut Admin,
         list: &MemberList,
         answers: &[Answer],
-    ) -> Result<(), String> {
+    ) -> Result<StatusResponse, String> {
         let is_local = |url: &String| Url::parse(url).is_ok_and(|url| url.is_loopback());
         let mut listed_urls = list.members.iter().flat_map(|member| &member.peer_urls);
         if self.own_urls.iter().all(is_local) && !listed_urls.any(is_local) {
@@ -149,7 +197,8 @@ impl<'a> Questions<'a> {
             ));
         }
         check_directories(self.config)?;
-        let needed = admin.check_rights().await? + LOG_BYTES;
+        let status = admin.check_rights().await?;
+        let needed = u64::try_from(status.db_size).unwrap_or_default() + LOG_BYTES;
         let data_dir = &self.config.data_dir;
         let space = data_dir.ancestors().find_map(|dir| RealDisk.space(dir));
         if let Some(space) = space.filter(|space| space.available_bytes < needed) {
@@ -166,11 +215,17 @@ impl<'a> Questions<'a> {
             answers.iter().any(|it| it.list.is_some() && member.peer_urls.contains(&it.url))
         });
         let asked = if answering.members.is_empty() { list } else { &answering };
-        bootstrap::check_versions(self.config, &self.dialer, asked, &self.own_urls).await
+        bootstrap::check_versions(self.config, &self.dialer, asked, &self.own_urls).await?;
+        Ok(status)
     }
 }
 
-async fn ask_peer(dialer: &Dialer, url: &str, timeout: Duration) -> Result<Answer, String> {
+async fn ask_peer(
+    dialer: &Dialer,
+    url: &str,
+    own_ids: Option<(u64, u64)>,
+    timeout: Duration,
+) -> Result<Answer, String> {
     let (status, list) = tokio::join!(
         member_status::fetch(dialer, url, timeout),
         cluster_info::fetch_members_at(dialer, url, timeout)
@@ -182,7 +237,15 @@ async fn ask_peer(dialer: &Dialer, url: &str, timeout: Duration) -> Result<Answe
         Err(error) if status.is_some() && error.is_status(StatusCode::SERVICE_UNAVAILABLE) => None,
         Err(error) => return Err(format!("{url}: {error}")),
     };
-    Ok(Answer { url: url.to_owned(), status, list })
+    let is_missing = |(cluster_id, id): &(u64, u64)| {
+        let list = list.as_ref().filter(|list| list.cluster_id == *cluster_id);
+        list.is_some_and(|list| list.members.iter().all(|member| member.id.0 != *id))
+    };
+    let knows_removal = match own_ids.filter(is_missing) {
+        Some(ids) => cluster_info::knows_removal(dialer, url, ids, timeout).await,
+        None => false,
+    };
+    Ok(Answer { url: url.to_owned(), status, list, knows_removal })
 }
 
 async fn is_port_closed(dialer: &Dialer, url: &str) -> bool {

@@ -11,7 +11,7 @@ mod running;
 
 use std::time::Duration;
 
-use node::rejoin::{Action, Answer, Answers, Policy, Quorum, Rejoin};
+use node::rejoin::{Action, Answer, Answers, Policy, Promotion, Quorum, Rejoin};
 use node::{Bootstrap, Fatal, MemberId};
 use state::MemberChange;
 
@@ -63,6 +63,7 @@ pub(super) struct Process {
     turn: u64,
     /// Whether the member has published its client URLs since its start.
     pub(super) serves: bool,
+    promotion: Option<Promotion>,
 }
 
 /// The next step of a process.
@@ -82,8 +83,10 @@ enum Task {
     Watch,
     /// Wait until the client URLs are published.
     Publish,
-    /// As a learner, wait for a linearizable read.
-    CatchUp,
+    /// As a learner, wait until a new entry that it has proposed at this time is synced.
+    CatchUp(Duration),
+    /// As a learner that has kept up, wait for a voter to confirm the member list.
+    ConfirmTurn,
 }
 
 impl Healer {
@@ -102,6 +105,7 @@ impl Healer {
                 may_add,
                 initial_members,
                 restores_snapshot: false,
+                max_voters: None,
             },
             process: None,
             is_clone: false,
@@ -172,7 +176,8 @@ impl Cluster {
         self.healers[host].policy.process_id = self.random.next_u64();
         match Rejoin::open(&environment, self.hosts[host].options.clone()) {
             Ok(rejoin) => {
-                let process = Process { rejoin, disk, task: Task::Open, turn: 0, serves: false };
+                let (task, promotion) = (Task::Open, None);
+                let process = Process { rejoin, disk, task, turn: 0, serves: false, promotion };
                 self.healers[host].process = Some(process);
                 self.open(host)
             }
@@ -236,7 +241,8 @@ impl Cluster {
             }
             Task::Watch => return self.watch_member(host),
             Task::Publish => self.end_publication(host, reply.is_some()),
-            Task::CatchUp => return self.ask_for_promotion(host, reply.is_some()),
+            Task::CatchUp(since) => return self.end_sync(host, since, reply.is_some()),
+            Task::ConfirmTurn => return self.ask_for_promotion(host, reply.map(|it| it.list)),
         }
         Ok(())
     }
@@ -263,6 +269,7 @@ impl Cluster {
         bootstrap: Option<Bootstrap>,
     ) -> CheckResult {
         self.hosts[host].options.bootstrap = bootstrap;
+        self.process(host).promotion = None;
         self.continue_with(host, Task::Watch);
         self.start_member(host)
     }

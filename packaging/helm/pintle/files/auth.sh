@@ -5,8 +5,7 @@
 # this, the server runs meanwhile, but listens on the loopback interface only.
 enable_auth() {
   if [ -z "$root_password" ] || [ -e "$ETCD_DATA_DIR/member/auth-enabled" ]; then return 0; fi
-  has_data || list_members || :
-  if [ -n "${members:-}" ] && auth_is_set_up "$others"; then return 0; fi
+  if others_answer && auth_is_set_up "$others"; then return 0; fi
   address=${ETCD_LISTEN_CLIENT_URLS%%,*}
   address=${address#*://}
   case $address in
@@ -34,6 +33,13 @@ enable_auth() {
   kill "$etcd_pid"
   wait "$etcd_pid" 2>/dev/null || :
   trap 'exit 143' TERM INT
+}
+
+# Returns whether the other members accept the password, and have a leader.
+others_answer() {
+  has_others || return
+  answer=$(ctl "$others" member list --command-timeout=2s 2>&1) && return
+  case $answer in *'invalid user ID or password'*) complete_password "$others" ;; *) return 1 ;; esac
 }
 
 # Tries to enable authentication. Succeeds if it is enabled; otherwise, sets `answer` to the reason.

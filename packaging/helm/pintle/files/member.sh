@@ -88,7 +88,12 @@ has_others() {
 # Lets the member join its cluster and replace itself, and form a cluster unless its state is
 # `existing`. The argument is the snapshot for a new cluster, or empty.
 set_cluster_options() {
-  has_others && set_option auto-rejoin true
+  if has_others; then
+    set_option auto-rejoin true
+    set_option rejoin-if-removed true
+  fi
+  # Each container that an operator starts is meant to vote.
+  set_option max-voters 0
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
     set_option join "$(peer_urls_of_others)"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
@@ -103,45 +108,4 @@ password_file() {
   file=$(mktemp 2>/dev/null || mktemp -p /dev/shm)
   printf '%s\n' "$1" >"$file"
   echo "$file"
-}
-
-# Sets `members` to the member list. Only members of a cluster with a leader answer.
-list_members() {
-  members=
-  has_others || return
-  if ! answer=$(ctl "$others" member list --command-timeout=2s 2>&1); then
-    case $answer in *'invalid user ID or password'*) ;; *) return 1 ;; esac
-    complete_password "$others" || return
-    answer=$(ctl "$others" member list --command-timeout=2s 2>&1) || return
-  fi
-  members=$answer
-}
-
-# Returns whether `members` has this member.
-is_listed() {
-  case $members in *", $ETCD_NAME, "* | *"$own_url,"*) ;; *) return 1 ;; esac
-}
-
-# Returns whether this member has data, but the cluster runs without it. The server would exit.
-was_removed() {
-  members=
-  # A member that has removed itself goes on by itself.
-  ! grep -qs '^removing ' "$ETCD_DATA_DIR/member/pintle/rejoin" || return
-  has_data && list_members && ! is_listed || return
-  own_id=$(etcdutl dump-logs "$ETCD_DATA_DIR" --wal-dir "$(wal_dir)" --entry-type IRRRange |
-    sed -n 's/^nodeID=.* clusterID=\([^ ]*\).*/\1/p')
-  their_id=$(ctl "$others" member list -w fields --hex | sed -n 's/^"ClusterID" : 0*//p')
-  [ "${own_id:-$their_id}" = "$their_id" ] || fail "$ETCD_DATA_DIR has data of the cluster \
-$own_id, but the others run ${their_id:-another one}. It may be the only right copy: see \
-docs/operate/recover.md, or empty the directory to join them"
-}
-
-# Moves the data to this directory, so that the member joins anew.
-set_data_aside() {
-  log WARN "this member was removed from the cluster, and joins again; its old data is in $1"
-  rm -rf "$1"
-  mkdir -p "$1"
-  for file in "$ETCD_DATA_DIR/member" "$(wal_dir)"/*.wal; do
-    [ ! -e "$file" ] || mv "$file" "$1"
-  done
 }

@@ -9,8 +9,10 @@
 #                              The cluster need not answer if no pod runs at URL, that of pod N
 set -eu
 
-# Exists once this pod has been a member. It outlasts restarts of the container, but not the pod.
-was_member=${TMPDIR:-/tmp}/started
+# These files outlast restarts of the container, but not the pod. The first exists once a container
+# has started, and the second if replicaCount has ceased to include this pod.
+has_started=${TMPDIR:-/tmp}/started
+is_unwanted=${TMPDIR:-/tmp}/unwanted
 
 ctl() (
   export ETCDCTL_ENDPOINTS="$1"
@@ -53,51 +55,48 @@ exec_etcd() {
   exec etcd "$@"
 }
 
-# Creates `was_member` once the others confirm that the data is that of a member. Until then, it may
-# be left from before a scale-down. Runs beside the server, whose process id is $$.
-watch_membership() {
-  has_others || return 0
-  until list_members; do
-    kill -0 $$ 2>/dev/null || return 0
-    sleep 1
-  done
-  ! is_listed || : >"$was_member"
-}
-
-# Before a scale-down, a member is removed while its pod still runs, and must stay out. If the pod
-# is still wanted five minutes later, the scale-down has failed or was undone.
-wait_for_scale_down() {
-  [ -e "$was_member" ] || return 0
-  log WARN 'this member was removed from the cluster, and waits five minutes for a scale-down'
-  log INFO 'to let it join again now, delete the pod'
-  [ -s "$was_member" ] || date +%s >"$was_member"
-  until [ "$(date +%s)" -ge $(($(cat "$was_member") + 300)) ] && is_initial_member; do
-    sleep 1
-    read_settings
-  done
-}
-
 # Returns whether replicaCount includes this pod, which may also come from `kubectl scale`.
 is_initial_member() {
   case ,$ETCD_INITIAL_CLUSTER in *",$ETCD_NAME="*) ;; *) return 1 ;; esac
 }
 
-# Ends the server if the settings change before it has data, for example while it waits for a pod
-# that is no longer wanted. The container then starts again. Runs beside the server.
+# Ends a server that waits if the settings change: it may wait for a pod that is no longer wanted,
+# or be that pod. The container then starts again. Runs beside the server.
 watch_settings() {
-  while sleep 1 && ! has_data && kill -0 $$ 2>/dev/null; do
-    if [ "$(cat "${0%/*}/cluster.env")" != "$settings" ]; then
-      log INFO 'the settings have changed: starting again'
-      kill $$
-      return
+  while kill -0 $$ 2>/dev/null; do
+    if has_data; then sleep 10; else sleep 1; fi
+    [ "$(cat "${0%/*}/cluster.env")" != "$settings" ] || continue
+    was_wanted=$(! is_initial_member || echo yes)
+    read_settings
+    if [ -n "$was_wanted" ] && ! is_initial_member && ! serves_clients; then
+      : >"$is_unwanted"
+    elif has_data; then
+      continue
     fi
+    log INFO 'the settings have changed: starting again'
+    kill $$
+    return
   done
+}
+
+serves_clients() {
+  ctl "$ETCD_ADVERTISE_CLIENT_URLS" endpoint status >/dev/null 2>&1
+}
+
+wait_while_unwanted() {
+  [ -e "$is_unwanted" ] || return 0
+  is_initial_member || log INFO 'waiting: replicaCount no longer includes this pod'
+  until is_initial_member; do
+    sleep 1
+    read_settings
+  done
+  rm "$is_unwanted"
 }
 
 # Prepares the cluster of a single pod. After `kubectl scale` there are others, which have the data.
 prepare_sole_member() {
-  while [ -n "${NEXT_POD_URL:-}" ] && ! has_others && may_run "$NEXT_POD_URL"; do
-    case $answer in *'failed to lookup'*) break ;; esac
+  while [ -n "${NEXT_POD_URL:-}" ] && ! has_others; do
+    case $(probe "$NEXT_POD_URL") in closed | unresolved) break ;; esac
     log INFO 'waiting: replicaCount is 1, but a second pod runs. Set it to the number of pods'
     sleep 5
     read_settings
@@ -131,24 +130,17 @@ start() {
   [ -z "${VOLUME_DIR:-}" ] || export PINTLE_DATA_DIRS="$ETCD_DATA_DIR:$VOLUME_DIR/data:$VOLUME_DIR"
   flags=$*
   own_url=$ETCD_INITIAL_ADVERTISE_PEER_URLS
-  if was_removed; then
-    wait_for_scale_down
-    set_data_aside "$ETCD_DATA_DIR.old"
-    export ETCD_INITIAL_CLUSTER_STATE=existing
-  fi
-  # The update of the other pods must not go on, or they lose each other.
-  case $members in
-    *"$own_url,"*) ;;
-    *", $ETCD_NAME, "*) ! has_data || fail "the cluster knows this member by another peer URL than \
-$own_url: undo the change of clusterDomain, containerPorts.peer or auth.peer.secureTransport" ;;
-  esac
-  if has_data; then
-    if [ -n "$members" ]; then : >"$was_member"; else watch_membership & fi
-  else
-    : >"$was_member"
-    prepare_sole_member
-    watch_settings &
-  fi
+  wait_while_unwanted
+  # Before a scale-down, members are removed while their pods still run, and must stay out. If a pod
+  # is still wanted five minutes later, the scale-down has failed or was undone.
+  set_option rejoin-delay 5m
+  [ ! -e "$has_started" ] || set_option rejoin-delay-at-start true
+  : >"$has_started"
+  # After a change of the domain or of a port, the update of the other pods must not go on. And two
+  # clusters must not serve behind one service.
+  ! has_others || set_option strict-membership true
+  has_data || prepare_sole_member
+  watch_settings &
   is_initial_member || export ETCD_INITIAL_CLUSTER_STATE=existing
   set_cluster_options "${SNAPSHOT_FILE:-}"
   ! has_others || set_credentials
@@ -165,15 +157,9 @@ call_for_user() {
   esac
 }
 
-# Returns whether a pod may run at this client URL: only an unknown name or a closed port says no.
-may_run() {
-  answer=$(env -i PATH="$PATH" etcdctl --endpoints="http://${1#*://}" endpoint status \
-    --command-timeout=1s 2>&1) || :
-  case $answer in
-    *'Connection refused'* | *'not known'* | *'No address associated'* | *'does not resolve'*)
-      return 1
-      ;;
-  esac
+# Prints `closed` if no pod runs at this client URL, or else `open`, `silent` or `unresolved`.
+probe() {
+  env -i PATH="$PATH" etcdctl --endpoints="$1" endpoint probe
 }
 
 # Prints the id of the member of the highest pod in `members`, if its number is at least this one.
@@ -195,7 +181,8 @@ remove_from() {
   if ! members=$(as_root member list --command-timeout=2s); then
     # Before the first installation there is no cluster, and an upgrade may be a repair.
     members=$(as_root member list --consistency=s --command-timeout=1s 2>/dev/null) || :
-    if [ -n "${2:-}" ] && [ -z "$(highest_member_from "$1")" ] && ! may_run "$2"; then
+    if [ -n "${2:-}" ] && [ -z "$(highest_member_from "$1")" ] &&
+      [ "$(probe "$2")" = closed ]; then
       log INFO "the cluster does not answer, and there is no pod $1 to remove"
       return 0
     fi

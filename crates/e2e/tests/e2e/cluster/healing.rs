@@ -161,7 +161,6 @@ fn a_rolled_back_member_replaces_itself_while_it_runs() {
     assert_whole(&cluster);
 }
 
-/// Rolls the second member back behind writes that needed it, and waits until it has healed.
 #[test]
 fn a_member_whose_volume_was_missing_once_joins_again_and_a_removed_one_stays_out() {
     let mut cluster = start("volume", 3, &[AT_ONCE]);
@@ -193,6 +192,72 @@ fn a_wiped_member_waits_while_an_alarm_names_another_one() {
     assert_whole(&cluster);
 }
 
+#[test]
+fn the_alarms_of_an_old_id_end_with_its_replacement() {
+    let mut cluster = start("old-alarms", 3, &[AT_ONCE]);
+    let (action, member_id) = (AlarmAction::Activate as i32, cluster.id(1).unwrap());
+    for alarm in [AlarmType::Nospace as i32, AlarmType::Corrupt as i32] {
+        cluster.call_until_ok(0, &AlarmRequest { action, member_id, alarm }).unwrap();
+    }
+    cluster.restart_empty(1).unwrap();
+    wait_for_log(&cluster, 1, "this member has replaced itself");
+    assert_eq!(cluster.call_until_ok(0, &AlarmRequest::default()).unwrap().alarms, []);
+}
+
+#[test]
+fn a_member_is_not_ready_to_rejoin_if_it_reaches_only_itself_at_the_urls_of_the_others() {
+    let mut cluster = start("own-urls", 3, &[]);
+    wait_for_metric(&cluster, 0, CAN_REJOIN, 1);
+    // On several machines, this happens if all advertise 127.0.0.1.
+    let url = format!("--advertise-client-urls=http://{}", cluster.member(0).endpoint());
+    for at in 1..3 {
+        cluster.add_flag(at, &url);
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
+    // By now, the member has also seen that the others are back.
+    wait_for_metric(&cluster, 2, CAN_REJOIN, 1);
+    e2e::sleep(std::time::Duration::from_secs(2));
+    assert_eq!(metric(&cluster, 0, CAN_REJOIN), 0);
+}
+
+#[test]
+fn a_dead_learner_does_not_keep_a_member_from_healing_while_there_is_a_place() {
+    let mut cluster = start("dead-learner", 3, &[AT_ONCE, "--max-learners=2"]);
+    let url = cluster.peer_url(1).to_owned();
+    let learner = cluster.join_member(&url, &["--auto-promote=false"]).unwrap();
+    cluster.wait_until_ready(learner).unwrap();
+    cluster.kill(learner).unwrap();
+    cluster.restart_empty(0).unwrap();
+    wait_for_log(&cluster, 0, "this member has replaced itself");
+}
+
+#[test]
+fn a_member_returns_after_its_removal_but_does_not_join_an_empty_founder() {
+    let flags = [FLAGS[0], FLAGS[1], AT_ONCE];
+    let mut cluster = Cluster::start("returns", &[&Server::pintle()], &flags).unwrap();
+    put(&cluster, "key", vec![]);
+    let url = cluster.peer_url(0).to_owned();
+    for _ in 0..2 {
+        cluster.join_member(&url, &["--auto-rejoin", "--rejoin-if-removed"]).unwrap();
+    }
+    assert_whole(&cluster);
+    cluster.remove(2).unwrap();
+    assert!(cluster.wait_for_exit(2).unwrap().success());
+    cluster.restart_without_waiting(2).unwrap();
+    assert_whole(&cluster);
+
+    // The founder forms an empty cluster with the same id, which lists neither of the others.
+    let revision = cluster.revision(1).unwrap();
+    (0..3).for_each(|at| cluster.kill(at).unwrap());
+    cluster.restart_empty(0).unwrap();
+    cluster.wait_until_voter(0).unwrap();
+    (1..3).for_each(|at| cluster.restart_without_waiting(at).unwrap());
+    (1..3).for_each(|at| _ = cluster.wait_until_voter(at).unwrap());
+    assert_eq!([1, 2].map(|at| cluster.revision(at).unwrap()), [revision; 2]);
+}
+
+/// Rolls the second member back behind writes that needed it, and waits until it has healed.
 fn roll_back_follower(cluster: &mut Cluster) {
     cluster.save_data(1).unwrap();
     cluster.pause(2).unwrap();

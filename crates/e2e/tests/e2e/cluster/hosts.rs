@@ -345,3 +345,41 @@ fn names_in_the_hosts_file_work_while_ipv6_and_the_name_server_are_silent() {
     let ports = processes.start_cluster("https", ("node.test", "10.9.0.1"), tls);
     processes.wait_for_put(&format!("http://node.test:{}", ports[0]));
 }
+
+/// Gives two names the addresses of two machines each. The first is that of the one that joins.
+const SHARED_NAMES: &str = "set -e
+    ip link set lo up
+    for n in 1 2 3; do ip address add 10.9.0.$n/32 dev lo; done
+    printf '10.9.0.%s.test\\n' '2 peers' '1 peers' '3 clients' '1 clients' >hosts
+    mount --bind hosts /etc/hosts";
+
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_member_joins_by_a_name_that_has_its_own_address_too() {
+    let (pintle, name) =
+        (Server::pintle(), "a_member_joins_by_a_name_that_has_its_own_address_too");
+    if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
+        return;
+    }
+    let dir = TempDir::new("one-name");
+    let mut script = Command::new("sh");
+    let output =
+        e2e::run(script.args(["-c", SHARED_NAMES]).current_dir(dir.path()), "", dir.path());
+    assert_eq!(output.as_ref().unwrap().code, 0, "{output:?}");
+    let joins = ["", "--join=http://peers.test:2380", "--join=http://clients.test:2379"];
+    let mut members = Vec::new();
+    for (at, join) in (1..).zip(joins) {
+        let flags = format!(
+            "--name=m{at} {join} --strict-reconfig-check=false \
+             --listen-peer-urls=http://10.9.0.{at}:2380 --listen-client-urls=http://10.9.0.{at}:2379 \
+             --initial-advertise-peer-urls=http://10.9.0.{at}:2380 \
+             --advertise-client-urls=http://10.9.0.{at}:2379"
+        );
+        let mut command = Command::new(&pintle.path);
+        command.env_clear().current_dir(dir.path()).args(flags.split_whitespace());
+        let member = e2e::RunningCommand::start(&mut command, "", dir.path()).unwrap();
+        let is_ready = || member.stderr().contains("successfully notified").then_some(());
+        assert!(e2e::wait_until(crate::timing::TIMEOUT, is_ready).is_some(), "{}", member.stderr());
+        members.push(member);
+    }
+}

@@ -11,6 +11,9 @@ use super::healing::{AT_ONCE, CAN_REJOIN, assert_exits, assert_whole, put, start
 use super::sick_disks::wait_for_metric;
 use crate::timing::TIMEOUT;
 
+/// A member that waits logs in again and again, which a debug build takes seconds to check.
+const QUICK_PASSWORDS: &str = "--bcrypt-cost=4";
+
 fn ctl(cluster: &Cluster, at: usize, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     command.args(["ctl", "--command-timeout=60s", "--endpoints", &cluster.member(at).endpoint()]);
@@ -70,6 +73,49 @@ fn two_members_join_a_founder_at_once_and_it_cannot_found_again() {
 }
 
 #[test]
+fn machines_beyond_max_voters_stay_ready_learners_also_during_a_replacement() {
+    let mut cluster = start("max-voters", 3, &[AT_ONCE, "--max-voters=4", "--max-learners=4"]);
+    let url = cluster.peer_url(0).to_owned();
+    (0..3).for_each(|_| _ = cluster.join_member(&url, &[]).unwrap());
+    let is_ready = |at| cluster.member(at).get("/readyz").is_ok_and(|(code, _)| code == 200);
+    e2e::wait_until(TIMEOUT, || (3..6).all(is_ready).then_some(())).expect("all are ready");
+    let learners = |cluster: &Cluster| -> Vec<_> {
+        (0..6).filter(|at| cluster.status(*at).unwrap().is_learner).collect()
+    };
+    let before = learners(&cluster);
+    assert_eq!(before.len(), 2);
+    wait_for_log(&cluster, before[0], "stays a learner");
+    wait_for_log(&cluster, before[0], "even number of voters");
+
+    cluster.restart_empty(1).unwrap();
+    wait_for_log(&cluster, 1, "this member has replaced itself");
+    assert_eq!(learners(&cluster), before);
+}
+
+#[test]
+fn a_machine_that_is_not_among_the_initial_members_joins_with_their_options() {
+    let mut cluster = start("fleet", 3, &[AT_ONCE]);
+    let members: Vec<_> = (0..3).map(|at| format!("m{at}={}", cluster.peer_url(at))).collect();
+    let members = format!("--initial-cluster={}", members.join(","));
+    cluster.join_member("", &[&members, "--initial-cluster-state=auto"]).unwrap();
+    assert_whole(&cluster);
+}
+
+#[test]
+fn a_learner_whose_disk_does_not_sync_is_not_promoted_in_an_idle_cluster() {
+    let (pintle, flags) = (Server::pintle(), [FLAGS[0], FLAGS[1], AT_ONCE]);
+    let mut cluster = Cluster::start_with_sync_faults("sick-learner", &[&pintle], &flags).unwrap();
+    let url = cluster.peer_url(0).to_owned();
+    let learner = cluster.join_member(&url, &[]).unwrap();
+    wait_for_log(&cluster, learner, "ready to serve client requests");
+    cluster.stall_syncs(learner, e2e::Files::Log);
+    wait_for_log(&cluster, learner, "does not sync new entries");
+    put(&cluster, "key", vec![]);
+    cluster.heal_syncs(learner);
+    assert_whole(&cluster);
+}
+
+#[test]
 fn a_twin_is_refused_and_one_of_two_waits_with_more_time_from_systemd() {
     let mut cluster = start("twin", 2, &[]);
     let (dir, members) = (cluster.temp_dir().path().to_owned(), cluster.list_members().unwrap());
@@ -97,7 +143,8 @@ fn a_twin_is_refused_and_one_of_two_waits_with_more_time_from_systemd() {
 
 #[test]
 fn with_auth_and_tls_nothing_changes_without_the_password_of_root() {
-    let mut cluster = start("join-auth", 3, &["--auto-tls", "--peer-auto-tls", AT_ONCE]);
+    let flags = ["--auto-tls", "--peer-auto-tls", AT_ONCE, QUICK_PASSWORDS];
+    let mut cluster = start("join-auth", 3, &flags);
     for at in 0..3 {
         cluster.add_flag(
             at,
@@ -133,7 +180,7 @@ fn with_auth_and_tls_nothing_changes_without_the_password_of_root() {
 
 #[test]
 fn a_member_with_client_tls_sends_the_password_only_over_tls() {
-    let mut cluster = start("clear-text", 3, &[AT_ONCE]);
+    let mut cluster = start("clear-text", 3, &[AT_ONCE, QUICK_PASSWORDS]);
     for command in ["user add root:secret", "auth enable"] {
         ctl(&cluster, 1, &command.split(' ').collect::<Vec<_>>());
     }

@@ -153,3 +153,11 @@ fn the_home_of_another_user_has_no_contexts() {
     DirBuilder::new().mode(0o700).create(&home).unwrap();
     check_inaccessible_home(user.command(&Server::pintle().path).unwrap(), &home, dir.path());
 }
+
+#[test]
+fn a_probe_tells_an_open_port_from_a_closed_one() {
+    let (dir, open) = (TempDir::new("probe"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let endpoints =
+        format!("https://{},127.0.0.1:{},unix:none", open.local_addr().unwrap(), e2e::free_port());
+    assert_eq!(output(dir.path(), &endpoints, "endpoint probe"), "open\nclosed\nclosed\n");
+}

@@ -75,6 +75,12 @@ impl Pods {
         self.containers.insert(ordinal, started);
     }
 
+    /// Ends the container without a warning, and starts another one in the same pod.
+    pub(super) fn restart_container(&mut self, ordinal: usize) {
+        self.containers.remove(&ordinal);
+        self.start(ordinal);
+    }
+
     /// Ends the container without a warning, and deletes everything but the volume.
     pub(super) fn delete_pod(&mut self, ordinal: usize) {
         self.containers.remove(&ordinal);

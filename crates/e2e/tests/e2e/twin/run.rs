@@ -33,12 +33,13 @@ pub(super) fn run(
     logs: &Path,
 ) -> anyhow::Result<Outcome> {
     let first = if schedule.starts_as_etcd { &programs.etcd } else { server };
-    let flags = if schedule.has_short_log { &SHORT_LOG[..] } else { &[] };
+    let mut flags = if schedule.has_short_log { SHORT_LOG.to_vec() } else { Vec::new() };
+    flags.extend((schedule.heals && server.name != programs.etcd.name).then_some("--auto-rejoin"));
     let mut run = Run {
         programs,
         server,
         schedule,
-        cluster: Cluster::start_with_sync_faults("twin", &[first; 3], flags)?,
+        cluster: Cluster::start_with_sync_faults("twin", &[first; 3], &flags)?,
         members: [0, 1, 2],
         followers_have_roles: false,
         loads: BTreeMap::new(),
@@ -151,6 +152,11 @@ impl Run<'_> {
         for at in targets {
             match step.fault {
                 Fault::Kill | Fault::Wipe | Fault::RollBack => self.cluster.kill(at)?,
+                Fault::MissingVolume => {
+                    self.cluster.kill(at)?;
+                    self.cluster.save_data(at)?;
+                    self.cluster.restart_empty(at)?;
+                }
                 Fault::Pause => self.cluster.pause(at)?,
                 Fault::SlowSyncs(files, delay_ms) => {
                     self.cluster.slow_syncs(at, files, Duration::from_millis(delay_ms));
@@ -179,7 +185,8 @@ impl Run<'_> {
                     self.cluster.spawn(at, next)?;
                 }
                 Fault::Wipe => self.cluster.restart_empty(at)?,
-                Fault::RollBack => {
+                Fault::RollBack | Fault::MissingVolume => {
+                    self.cluster.kill(at)?;
                     self.cluster.roll_back(at)?;
                     self.cluster.restart_without_waiting(at)?;
                 }

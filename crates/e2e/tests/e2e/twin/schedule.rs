@@ -42,6 +42,8 @@ pub(super) enum Fault {
     Wipe,
     /// Like `Kill`, and the data directory returns to its state before the clients started.
     RollBack,
+    /// SIGKILL, a start without the data directory, and another one with it at the end.
+    MissingVolume,
     /// Like `Stop`, and a bit flips in a value that the clients list.
     FlipBit,
     Isolate,
@@ -107,7 +109,7 @@ impl Fault {
     fn part(self) -> Part {
         match self {
             Self::Kill | Self::Stop | Self::Swap | Self::Pause => Part::Process,
-            Self::Wipe | Self::RollBack | Self::FlipBit => Part::Data,
+            Self::Wipe | Self::RollBack | Self::MissingVolume | Self::FlipBit => Part::Data,
             Self::Isolate | Self::CutOutgoing | Self::CutIncoming | Self::CutOneLink => Part::Links,
             Self::Delay(_) => Part::Latency,
             Self::SlowSyncs(..) | Self::StallSyncs(_) => Part::Syncs,
@@ -175,6 +177,8 @@ pub(super) struct Schedule {
     pub(super) has_short_log: bool,
     /// All members start as etcd, so that a swap is a takeover.
     pub(super) starts_as_etcd: bool,
+    /// The members of pintle have `--auto-rejoin`.
+    pub(super) heals: bool,
 }
 
 impl Schedule {
@@ -192,7 +196,18 @@ impl Schedule {
         }
         let has_swap = steps.iter().any(|step| step.fault == Fault::Swap);
         let starts_as_etcd = has_swap && random.chance(1, 2);
-        Self { steps, has_short_log: random.chance(1, 2), starts_as_etcd }
+        Self { steps, has_short_log: random.chance(1, 2), starts_as_etcd, heals: false }
+    }
+
+    /// Like [`Schedule::new`], for members that heal themselves. A missing volume takes the place
+    /// of a swap, because etcd would refuse the option.
+    pub(super) fn with_healing(seed: u64) -> Self {
+        let mut schedule = Self { starts_as_etcd: false, heals: true, ..Self::new(seed) };
+        if schedule.has(Fault::Swap) {
+            let fault = (Fault::MissingVolume, false);
+            schedule.steps = vec![random_step(&mut Random::new(seed), fault, FIRST_FAULT_MS)];
+        }
+        schedule
     }
 
     pub(super) fn has(&self, fault: Fault) -> bool {
@@ -247,6 +262,7 @@ impl fmt::Display for Schedule {
         let mut parts: Vec<_> = self.steps.iter().map(describe).collect();
         parts.extend(self.has_short_log.then(|| "short log".to_owned()));
         parts.extend(self.starts_as_etcd.then(|| "starts as etcd".to_owned()));
+        parts.extend(self.heals.then(|| "--auto-rejoin".to_owned()));
         out.write_str(&parts.join(", "))
     }
 }
@@ -298,7 +314,8 @@ mod tests {
     #[test]
     fn a_fault_ends_before_the_next_one_starts_at_the_same_time() {
         let steps = vec![step(Fault::Kill, None, 5, 9), step(Fault::Pause, None, 1, 5)];
-        let schedule = Schedule { steps, has_short_log: false, starts_as_etcd: false };
+        let schedule =
+            Schedule { steps, has_short_log: false, starts_as_etcd: false, heals: false };
         assert_eq!(schedule.events(), [(1, true, 1), (5, false, 1), (5, true, 0), (9, false, 0)]);
     }
 }

@@ -71,10 +71,10 @@ impl Cluster {
             let url = urls[0].clone();
             if self.gets_answer(host, other) {
                 let list = self.hosts[other].member.as_ref().map(member_list);
-                answers.push(Answer { url, status: self.peer_status(other), list });
+                answers.push(Answer::new(url, self.peer_status(other), list));
             } else if self.plan.bug == Some(ClusterBug::SilenceMeansEmpty) {
                 let empty = |own| PeerStatus { state: DataState::Empty, ..own };
-                answers.push(Answer { url, status: self.peer_status(host).map(empty), list: None });
+                answers.push(Answer::new(url, self.peer_status(host).map(empty), None));
             }
         }
         answers
@@ -100,6 +100,7 @@ impl Cluster {
             has_keys: false,
             priority: options.leader_priority,
             max_learners: options.max_learners,
+            wants_vote: false,
         })
     }
 
@@ -219,7 +220,7 @@ pub(super) fn own_entry(member: &Stepped) -> Option<Member> {
     member.views().members.member(MemberId(member.member_id()))
 }
 
-fn confirmed_list(member: &Stepped) -> Quorum {
+pub(super) fn confirmed_list(member: &Stepped) -> Quorum {
     let alarms = member.views().alarms.get(AlarmType::Corrupt);
     let corrupt = alarms.iter().map(|alarm| MemberId(alarm.member_id)).collect();
     Quorum { list: member_list(member), obstacle: None, corrupt }

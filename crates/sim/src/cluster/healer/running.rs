@@ -1,13 +1,16 @@
 //! The steps of a process while its member runs: it publishes its URLs, is promoted, and notices a
 //! log that was rolled back.
 
+use std::time::Duration;
+
 use node::MemberId;
+use node::rejoin::{MemberList, Promotion, check_replaceable};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use state::MemberChange;
 
-use super::calls::{member_list, own_entry};
-use super::{PAUSE, Request, Task};
+use super::calls::{confirmed_list, member_list, own_entry};
+use super::{PAUSE, Process, Request, Task};
 use crate::cluster::Cluster;
 use crate::cluster::cases::Case;
 use crate::cluster::event_queue::HostIndex;
@@ -24,7 +27,8 @@ impl Cluster {
             return self.publish(host);
         }
         if is_learner {
-            return self.call(host, host, Task::CatchUp, Request::Read);
+            let request = Request::Propose(Box::new(node::no_op_request()));
+            return self.call(host, host, Task::CatchUp(self.now()), request);
         }
         self.wait(host, Task::Watch, PAUSE);
         let is_in_progress = self.process(host).rejoin.is_in_progress();
@@ -58,9 +62,38 @@ impl Cluster {
         self.continue_with(host, Task::Watch);
     }
 
-    /// Asks for the promotion of a learner whose linearizable read has succeeded.
-    pub(super) fn ask_for_promotion(&mut self, host: HostIndex, has_read: bool) -> CheckResult {
-        if !has_read {
+    fn own_promotion(&mut self, host: HostIndex) -> &mut Promotion {
+        let id = MemberId(self.hosts[host].id);
+        let Process { promotion, rejoin, .. } = self.process(host);
+        promotion.get_or_insert_with(|| rejoin.promotion(id, None))
+    }
+
+    /// Goes on with a learner that has proposed an entry at the time `since`.
+    pub(super) fn end_sync(
+        &mut self,
+        host: HostIndex,
+        since: Duration,
+        is_synced: bool,
+    ) -> CheckResult {
+        let (now, options) = (self.now(), &self.hosts[host].options);
+        let limit = Promotion::sync_limit(options.tick * options.election_ticks);
+        let is_in_time = is_synced && now <= since + limit;
+        if self.own_promotion(host).note_sync(now, is_in_time) {
+            return self.call_voter(host, Task::ConfirmTurn, Request::Read);
+        }
+        self.wait(host, Task::Watch, PAUSE);
+        Ok(())
+    }
+
+    pub(super) fn ask_for_promotion(
+        &mut self,
+        host: HostIndex,
+        confirmed: Option<MemberList>,
+    ) -> CheckResult {
+        let lists = self.hosts[host].member.as_ref().map(member_list).zip(confirmed);
+        if lists
+            .is_none_or(|(own, it)| self.own_promotion(host).check_turn(&own, &[], &it).is_err())
+        {
             self.wait(host, Task::Watch, PAUSE);
             return Ok(());
         }
@@ -103,11 +136,11 @@ impl Cluster {
         self.stop_member_to_rejoin(host)
     }
 
+    /// Rehearses the replacement, with the member list of the leader.
     fn is_ready_to_rejoin(&mut self, host: HostIndex) -> bool {
         let at_urls = self.ask_peer_urls(host);
-        let (answers, id) = (self.answers(host, at_urls, None), self.hosts[host].id);
-        self.hosts[host].member.as_ref().map(member_list).is_some_and(|list| {
-            answers.check_learner_place(&list, id).is_ok() && answers.others_are_quorum(&list, id)
-        })
+        let leader = self.leader().and_then(|leader| self.hosts[leader].member.as_ref());
+        let answers = self.answers(host, at_urls, leader.map(confirmed_list));
+        check_replaceable(&self.healers[host].policy, &answers).is_ok()
     }
 }

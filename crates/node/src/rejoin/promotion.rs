@@ -1,0 +1,181 @@
+//! The decision of a learner to ask for its promotion. This is pure.
+//!
+//! The guarantee: a learner asks only after it has synced new entries in time for some seconds, and
+//! with the same member list as a quorum. Learners that reach each other take no more votes than
+//! `--max-voters` leaves, and a voter that replaces itself gets its vote back.
+
+use std::time::Duration;
+
+use state::{Member, MemberId};
+
+use super::answers::{Answer, MemberList, PeerStatus};
+
+/// The time for which a learner must have kept up. etcd's rule, 90% of the leader's log, would let
+/// it be a million entries behind, or have a disk that no longer syncs.
+const STABLE_TIME: Duration = Duration::from_secs(3);
+
+/// The progress of a learner towards its vote.
+#[derive(Debug)]
+pub struct Promotion {
+    id: MemberId,
+    /// `None` for no limit.
+    max_voters: Option<usize>,
+    /// The time of the first of the entries in a row that it has synced in time.
+    stable_since: Option<Duration>,
+}
+
+impl Promotion {
+    pub(super) fn new(id: MemberId, max_voters: Option<usize>) -> Self {
+        Self { id, max_voters, stable_since: None }
+    }
+
+    /// Returns whether the cluster has all its voters. The member then stays a learner until its
+    /// next start. It must not take the vote of a member that is being replaced later.
+    pub fn is_needless(&self, list: &MemberList) -> bool {
+        self.free_votes(list) == 0
+    }
+
+    /// Returns the time in which a learner must sync a new entry: an election timeout for the way
+    /// to the quorum, and one for the way back and its own disk.
+    pub fn sync_limit(election_timeout: Duration) -> Duration {
+        2 * election_timeout
+    }
+
+    /// Notes whether it has synced a new entry in time. Returns whether it has done so for long
+    /// enough.
+    pub fn note_sync(&mut self, now: Duration, is_in_time: bool) -> bool {
+        self.stable_since = is_in_time.then(|| self.stable_since.unwrap_or(now));
+        self.stable_since.is_some_and(|since| now >= since + STABLE_TIME)
+    }
+
+    /// Checks that it is the turn of this learner. The other learners must have answered before a
+    /// quorum has confirmed its list, so that one that is promoted meanwhile is not missed in both.
+    pub fn check_turn(
+        &self,
+        own: &MemberList,
+        answers: &[Answer],
+        confirmed: &MemberList,
+    ) -> Result<(), String> {
+        let roles = |list: &MemberList| {
+            let mut roles: Vec<_> = list.members.iter().map(|it| (it.id, it.is_learner)).collect();
+            roles.sort_unstable();
+            roles
+        };
+        if roles(own) != roles(confirmed) {
+            return Err(
+                "its member list differs from that of the others. If this lasts, give all \
+                        members the same --max-learners, and replace this one"
+                    .to_owned(),
+            );
+        }
+        let goes_first = |member: &&Member| {
+            let at_urls = answers.iter().filter(|it| member.peer_urls.contains(&it.url));
+            let mut statuses = at_urls.filter_map(|answer| answer.status);
+            // One that is still getting its data may be a voter that replaces itself.
+            let is_first =
+                |it: PeerStatus| !member.is_started() || it.wants_vote && member.id < self.id;
+            member.is_learner && statuses.any(is_first)
+        };
+        match confirmed.members.iter().filter(goes_first).count() < self.free_votes(confirmed) {
+            true => Ok(()),
+            false => {
+                Err("other learners go first for the votes that --max-voters leaves".to_owned())
+            }
+        }
+    }
+
+    fn free_votes(&self, list: &MemberList) -> usize {
+        self.max_voters.map_or(usize::MAX, |most| most.saturating_sub(list.voters().count()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use env::Random;
+
+    use super::*;
+    use crate::rejoin::DataState;
+
+    /// The next step of a learner. The steps of all learners are interleaved.
+    enum Next {
+        Ask,
+        Confirm(Vec<Answer>),
+        Promote,
+        Done,
+    }
+
+    fn list(voters: u64, learners: u64) -> MemberList {
+        let member = |id| Member {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            peer_urls: vec![format!("{id}")],
+            is_learner: id < learners,
+            ..Member::default()
+        };
+        MemberList { cluster_id: 1, members: (0..voters + learners).map(member).collect() }
+    }
+
+    fn answer(id: usize, wants_vote: bool) -> Answer {
+        let status = PeerStatus {
+            process_id: 1,
+            state: DataState::Member,
+            cluster_id: Some(1),
+            has_keys: false,
+            priority: 0,
+            max_learners: 9,
+            wants_vote,
+        };
+        Answer::new(format!("{id}"), Some(status), None)
+    }
+
+    #[test]
+    fn learners_that_start_together_take_exactly_the_free_votes() {
+        for seed in 0..2000 {
+            let mut random = Random::new(seed);
+            let (count, most) = (1 + random.index(6), 3 + random.index(5));
+            let mut list = list(3, count as u64);
+            let mut steps: Vec<_> = (0..count).map(|_| Next::Ask).collect();
+            while steps.iter().any(|step| !matches!(step, Next::Done)) {
+                let at = random.index(count);
+                let promotion = Promotion::new(MemberId(at as u64), Some(most));
+                let wants_vote = |other: usize| !matches!(steps[other], Next::Done);
+                steps[at] = match &steps[at] {
+                    Next::Ask if promotion.is_needless(&list) => Next::Done,
+                    Next::Ask => {
+                        Next::Confirm((0..count).map(|it| answer(it, wants_vote(it))).collect())
+                    }
+                    Next::Confirm(answers) => match promotion.check_turn(&list, answers, &list) {
+                        Ok(()) => Next::Promote,
+                        Err(_) => Next::Ask,
+                    },
+                    Next::Promote => {
+                        list.members[at].is_learner = false;
+                        Next::Done
+                    }
+                    Next::Done => Next::Done,
+                };
+            }
+            assert_eq!(list.voters().count(), most.min(3 + count), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_learner_that_still_gets_its_data_goes_first_unless_it_is_silent() {
+        let (promotion, mut list) = (Promotion::new(MemberId(0), Some(3)), list(2, 2));
+        list.members[1].name.clear();
+        assert!(promotion.check_turn(&list, &[answer(1, false)], &list).is_err());
+        assert_eq!(promotion.check_turn(&list, &[], &list), Ok(()));
+    }
+
+    #[test]
+    fn a_late_sync_or_another_list_holds_the_promotion_up() {
+        let mut promotion = Promotion::new(MemberId(0), None);
+        let syncs = [(0, true), (2, true), (3, false), (4, true), (6, true), (7, true)];
+        let stable =
+            syncs.map(|(at, in_time)| promotion.note_sync(Duration::from_secs(at), in_time));
+        assert_eq!(stable, [false, false, false, false, false, true]);
+        assert!(
+            promotion.check_turn(&list(3, 1), &[], &list(4, 1)).unwrap_err().contains("differs")
+        );
+    }
+}

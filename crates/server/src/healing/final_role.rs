@@ -1,0 +1,156 @@
+//! The end of a join, while the member runs: its promotion, and the alarms of its old id.
+
+use std::time::Duration;
+
+use config::MemberConfig;
+use logging::Logger;
+use node::rejoin::{MemberList, Promotion};
+use node::{Fatal, MemberId, Node};
+use peer::Dialer;
+use prometheus::IntGauge;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::questions::Questions;
+use super::{Healer, SHORT_PAUSE, WaitLog, own_list};
+
+impl Healer {
+    /// Waits until a member that serves clients has its final role.
+    pub(crate) async fn settle(
+        &mut self,
+        config: &MemberConfig,
+        logger: &Logger,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), Fatal> {
+        self.rejoin.note_membership();
+        if config.healing.auto_rejoin {
+            self.metrics.register(node);
+        }
+        if config.healing.auto_promote && node.status().is_learner() {
+            node.status().set_wants_vote(true);
+            self.get_promoted(config, logger, dialer, node).await;
+            node.status().set_wants_vote(false);
+            self.admin.disconnect();
+        }
+        if let Some(old_id) = self.rejoin.old_id() {
+            disarm_alarms(logger, node, old_id).await;
+        }
+        if self.rejoin.finish()? {
+            self.metrics.rejoins.inc();
+            logger.info("this member has replaced itself").send();
+        }
+        warn_of_even_voters(logger, node);
+        Ok(())
+    }
+
+    /// Ends when the member votes, stays a learner, or has found its log rolled back.
+    async fn get_promoted(
+        &mut self,
+        config: &MemberConfig,
+        logger: &Logger,
+        dialer: &Dialer,
+        node: &Node,
+    ) {
+        let limit = Promotion::sync_limit(Duration::from_millis(config.raft.election_timeout_ms));
+        let questions = Questions::new(config, dialer.clone(), std::iter::empty());
+        let id = MemberId(node.member_id());
+        let mut promotion = self.rejoin.promotion(id, config.healing.max_voters);
+        let mut log = WaitLog::new(logger, "waiting for the promotion of this learner");
+        let start = Instant::now();
+        while node.status().is_learner() && !node.status().has_lost_log() {
+            if promotion.is_needless(&own_list(node)) {
+                return stay_learner(logger, node);
+            }
+            let synced = timeout(limit, node.membership().sync_new_entry()).await;
+            let is_stable = promotion.note_sync(start.elapsed(), synced == Ok(Ok(())));
+            if synced != Ok(Ok(())) {
+                let reason = "it does not sync new entries within two election timeouts: check \
+                              its disk, and its connection to the leader";
+                log.pause(reason.to_owned()).await;
+            } else if !is_stable {
+                sleep(SHORT_PAUSE).await;
+            } else if let Err(reason) = self.ask_for_promotion(&questions, &promotion, node).await {
+                log.pause(reason).await;
+            } else {
+                logger.info("promoted this member to a voter").send();
+                // Until the promotion is applied here, too.
+                let _ = node.read_barrier().await;
+            }
+        }
+    }
+
+    async fn ask_for_promotion(
+        &mut self,
+        questions: &Questions<'_>,
+        promotion: &Promotion,
+        node: &Node,
+    ) -> Result<(), String> {
+        let own = own_list(node);
+        let rivals = own.members.iter().filter(|it| it.is_learner && it.id.0 != node.member_id());
+        let urls: Vec<_> = rivals.flat_map(|rival| rival.peer_urls.clone()).collect();
+        let (answers, _) = questions.ask(&self.admin, urls).await;
+        let list = self.confirm_members(&own, node).await?;
+        promotion.check_turn(&own, &answers, &list)?;
+        let Err(reason) = self.admin.promote(node.member_id()).await else { return Ok(()) };
+        // A follower cannot forward the request of a user that has a certificate and no token.
+        self.admin.disconnect();
+        let leader_id = node.status().response().leader;
+        let leader = list.members.iter().filter(|member| member.id.0 == leader_id);
+        let list = self.admin.confirm_members(list.cluster_id, leader, &[]).await;
+        promotion.check_turn(&own, &answers, &list.map_err(|_| reason)?)?;
+        self.admin.promote(node.member_id()).await
+    }
+
+    async fn confirm_members(
+        &mut self,
+        own: &MemberList,
+        node: &Node,
+    ) -> Result<MemberList, String> {
+        let entry = own.members.iter().find(|member| member.id.0 == node.member_id());
+        let own_urls = entry.map(|entry| entry.peer_urls.as_slice()).unwrap_or_default();
+        self.admin.confirm_members(own.cluster_id, own.members.iter(), own_urls).await
+    }
+}
+
+fn stay_learner(logger: &Logger, node: &Node) {
+    node.status().stay_learner();
+    let gauge = IntGauge::new(
+        "pintle_member_stays_learner",
+        "Whether this member stays a learner, because the cluster has --max-voters voters.",
+    );
+    api::register_metric(node.metrics_registry(), gauge).set(1);
+    let line = logger.info("this member stays a learner, because the cluster has enough voters");
+    let line = line.value("voters", own_list(node).voters().count());
+    line.text("option", "--max-voters").send();
+}
+
+/// Nobody else would disarm these alarms, and they keep the whole cluster from taking writes.
+async fn disarm_alarms(logger: &Logger, node: &Node, old_id: u64) {
+    let mut log = WaitLog::new(logger, "waiting to disarm an alarm of this member's old id");
+    let mut alarms = node.status().alarms();
+    alarms.retain(|alarm| alarm.member_id == old_id && node.membership().is_removed(old_id));
+    while let Some(alarm) = alarms.last() {
+        let line = match node.maintenance().disarm_alarm_of_old_id(*alarm).await {
+            Ok(true) => logger.warn("disarmed an alarm of this member's old id"),
+            Ok(false) => logger
+                .warn("the CORRUPT alarm of this member's old id stays")
+                .text("reason", "not all voters have answered with the same hash")
+                .text("remedy", "find the right data with `pintle ctl diagnose`, then disarm it"),
+            Err(error) => {
+                log.pause(error.to_string()).await;
+                continue;
+            }
+        };
+        line.text("removed-member-id", MemberId(old_id).to_string()).send();
+        alarms.pop();
+    }
+}
+
+fn warn_of_even_voters(logger: &Logger, node: &Node) {
+    let voters = own_list(node).voters().count();
+    if voters.is_multiple_of(2) {
+        let message = "the cluster has an even number of voters, and survives no more failures \
+                       than with one less";
+        logger.warn(message).value("voters", voters).text("remedy", "add or remove one").send();
+    }
+}

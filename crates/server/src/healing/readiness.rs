@@ -1,0 +1,157 @@
+//! The check of a running member whether it could replace itself.
+//!
+//! It asks the questions of a member that has lost its data, and takes that one's decision.
+
+use std::time::Duration;
+
+use config::{ClusterState, MemberConfig};
+use logging::Logger;
+use node::rejoin::{Answers, StreamRequest, check_replaceable};
+use node::{Fatal, MemberId, Node};
+use peer::Dialer;
+use prometheus::{IntCounter, IntGauge};
+use tokio::time::{Instant, sleep};
+
+use super::questions::Questions;
+use super::{Healer, LONG_PAUSE, SHORT_PAUSE, identity, own_list, urls_in_options};
+use crate::bootstrap;
+
+/// The interval of checks while they succeed, and members, alarms and connections stay the same.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+/// The pause after failed checks doubles up to this. Each leaves a warning in another member's log.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// A problem is logged after this time, as members start and join one after the other.
+const QUIET_TIME: Duration = Duration::from_secs(30);
+
+/// The metrics, which outlast the registry of one run of the member.
+pub(super) struct HealingMetrics {
+    pub(super) rejoins: IntCounter,
+    is_ready: IntGauge,
+}
+
+impl HealingMetrics {
+    pub(super) fn new() -> Self {
+        let rejoins = IntCounter::new(
+            "pintle_member_rejoins_total",
+            "The number of times that this process has replaced its member.",
+        );
+        let is_ready = IntGauge::new(
+            "pintle_member_rejoin_ready",
+            "Whether this member could replace itself after a loss of its data.",
+        );
+        let valid = "the name is valid";
+        Self { rejoins: rejoins.expect(valid), is_ready: is_ready.expect(valid) }
+    }
+
+    pub(super) fn register(&self, node: &Node) {
+        api::register_metric(node.metrics_registry(), Ok(self.rejoins.clone()));
+        api::register_metric(node.metrics_registry(), Ok(self.is_ready.clone())).set(0);
+    }
+}
+
+impl Healer {
+    /// Like [`Healer::watch`], before the member serves. A leader of etcd sends nothing more to a
+    /// member that was rolled back, so that one would never get so far.
+    pub(crate) async fn watch_start(
+        &mut self,
+        config: &MemberConfig,
+        logger: &Logger,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), Fatal> {
+        while !node.status().has_lost_log() {
+            sleep(SHORT_PAUSE).await;
+        }
+        self.watch(config, logger, dialer, node).await
+    }
+
+    /// Keeps `pintle_member_rejoin_ready` current. Returns when the member has found its log rolled
+    /// back, and can replace itself. Until then it follows the leader, which may need it.
+    pub(crate) async fn watch(
+        &mut self,
+        config: &MemberConfig,
+        logger: &Logger,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), Fatal> {
+        if !config.healing.auto_rejoin {
+            return std::future::pending().await;
+        }
+        let (mut ready, mut last_seen) = (Ok(()), None);
+        let (mut next_check, mut pause) = (Instant::now(), LONG_PAUSE);
+        // The time at which the current problem is logged, once.
+        let mut log_at = Some(Instant::now() + QUIET_TIME);
+        loop {
+            self.remember_members(node);
+            let is_rolled_back = node.status().has_lost_log();
+            let (alarms, callers) = (node.status().alarms(), node.membership().callers());
+            let seen = Some((own_list(node), alarms, callers, is_rolled_back));
+            if seen != last_seen {
+                (last_seen, next_check, pause) = (seen, Instant::now(), LONG_PAUSE / 2);
+            }
+            if Instant::now() >= next_check {
+                ready = self.rehearse(config, dialer, node).await;
+                if ready.is_ok() && is_rolled_back {
+                    return self.rejoin.note_rollback();
+                }
+                pause = match ready {
+                    Ok(()) => CHECK_INTERVAL,
+                    Err(_) => (pause * 2).min(MAX_RETRY_PAUSE),
+                };
+                next_check = Instant::now() + pause;
+                self.metrics.is_ready.set(ready.is_ok().into());
+            }
+            match &ready {
+                Ok(()) => log_at = Some(Instant::now() + QUIET_TIME),
+                Err(reason) if log_at.take_if(|at| *at <= Instant::now()).is_some() => {
+                    let line = logger.warn("this member could not replace itself");
+                    line.text("reason", reason).send();
+                }
+                Err(_) => {}
+            }
+            sleep(LONG_PAUSE).await;
+        }
+    }
+
+    async fn rehearse(
+        &mut self,
+        config: &MemberConfig,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), String> {
+        let mut urls = urls_in_options(config).await;
+        if node.status().has_lost_log() {
+            // This process goes on, and keeps what it has seen.
+            urls.extend(self.seen_urls.clone());
+        } else {
+            check_initial_members(config).await.map_err(|error| error.to_string())?;
+        }
+        let questions =
+            Questions::new(config, dialer.clone(), urls.into_iter()).without_login(own_list(node));
+        if questions.knows_no_other_member() {
+            return Err("its options name no other member: set --join".to_owned());
+        }
+        let answers = questions.ask_all(&mut self.admin, Some(node.cluster_id())).await;
+        // The next connection checks the credentials again.
+        self.admin.disconnect();
+        let (to, callers) = (MemberId(node.member_id()), node.membership().callers());
+        let stream_requests = callers.into_iter().map(|from| StreamRequest { from, to }).collect();
+        check_replaceable(
+            &identity(config, self.process_id),
+            &Answers { stream_requests, ..answers },
+        )
+    }
+}
+
+/// Checks `--initial-cluster`, as a member without data does before it asks anybody.
+async fn check_initial_members(config: &MemberConfig) -> anyhow::Result<()> {
+    if !config.healing.join.is_empty() || config.bootstrap.state == ClusterState::Existing {
+        return Ok(());
+    }
+    let logger = &Logger::memory().0;
+    let cluster = bootstrap::resolve_cluster(config, logger).await?;
+    if bootstrap::is_among(config, &cluster.members) {
+        bootstrap::initial_members(config, logger, &cluster, &cluster.token).await?;
+    }
+    Ok(())
+}
