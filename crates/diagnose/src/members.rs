@@ -133,8 +133,8 @@ fn no_rejoin(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
         None => Finding::warning(
             text,
             "if this lasts for 30 s, its log has the reason. It needs three voters, their URLs in \
-             --join or --initial-cluster, advertised URLs at which the members reach each other, and \
-             with auth the role root for its certificate or for --join-user",
+             --join or --initial-cluster, advertised URLs at which the members reach each other, \
+             and with auth the role root for its certificate or for --join-user",
         ),
     })
 }

@@ -11,8 +11,9 @@
 //! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
 //! 5. Silence never means that there is no cluster: one is formed only if all initial members
 //!    answer that they are empty.
-//! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One that
-//!    finds its peer URLs under another id was replaced while its files were away, and joins again.
+//! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
+//!    that finds its peer URLs under another id was replaced while its files were away, and joins
+//!    again.
 //! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
 //!
 //! ```text
@@ -234,6 +235,7 @@ impl Rejoin {
                 may_replace: self.options.auto_rejoin,
                 may_return: self.options.rejoin_if_removed,
                 is_delayed: self.environment.clock.now() < self.delayed_until,
+                has_seen_all_voters: self.has_seen_all_voters,
                 time: self.unused_time(),
             };
             let marker = match decide(policy, &local, answers) {

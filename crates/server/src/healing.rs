@@ -96,7 +96,7 @@ impl Healer {
         dialer: Dialer,
     ) -> anyhow::Result<bool> {
         let Some((cluster_id, id)) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
-        if config.healing.rejoin_delay_at_start {
+        if config.healing.rejoin_delay_at_start && !config.healing.rejoin_delay.is_zero() {
             self.rejoin.note_membership();
         }
         let questions = Questions::new(config, dialer, urls_in_options(config).await.into_iter());
@@ -114,8 +114,9 @@ impl Healer {
         match other.filter(|_| config.healing.strict_membership) {
             None => Ok(false),
             Some(other) => bail!(
-                "{} has data of the cluster {cluster_id:x}, but the others run {other:x}. It may be \
-                 the only right copy: stop them if they are wrong, or empty the directory to join them",
+                "{} has data of the cluster {cluster_id:x}, but the others run {other:x}. It may \
+                 be the only right copy: stop them if they are wrong, or empty the directory to \
+                 join them",
                 config.data_dir.display()
             ),
         }

@@ -97,7 +97,8 @@ pub(super) fn conflicting_bootstrap(settings: &Settings) -> Option<String> {
     let has_service =
         !settings.text("discovery").is_empty() || !settings.list("discovery-endpoints").is_empty();
     if healing.asks_others && healing.join.is_empty() && has_service {
-        let options = "--auto-rejoin, --rejoin-if-removed, --initial-cluster-state=auto and --initial-snapshot";
+        let options = "--auto-rejoin, --rejoin-if-removed, --initial-cluster-state=auto and \
+                       --initial-snapshot";
         return Some(format!(
             "{options} do not work with a discovery service: form the cluster without them, then \
              set --join"

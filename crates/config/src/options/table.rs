@@ -548,7 +548,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "strict-membership",
         BOOL,
         "false",
-        "Exit at the start if the cluster does not fit this member's URLs or data.",
+        "Exit if the peer URLs differ or, with --rejoin-if-removed, the cluster does.",
     ),
     extension("join-user", TEXT, "", "User with the role root, to join a cluster with auth."),
     extension("join-password-file", PATH, "", "File with the password of --join-user."),

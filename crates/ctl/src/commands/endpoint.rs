@@ -67,7 +67,8 @@ pub(super) const COMMAND: Command = Command {
             usage: "probe",
             short: "Shows whether anything listens at each endpoint, for scripts",
             long: "Connects to each endpoint without TLS or a proxy, and prints one word for it:\n\
-                   open, closed (refused, or no such name), silent, or unresolved (the lookup failed).",
+                   open, closed (refused, or no such name), silent, or unresolved (the lookup \
+                   failed).",
             run: Some(|context| Box::pin(probe(context))),
             ..Command::EMPTY
         },

@@ -68,6 +68,8 @@ pub(super) struct Local<'a> {
     pub(super) may_return: bool,
     /// Whether it has seen a removal within `--rejoin-delay`.
     pub(super) is_delayed: bool,
+    /// Whether it has found `--max-voters` voters, and so will stay a learner.
+    pub(super) has_seen_all_voters: bool,
     /// The Unix time in seconds, or the next one that names no old copy of the files.
     pub(super) time: u64,
 }
@@ -112,6 +114,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), Strin
         may_replace: true,
         may_return: false,
         is_delayed: false,
+        has_seen_all_voters: false,
         time: 0,
     };
     match decide(policy, &local, &answers) {
@@ -197,7 +200,8 @@ impl Round<'_> {
 
     fn check_no_delay(&self) -> Result<(), Action> {
         let reason = "a member was just removed, so this one waits for --rejoin-delay in case the \
-                      cluster is being made smaller: restart it to let it join now";
+                      cluster is being made smaller. To let it join now, restart it without \
+                      --rejoin-delay-at-start (in Kubernetes, delete its pod)";
         if self.local.is_delayed { Err(Action::Wait(reason.to_owned())) } else { Ok(()) }
     }
 
@@ -259,7 +263,7 @@ impl Round<'_> {
 
     /// Checks that a new member that will stay a learner leaves a place for one that heals.
     fn check_spare_place(&self, list: &MemberList) -> Result<(), Action> {
-        if !self.policy.is_full(list) || !self.local.may_replace {
+        if !self.local.has_seen_all_voters || !self.local.may_replace {
             return Ok(());
         }
         self.answers.check_learner_places(list, &self.policy.peer_urls, 2).map_err(|reason| {

@@ -309,6 +309,8 @@ fn a_member_that_will_stay_a_learner_leaves_a_place_for_a_replacement() {
     let mut waiting = case.open();
     case.act(&mut waiting);
     case.policy.max_voters = Some(3);
+    assert_says(&case.act(&mut waiting), "Wait", "Raise --max-learners");
+    case.set_status(1, |status| status.max_learners = 2);
     assert_eq!(case.act(&mut waiting), Action::AddLearner);
     let promotion = waiting.promotion(MemberId(9), Some(3));
     assert!(promotion.is_needless(&case.list), "the vote may be that of a member that heals");

@@ -13,6 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::questions::Questions;
 use super::{Healer, SHORT_PAUSE, WaitLog, own_list};
 
+/// How often the hashes are compared before a `CORRUPT` alarm is left to the operator. A voter may
+/// miss a request while it restarts.
+const MOST_COMPARISONS: u32 = 5;
+
 impl Healer {
     /// Waits until a member that serves clients has its final role.
     pub(crate) async fn settle(
@@ -129,12 +133,18 @@ async fn disarm_alarms(logger: &Logger, node: &Node, old_id: u64) {
     let mut log = WaitLog::new(logger, "waiting to disarm an alarm of this member's old id");
     let mut alarms = node.status().alarms();
     alarms.retain(|alarm| alarm.member_id == old_id && node.membership().is_removed(old_id));
+    let (reason, mut comparisons) = ("not all voters have answered with the same hash", 1);
     while let Some(alarm) = alarms.last() {
         let line = match node.maintenance().disarm_alarm_of_old_id(*alarm).await {
             Ok(true) => logger.warn("disarmed an alarm of this member's old id"),
+            Ok(false) if comparisons < MOST_COMPARISONS => {
+                comparisons += 1;
+                log.pause(reason.to_owned()).await;
+                continue;
+            }
             Ok(false) => logger
                 .warn("the CORRUPT alarm of this member's old id stays")
-                .text("reason", "not all voters have answered with the same hash")
+                .text("reason", reason)
                 .text("remedy", "find the right data with `pintle ctl diagnose`, then disarm it"),
             Err(error) => {
                 log.pause(error.to_string()).await;

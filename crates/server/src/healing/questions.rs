@@ -74,6 +74,11 @@ impl<'a> Questions<'a> {
         let mut asked: BTreeSet<_> =
             self.other_urls.iter().chain(&self.own_urls).cloned().collect();
         let (mut at_urls, errors) = self.ask(admin, asked.clone()).await;
+        if self.stand_in.is_some() {
+            // The member runs. Without its data, it could not tell itself where the others are.
+            let own_answers = at_urls.iter_mut().filter(|it| self.own_urls.contains(&it.url));
+            own_answers.for_each(|answer| answer.list = None);
+        }
         let lists = at_urls.iter().filter_map(|answer| answer.list.as_ref());
         let listed = lists.flat_map(|list| &list.members).flat_map(|member| &member.peer_urls);
         let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();

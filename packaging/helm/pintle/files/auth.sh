@@ -39,7 +39,10 @@ enable_auth() {
 others_answer() {
   has_others || return
   answer=$(ctl "$others" member list --command-timeout=2s 2>&1) && return
-  case $answer in *'invalid user ID or password'*) complete_password "$others" ;; *) return 1 ;; esac
+  case $answer in
+    *'invalid user ID or password'*) complete_password "$others" ;;
+    *) return 1 ;;
+  esac
 }
 
 # Tries to enable authentication. Succeeds if it is enabled; otherwise, sets `answer` to the reason.

@@ -102,6 +102,18 @@ fn a_machine_that_is_not_among_the_initial_members_joins_with_their_options() {
 }
 
 #[test]
+fn a_member_that_has_joined_by_a_retired_machine_knows_that_it_could_not_heal() {
+    let mut cluster = start("retired-url", 3, &[AT_ONCE]);
+    let url = cluster.peer_url(0).to_owned();
+    let new = cluster.join_member(&url, &[]).unwrap();
+    assert_whole(&cluster);
+    wait_for_metric(&cluster, new, CAN_REJOIN, 1);
+    cluster.remove(0).unwrap();
+    cluster.wait_for_exit(0).unwrap();
+    wait_for_metric(&cluster, new, CAN_REJOIN, 0);
+}
+
+#[test]
 fn a_learner_whose_disk_does_not_sync_is_not_promoted_in_an_idle_cluster() {
     let (pintle, flags) = (Server::pintle(), [FLAGS[0], FLAGS[1], AT_ONCE]);
     let mut cluster = Cluster::start_with_sync_faults("sick-learner", &[&pintle], &flags).unwrap();
