@@ -9,6 +9,7 @@ const OWN: &[&str] = &[
     "context",
     "diagnose",
     "history",
+    "probe",
     "takeover",
     "top",
     "undelete",

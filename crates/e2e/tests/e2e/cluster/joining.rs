@@ -108,8 +108,8 @@ fn a_member_that_has_joined_by_a_retired_machine_knows_that_it_could_not_heal() 
     let new = cluster.join_member(&url, &[]).unwrap();
     assert_whole(&cluster);
     wait_for_metric(&cluster, new, CAN_REJOIN, 1);
+    cluster.stop(0).unwrap();
     cluster.remove(0).unwrap();
-    cluster.wait_for_exit(0).unwrap();
     wait_for_metric(&cluster, new, CAN_REJOIN, 0);
 }
 
