@@ -120,7 +120,7 @@ impl Running {
             self.node.v2().check_support().await;
         }
         if self.node.status().is_leader() {
-            self.node.versions().update_cluster_version().await
+            self.node.versions().update_cluster_version_at_start().await
         } else {
             Ok(())
         }

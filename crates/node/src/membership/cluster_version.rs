@@ -240,6 +240,17 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
+    /// Like [`Self::update_cluster_version`], before the leader serves. If the cluster has a
+    /// version, that is left to the periodic check: clients must not wait for a silent member.
+    pub(crate) async fn update_cluster_version_at_start(self) -> Result<(), Error> {
+        let members = self.driver.views().members.clone();
+        let is_known = version_compat::known_cluster_version(members.cluster_version()).is_some();
+        if is_known && members.list().len() > 1 {
+            return Ok(());
+        }
+        self.update_cluster_version().await
+    }
+
     /// Ends a downgrade when all members run the older version.
     pub(crate) async fn end_downgrade_if_done(self) -> Result<(), Error> {
         let downgrade = self.driver.views().members.downgrade();

@@ -25,6 +25,32 @@ fn a_stopped_leader_hands_over_before_the_election_timeout() {
 }
 
 #[test]
+fn members_that_restart_serve_without_waiting_for_one_that_hangs() {
+    let pintle = Server::pintle();
+    let mut cluster = Cluster::start("third-hangs", &[&pintle; 3], &super::FLAGS).unwrap();
+    for at in 0..2 {
+        let has_version = || {
+            cluster
+                .member(at)
+                .get("/version")
+                .ok()
+                .filter(|it| it.1.contains(r#""etcdcluster":"3.7"#))
+        };
+        e2e::wait_until(TIMEOUT, has_version).expect("the cluster has its version");
+    }
+    cluster.pause(2).unwrap();
+    (0..2).for_each(|at| cluster.kill(at).unwrap());
+    cluster.restart_all_as(&[0, 1], &pintle).unwrap();
+    for at in 0..2 {
+        let is_ready =
+            || Some(cluster.member(at).log()).filter(|log| log.contains("ready to serve"));
+        let log = e2e::wait_until(TIMEOUT, is_ready).expect("the member serves");
+        let (start, _) = log.split_once("ready to serve").unwrap();
+        assert!(!start.contains("failed to get version"), "{start}");
+    }
+}
+
+#[test]
 fn a_leader_that_steps_down_and_campaigns_is_replaced_before_the_election_timeout() {
     let (pintle, flags) = (Server::pintle(), ["--unsafe-no-fsync"]);
     let mut cluster = Cluster::start_with_stable_leader("deaf", &[&pintle; 3], &flags).unwrap();
