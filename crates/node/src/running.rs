@@ -172,15 +172,13 @@ impl Running {
     async fn watch_versions(&self) {
         let mut leaders = self.node.context.member_status.leaders();
         loop {
-            let leader_changed = leaders.changed();
-            let _ = tokio::time::timeout(VERSION_INTERVAL, leader_changed).await;
-            if !self.node.status().is_leader() {
-                continue;
-            }
-            if let Err(failure) = self.node.versions().update_cluster_version().await {
+            if self.node.status().is_leader()
+                && let Err(failure) = self.node.versions().update_cluster_version().await
+            {
                 let error = failure.to_string();
                 tracing::warn!(error, "failed to update cluster version");
             }
+            let _ = tokio::time::timeout(VERSION_INTERVAL, leaders.changed()).await;
         }
     }
 
