@@ -20,13 +20,12 @@
 //!   a replay goes from one run to another only where they have the same request.
 //!
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
-//! `manifest`; `secrets`, `buffer`, `shipper`, `election`; `catalog`, `routes`, `plan`, `replay`,
+//! `manifest`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `replay`,
 //! `verify`, `prune`.
 
 mod buffer;
 mod catalog;
 mod directory;
-pub mod election;
 mod error;
 mod keys;
 mod manifest;

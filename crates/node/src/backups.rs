@@ -1,7 +1,5 @@
-//! The access of backups to a member: its applied entries, and images of its state.
-
-use std::collections::BTreeMap;
-use std::sync::PoisonError;
+//! The access of backups to a member: its applied entries, images of its state, and the decisions
+//! of its supervisor.
 
 use state::{Image, Views};
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -9,6 +7,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use crate::driver::Driver;
 use crate::raft_loop::Tap;
 use crate::raft_loop::queue::Command;
+use crate::{BackupNews, BackupTargetId};
 
 /// The handle for backups.
 #[derive(Clone, Copy)]
@@ -42,15 +41,34 @@ impl<'a> Backups<'a> {
         self.driver.context.member_status.applied.read()
     }
 
-    /// Sets the text that other members get for a target.
-    pub fn set_role(self, target: &str, role: String) {
-        let roles = &self.driver.context.backup_roles;
-        roles.lock().unwrap_or_else(PoisonError::into_inner).insert(target.to_owned(), role);
+    /// Adds a target that all members know by the name `place`. If it is shared, one of them
+    /// uploads for all.
+    pub fn add_target(self, place: String, is_shared: bool) -> BackupTargetId {
+        let context = &self.driver.context;
+        let target = context.supervisor().add_backup_target(context.now(), place, is_shared);
+        // A member that is stopped at once makes a backup, too.
+        context.supervise(|| self.driver.views());
+        target
     }
 
-    /// Returns the texts of [`Backups::set_role`].
-    pub fn roles(self) -> BTreeMap<String, String> {
-        self.driver.context.backup_roles.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Tells the supervisor what has happened at a target.
+    pub fn note(self, target: BackupTargetId, news: BackupNews) {
+        self.driver.context.supervisor().note_backup_news(target, news);
+    }
+
+    /// Returns whether this member is to upload to a target.
+    pub fn uploads(self, target: BackupTargetId) -> bool {
+        self.driver.context.supervisor().uploads(target)
+    }
+
+    /// Returns whether this member is to end its run and begin another, once for each reason.
+    pub fn take_new_run(self, target: BackupTargetId) -> bool {
+        self.driver.context.supervisor().take_new_run(target)
+    }
+
+    /// Returns whether this member is to prune a target now, once for each reason.
+    pub fn take_prune(self, target: BackupTargetId) -> bool {
+        self.driver.context.supervisor().take_prune(target)
     }
 
     fn send(self, command: Command) {

@@ -29,6 +29,7 @@ use crate::storage::damage::remove_checksums;
 use crate::storage::member_list::{self, node_id};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
+use crate::supervisor::{Settings, Supervisor};
 use crate::transport::{Peer, PeersHandle};
 use crate::wire::{self, Payload};
 use crate::{Bootstrap, Environment, Fatal, Options};
@@ -519,7 +520,7 @@ impl Bootstrapper<'_> {
             removed_files: Arc::clone(&self.removed_files),
             request_ids: RequestIds::new(member_id, unix, self.options.process_id),
             member_status: MemberStatus::default(),
-            backup_roles: Default::default(),
+            supervisor: Supervisor::new(Settings::new(member_id, self.options)).into(),
             lessor: SharedLessor::new(self.options),
             tokens: SimpleTokens::new(self.options.simple_token_ttl),
             slow_apply_log: SlowApplyLog {
@@ -573,7 +574,6 @@ fn raft_loop_options(options: &Options) -> RaftLoopOptions {
         checkpoint_leases: options.is_feature_enabled("LeaseCheckpoint"),
         catchup_entries: options.catchup_entries,
         busy_entries: options.busy_entries,
-        slow_leader_transfer: options.protections.slow_leader_transfer,
         history_check: options.protections.history_check,
         auto_rejoin: options.auto_rejoin,
     }

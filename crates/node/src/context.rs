@@ -4,11 +4,12 @@ mod forward;
 pub(crate) mod lessor;
 pub(crate) mod member_status;
 pub(crate) mod request_ids;
+mod supervision;
 pub(crate) mod tokens;
 pub(crate) mod v2_members;
 
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use datadir::MemberDir;
 use env::RemovedFiles;
 
 use crate::context::lessor::SharedLessor;
-use crate::context::member_status::{DiskState, MemberStatus};
+use crate::context::member_status::MemberStatus;
 use crate::context::request_ids::RequestIds;
 use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
@@ -24,8 +25,9 @@ use crate::observability::lifecycle_log::MemberLog;
 use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::storage::state_opener::StateOpener;
+use crate::supervisor::Supervisor;
 use crate::transport::PeersHandle;
-use crate::{Environment, Fatal, Options, PeerReport};
+use crate::{Environment, Fatal, Options};
 
 /// The identity, settings and shared state of a member.
 pub(crate) struct Context {
@@ -48,8 +50,8 @@ pub(crate) struct Context {
     pub(crate) slow_apply_log: SlowApplyLog,
     pub(crate) peers: PeersHandle,
     pub(crate) v2_members: V2Members,
-    /// The part that this member plays for each target of backups, for other members.
-    pub(crate) backup_roles: std::sync::Mutex<std::collections::BTreeMap<String, String>>,
+    /// Its lock is never held while a disk or another member is awaited.
+    pub(crate) supervisor: Mutex<Supervisor>,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
 }
@@ -94,19 +96,6 @@ impl Context {
     /// Returns the logger for events of this member in the cluster.
     pub(crate) fn member_log(&self) -> MemberLog {
         MemberLog { cluster_id: self.cluster_id, member_id: self.member_id }
-    }
-
-    /// Returns the report of this member on its fitness to lead.
-    pub(crate) fn report(&self, views: &state::Views) -> PeerReport {
-        let (status, transport) = (&self.member_status, self.peers.get());
-        let ids = views.members.list().into_iter().map(|member| member.id.0);
-        PeerReport {
-            priority: self.leader_priority,
-            declines: status.declines_leadership(self.now()),
-            has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
-            sync_duration: Some(status.sync_duration()),
-            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
-        }
     }
 
     /// Stops the member after an error that it cannot continue after.

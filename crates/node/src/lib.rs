@@ -23,13 +23,13 @@
 //! | `observability` | metrics and log messages |
 //! | `storage` | commits, compactions, vacuum and snapshots of the files |
 //! | `transport` | the interface to other members |
+//! | `supervisor` | the pure decisions that a member takes by itself |
 //! | `context` | the state that threads share: status, lessor, tokens |
 //! | `raft_loop`, `bootstrap` | the raft loop, and its creation from a data directory |
 //! | `driver` | runs the raft loop for requests, and passes work to other threads |
 //! | `status`, `reads`, `leases`, `auth` | one topic each, with its handle, such as [`Leases`] |
 //! | `membership`, `maintenance`, `v2`, `peer_events` | further topics with their handles |
-//! | `supervisor` | the pure decisions when a leader hands over, and to which member |
-//! | `monitor` | tasks that watch the disk, and whether the member can serve |
+//! | `monitor` | tasks that watch the disk, and get the answers for the supervisor |
 //! | `node` | [`Node`], which takes proposals and gives out the handles |
 //! | `running`, `stepped` | a member with threads, and one without them for simulations |
 
@@ -50,7 +50,6 @@ mod peer_events;
 mod quorum;
 mod raft_loop;
 mod reads;
-pub mod rejoin;
 mod running;
 mod status;
 mod stepped;
@@ -81,6 +80,7 @@ pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
+pub use supervisor::{BackupNews, BackupRole, BackupTargetId, Question, rejoin};
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
     LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerReport, PeerResponse,

@@ -1,10 +1,9 @@
-//! The tasks that watch the disk of a member and whether it can serve its clients, and that ask the
-//! other members for the [supervisor](crate::supervisor).
+//! The tasks that watch the disk of a member, and that get the answers for its
+//! [supervisor](crate::supervisor).
 //!
-//! `stall`, `move_clients` and `space` each have the guarantee of one task, and its decisions as
-//! pure code. They wait neither for the disk nor for the raft loop, so they go on during a stall.
+//! `stall` and `space` each have the guarantee of one task, and its decisions as pure code. The
+//! tasks wait neither for the disk nor for the raft loop, so they go on during a stall.
 
-mod move_clients;
 mod space;
 mod stall;
 
@@ -13,51 +12,59 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::context::member_status::DiskState;
+use crate::context::Context;
 use crate::driver::Driver;
-use crate::raft_loop::RaftLoop;
-use crate::raft_loop::queue::Command;
-use crate::supervisor::CHECK_INTERVAL;
-use crate::{PeerError, PeerReport, PeerTransport};
-pub(crate) use move_clients::move_clients_while_unavailable;
+use crate::supervisor::{CHECK_INTERVAL, DiskState};
+use crate::{PeerError, PeerReport, Question};
 pub(crate) use space::watch_space;
 pub(crate) use stall::watch_stalls;
 
 /// The interval at which the tasks look at the state of the member.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Gets the reports that the supervisor asks for. Never returns.
-pub(crate) async fn fetch_reports(driver: &Driver) {
-    let (context, mut requests) = (&driver.context, JoinSet::new());
+/// Gets the answers to the questions of the supervisor. Never returns.
+pub(crate) async fn answer_questions(driver: &Arc<Driver>) {
+    let (peers, mut asking) = (&driver.context.peers, JoinSet::new());
     loop {
         tokio::select! {
-            () = context.peers.wait_for_report_request() => {}
-            Some(finished) = requests.join_next() => {
-                let Ok((asked_at, id, report)) = finished else { continue };
-                let note = move |it: &mut RaftLoop| it.note_report(asked_at, id, report);
-                driver.queue.push_command(Command::Call(Box::new(note)));
+            () = peers.wait_for_questions() => {}
+            Some(_) = asking.join_next() => {}
+        }
+        for question in peers.take_questions() {
+            asking.spawn(answer(Arc::clone(driver), question));
+        }
+    }
+}
+
+async fn answer(driver: Arc<Driver>, question: Question) {
+    let context = &*driver.context;
+    match question {
+        Question::Report(id) => {
+            let asked_at = context.now();
+            let report = timeout(CHECK_INTERVAL * 2, fetch_report(context, id)).await;
+            context.supervisor().note_report(asked_at, id, report.ok().flatten());
+        }
+        Question::Read(id) => {
+            let Some(read) = context.peers.get().map(|it| it.probe_read(id)) else { return };
+            if let Ok(Ok(health)) = timeout(context.limits.election_timeout * 2, read).await {
+                context.supervisor().note_read(context.now(), id, health.has_slow_disk);
             }
         }
-        let Some(transport) = context.peers.get() else { continue };
-        for id in context.peers.take_report_requests() {
-            let is_sick = context.member_status.disk_state() != DiskState::Healthy;
-            let report = fetch_report(Arc::clone(transport), id, is_sick, context.leader_priority);
-            let (report, asked_at) = (timeout(CHECK_INTERVAL * 2, report), context.now());
-            requests.spawn(async move { (asked_at, id, report.await.ok().flatten()) });
+        Question::OwnRead => {
+            let is_served = driver.read_barrier().await.is_ok();
+            context.supervisor().note_own_read(context.now(), is_served);
         }
     }
 }
 
 /// A member that reports nothing about its disk, such as one of etcd, must serve a read instead, if
-/// this leader is sick or has a lower priority.
-async fn fetch_report(
-    transport: Arc<dyn PeerTransport>,
-    id: u64,
-    is_sick: bool,
-    own_priority: i64,
-) -> Option<PeerReport> {
+/// this one leads, and is sick or has a lower priority.
+async fn fetch_report(context: &Context, id: u64) -> Option<PeerReport> {
+    let (transport, status) = (context.peers.get()?, &context.member_status);
     let mut report = transport.report(id).await.ok()?;
-    if report.has_slow_disk.is_none() && (is_sick || report.priority > own_priority) {
+    let may_hand_over = status.leader.read() == context.member_id
+        && (status.disk_state() != DiskState::Healthy || report.priority > context.leader_priority);
+    if report.has_slow_disk.is_none() && may_hand_over {
         report.has_slow_disk = match transport.probe_read(id).await {
             Ok(health) => Some(health.has_slow_disk),
             // etcd before 3.5 cannot be asked for a read.

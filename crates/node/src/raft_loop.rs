@@ -45,7 +45,6 @@ use crate::raft_loop::log_writer::{LogJob, LogWriter};
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
-use crate::supervisor::{Settings, Supervisor};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
 pub use apply::Tap;
@@ -82,8 +81,6 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) catchup_entries: u64,
     /// Number of uncommitted entries from which on the member is busy, and delays batches.
     pub(crate) busy_entries: u64,
-    /// `--slow-leader-transfer`.
-    pub(crate) slow_leader_transfer: bool,
     /// `--history-check`.
     pub(crate) history_check: bool,
     pub(crate) auto_rejoin: bool,
@@ -183,7 +180,6 @@ pub(crate) struct RaftLoop {
     /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
-    supervisor: Supervisor,
     leader_check: LeaderCheck,
     history: History,
     outgoing_snapshots: OutgoingSnapshots,
@@ -225,13 +221,6 @@ impl RaftLoop {
         let is_stored = (1..=parts.raft.storage().last_index().0).contains(&found.commit.0);
         let raft_loop = Self {
             seals: parts.state.views().backend.commits(),
-            supervisor: Supervisor::new(Settings {
-                id: context.member_id,
-                priority: context.leader_priority,
-                slow_leader_transfer: options.slow_leader_transfer,
-                tick: options.tick,
-                election_timeout: options.election_timeout,
-            }),
             context,
             parts,
             options,
@@ -423,7 +412,7 @@ impl RaftLoop {
         if leader != before {
             // The previous leader will not answer the requests for a read index.
             self.pending_reads.retry_unconfirmed();
-            self.supervisor.note_leader(self.now, leader);
+            self.context.supervisor().note_leader(self.now, leader);
         }
         self.context.member_status.set_role(soft_state.role);
         self.context.member_status.set_leader(leader, self.now);

@@ -135,27 +135,22 @@ impl Running {
         }
     }
 
-    /// Watches the disk for stalls and free space, and asks the other members whether they could
-    /// lead instead, also before the member is ready. Never returns.
+    /// Watches the disk for stalls and free space, and runs the supervisor, also before the member
+    /// is ready. Never returns.
     pub async fn watch_disk(&self) {
-        let (driver, protections) = (&*self.node.driver, &self.options.protections);
+        let (driver, protections) = (&self.node.driver, &self.options.protections);
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),
-            monitor::fetch_reports(driver),
+            monitor::answer_questions(driver),
         );
     }
 
-    /// Runs the periodic tasks of a member. Never returns.
+    /// Runs the periodic tasks of a member that serves clients. Never returns.
     pub async fn watch(&self) {
         let Options { corrupt_check_interval, compact_hash_check_interval, .. } = self.options;
-        let move_clients = async {
-            if self.options.protections.move_clients {
-                monitor::move_clients_while_unavailable(&self.node.driver).await;
-            }
-        };
+        self.node.context.member_status.serves.set(true);
         tokio::join!(
-            move_clients,
             self.watch_versions(),
             self.node.v2().watch_support(),
             self.watch_downgrade(),

@@ -7,9 +7,9 @@ use state::Views;
 use tokio::sync::watch;
 
 use crate::context::Context;
-use crate::context::member_status::DiskState;
 use crate::driver::Driver;
 use crate::rejoin::{DataState, PeerStatus};
+use crate::supervisor::DiskState;
 use crate::{Error, PeerReport, SERVER_VERSION};
 
 /// The handle for the status of this member: leader, alarms and sizes.
@@ -50,7 +50,7 @@ impl<'a> Status<'a> {
         })
     }
 
-    /// Returns the `--leader-priority` of this member, and its fitness to lead.
+    /// Returns the report of this member for the supervisors of the others.
     pub fn report(self) -> PeerReport {
         self.context.report(&self.driver.views())
     }

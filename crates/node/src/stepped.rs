@@ -4,6 +4,7 @@
 mod inspection;
 mod leases;
 mod peers;
+mod supervision;
 #[cfg(test)]
 mod tests;
 
@@ -44,6 +45,8 @@ pub struct Stepped {
     input: Input,
     syncs: VecDeque<(u64, Arc<LogWriter>)>,
     reads: BTreeMap<u64, oneshot::Receiver<Result<(), Error>>>,
+    /// The read that the supervisor has asked for.
+    own_read: Option<oneshot::Receiver<Result<(), Error>>>,
     pending_requests: BTreeMap<u64, oneshot::Receiver<Result<AppliedRequest, Error>>>,
     compactions: VecDeque<CompactJob>,
     segments: VecDeque<wal::NextSegmentJob>,
@@ -71,6 +74,7 @@ impl Stepped {
             input: Input::default(),
             syncs: VecDeque::new(),
             reads: BTreeMap::new(),
+            own_read: None,
             pending_requests: BTreeMap::new(),
             compactions,
             segments: VecDeque::new(),

@@ -1,107 +1,101 @@
-//! The decisions that a member takes by itself about the leadership. This is pure code: the raft
-//! loop passes its [`Observations`] to [`Supervisor::step`], and carries out the [`Action`]s.
+//! All decisions that a member takes by itself. This is pure code, which the server and the cluster
+//! simulation both run. Each module has the guarantee of one decision.
 //!
-//! | reason for a transfer | evidence | successor |
+//! | decision | module | entry |
 //! |---|---|---|
-//! | the log is stalled | a quorum of the others syncs a new entry meanwhile | the best one |
-//! | the member stops, or is removed | | the best one that is connected |
-//! | the log is slow | a quorum of the others is four times as quick | one that may lead |
-//! | another file is stalled | a quorum of the others has healthy disks | one that may lead |
-//! | `--leader-priority` | no obstacle for ten seconds | one with a higher priority |
+//! | transfer the leadership | `leadership`, `successor`, `slow_log` | [`Supervisor::step_leader`] |
+//! | send clients away | `clients` | [`Supervisor::step`] |
+//! | upload and prune backups | `backups` | [`Supervisor::step`] |
+//! | join, replace itself, get promoted | [`rejoin`] | [`rejoin::Rejoin::next_action`] |
 //!
-//! The guarantee: the last three transfers never go to a member that has a `CORRUPT` alarm, is
-//! behind, or reports that it does not reach a voter that the leader reaches. If one of them fails,
-//! that member is not tried again for a minute.
+//! The first three share the table of the peers in `peers`. A leader's step follows each step of
+//! raft. The other step follows a timer, so it goes on while the raft loop waits for the disk.
 //!
-//! Priorities do not affect elections: a member of low priority must win if it alone has the newest
-//! entry. While its disk is well and all priorities are equal, a leader asks each voter for its
-//! report once per connection, and no more.
-//!
-//! Files in reading order: this one, `peers`, `successor`, `slow_log`.
+//! `rejoin` mostly decides before there is a running member. Its changes cannot be undone, so it
+//! asks the others anew for each one, and keeps no table.
 
+mod backups;
+mod clients;
+mod leadership;
 mod peers;
+pub mod rejoin;
 mod slow_log;
 mod successor;
-#[cfg(test)]
-mod tests;
 
 use std::time::Duration;
 
+use backups::BackupTarget;
+pub use backups::{BackupNews, BackupRole, BackupTargetId};
+use clients::ClientMoves;
+pub(crate) use leadership::{LeaderAction, LeaderObservations, Reason};
 pub(crate) use peers::KnownMember;
 use peers::PeerTable;
-use slow_log::{Finding, SyncComparison};
-pub(crate) use slow_log::{LogPositions, SlowSync};
-pub(crate) use successor::Obstacle;
-use successor::{Candidate, Requirements, choose_successor};
+pub(crate) use slow_log::LogPositions;
+use slow_log::SyncComparison;
+use state::Member;
 
-use crate::PeerReport;
-use crate::context::member_status::DiskState;
-use crate::quorum::quorum;
+use crate::{Options, PeerReport};
 
-/// The least time between two checks of the other members by a leader.
+/// The least time between two requests for the report of another member.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for which a member of higher priority must have been ready to lead.
-const READY_TIME: Duration = Duration::from_secs(10);
-/// The least time between two transfers to a member. It also limits warnings.
-const TRANSFER_PAUSE: Duration = Duration::from_secs(60);
 
-/// The options of a member that concern the leadership.
+/// The options of a member that concern its own decisions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
-    pub(crate) id: u64,
-    pub(crate) priority: i64,
-    /// `--slow-leader-transfer`.
-    pub(crate) slow_leader_transfer: bool,
-    pub(crate) tick: Duration,
-    pub(crate) election_timeout: Duration,
+    id: u64,
+    priority: i64,
+    slow_leader_transfer: bool,
+    move_clients: bool,
+    tick: Duration,
+    election_timeout: Duration,
 }
 
-/// The state of a member after a step of raft.
+/// The state of the disk, judged by the duration of its operations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum DiskState {
+    #[default]
+    Healthy,
+    /// An operation has recently taken a good part of `--disk-stall-timeout`.
+    Slow,
+    /// An operation in progress has taken longer than `--disk-stall-timeout`.
+    Stalled,
+}
+
+/// The state of a member, as far as it can be read without the raft loop.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Observations<'a> {
-    /// Whether it leads, and is not transferring the leadership.
-    pub(crate) leads: bool,
-    pub(crate) commit: u64,
-    /// `None` unless it leads, and the other voters are enough for a quorum.
-    pub(crate) log: Option<LogPositions>,
+    /// Whether it has begun to serve clients.
+    pub(crate) serves: bool,
+    pub(crate) has_leader: bool,
     pub(crate) disk: DiskState,
-    /// The average duration of its syncs of the log.
-    pub(crate) sync_duration: Duration,
-    /// Lists all members, including this one. Few steps need them.
-    pub(crate) members: &'a dyn Fn() -> Vec<KnownMember>,
+    /// Whether the cluster has a `CORRUPT` alarm.
+    pub(crate) has_corrupt_alarm: bool,
+    /// The time since 1970.
+    pub(crate) wall_clock: Duration,
+    /// All members but this one.
+    pub(crate) others: &'a [Member],
 }
 
-/// The reason for a transfer of the leadership.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reason {
-    StalledLog(SlowSync),
-    SlowLog(SlowSync),
-    /// An operation on any file is stalled.
-    StalledDisk,
-    Priority,
+/// A fact that the supervisor needs. It goes on without an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Question {
+    /// The report of this member.
+    Report(u64),
+    /// Whether this member serves a linearizable read.
+    Read(u64),
+    /// Whether the asking member serves a linearizable read itself.
+    OwnRead,
 }
 
-/// The work that the supervisor has for its member.
+/// The work that the supervisor has for its member. The threads of backups fetch theirs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Ask this member for its report, and pass that to [`Supervisor::note_report`].
-    Ask(u64),
-    /// Append an entry, to see whether the disks of the others still work.
-    Probe,
-    /// Log that [`Supervisor::is_muted`] has begun.
-    Mute,
-    Transfer {
-        to: u64,
-        reason: Reason,
-    },
-    /// Log that a transfer waits, because the best successor has this obstacle.
-    Wait {
-        member: u64,
-        reason: Reason,
-        obstacle: Obstacle,
-    },
+    Ask(Question),
+    SendClientsAway,
+    TakeClientsBack,
 }
 
-/// Decides when a leader hands over, and to which member.
+/// The decisions of a running member.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     settings: Settings,
@@ -111,8 +105,32 @@ pub(crate) struct Supervisor {
     last_check: Option<(Duration, u64)>,
     /// The commit index at the check before that. A member that lacks this entry is behind.
     needed_index: u64,
-    /// The earliest time of the next [`Action::Wait`].
+    /// The earliest time of the next [`LeaderAction::Wait`].
     next_warning: Duration,
+    clients: ClientMoves,
+    backups: Vec<BackupTarget>,
+    /// The time at which the others are next asked for their part in backups.
+    next_backup_check: Duration,
+}
+
+impl Settings {
+    pub(crate) fn new(id: u64, options: &Options) -> Self {
+        Self {
+            id,
+            priority: options.leader_priority,
+            slow_leader_transfer: options.protections.slow_leader_transfer,
+            move_clients: options.protections.move_clients,
+            tick: options.tick,
+            election_timeout: options.tick * options.election_ticks,
+        }
+    }
+
+    #[cfg(test)]
+    fn of_test(id: u64) -> Self {
+        let (tick, election_timeout) = (Duration::from_millis(100), Duration::from_secs(1));
+        let (slow_leader_transfer, move_clients) = (true, true);
+        Self { id, priority: 0, slow_leader_transfer, move_clients, tick, election_timeout }
+    }
 }
 
 impl Supervisor {
@@ -125,175 +143,42 @@ impl Supervisor {
             last_check: None,
             needed_index: 0,
             next_warning: Duration::ZERO,
+            clients: ClientMoves::default(),
+            backups: Vec::new(),
+            next_backup_check: Duration::ZERO,
         }
     }
 
-    /// Notes the new leader, or zero, and forgets all that this member has seen as the leader.
-    pub(crate) fn note_leader(&mut self, now: Duration, leader: u64) {
-        self.peers.note_leader(now, leader);
-        self.syncs = SyncComparison::new(self.settings.election_timeout);
-        (self.last_check, self.needed_index) = (None, 0);
+    /// Returns whether [`Supervisor::step`] has nothing to decide with these options.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.settings.move_clients && self.backups.is_empty()
     }
 
-    /// Notes the outcome of an [`Action::Ask`]; `None` if the member has not answered in time.
+    /// Returns the actions that are due. To be called about ten times a second.
+    pub(crate) fn step(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
+        let mut actions = self.step_backups(now, seen);
+        if self.settings.move_clients && seen.serves {
+            let patience = self.settings.election_timeout;
+            actions.extend(self.clients.step(now, patience, seen, &self.peers));
+        }
+        actions
+    }
+
+    /// Notes the answer to [`Question::Report`]; `None` if the member has not answered in time.
     pub(crate) fn note_report(&mut self, asked_at: Duration, id: u64, report: Option<PeerReport>) {
         self.peers.note_report(asked_at, id, report);
     }
 
-    /// Notes the pre-vote of a member. `hearing` are the other voters that answer heartbeats.
-    pub(crate) fn note_pre_vote(
-        &mut self,
-        now: Duration,
-        from: u64,
-        hearing: impl Iterator<Item = u64>,
-    ) {
-        self.syncs.note_pre_vote(now, from, hearing);
-    }
-
-    /// Returns whether this leader must send no heartbeats or entries and stop its clock, so that
-    /// the others can elect a successor. `synced` returns the last index that it has synced.
-    pub(crate) fn is_muted(&self, now: Duration, synced: impl FnOnce() -> Option<u64>) -> bool {
-        self.syncs.is_muted(now, synced)
-    }
-
-    /// Returns the actions that are due, of which at most one is a transfer.
-    pub(crate) fn step(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
-        let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.slow_leader_transfer;
-        let finding = self.syncs.observe(now, seen.log, is_disk_stalled);
-        let mut actions = Vec::from_iter(finding.and_then(|it| self.act_on(it, now, seen)));
-        let is_due = self.last_check.is_none_or(|(time, _)| now >= time + CHECK_INTERVAL);
-        if seen.leads && is_due && actions.is_empty() {
-            actions = self.check_peers(now, seen);
-        }
-        actions
-    }
-
-    /// Returns the member that should lead instead of one that stops or is removed.
-    pub(crate) fn successor_of(
-        &self,
-        leaving: u64,
-        now: Duration,
-        seen: &Observations<'_>,
-    ) -> Option<u64> {
-        let mut members = (seen.members)();
-        members.retain(|member| member.id != leaving && member.connected_for.is_some());
-        choose_successor(self.candidates(&members, self.needed_index, now, seen)).map(|it| it.id)
-    }
-
-    fn act_on(
-        &mut self,
-        finding: Finding,
-        now: Duration,
-        seen: &Observations<'_>,
-    ) -> Option<Action> {
-        let reason = match finding {
-            Finding::NeedsProbe => return Some(Action::Probe),
-            Finding::Muted => return Some(Action::Mute),
-            Finding::SlowLog(_) if !self.settings.slow_leader_transfer => return None,
-            Finding::SlowLog(slow) => Reason::SlowLog(slow),
-            Finding::StalledLog(slow) => Reason::StalledLog(slow),
-            Finding::StalledDisk => Reason::StalledDisk,
-        };
-        let others = self.others(seen);
-        let mut candidates = self.candidates(&others, seen.log?.acknowledged, now, seen);
-        // Syncs may look slow at each leader in turn, so that a success starts the pause too.
-        let is_paused = |id| {
-            self.peers.was_chosen_within(TRANSFER_PAUSE, id, now)
-                && (matches!(reason, Reason::SlowLog(_)) || self.peers.has_failed_to_take_over(id))
-        };
-        let paused = candidates.iter_mut().filter(|candidate| is_paused(candidate.id));
-        paused.for_each(|candidate| candidate.add(Obstacle::TriedRecently));
-        let mut best = choose_successor(candidates)?;
-        if reason == Reason::StalledDisk && !self.others_have_healthy_disks(&others, now) {
-            best.add(Obstacle::NoHealthyQuorum);
-        }
-        // A leader of etcd whose log is stalled would be replaced by any of them.
-        let has_choice = !matches!(reason, Reason::StalledLog(_));
-        match best.obstacle.filter(|obstacle| has_choice && obstacle.forbids_transfer()) {
-            None => Some(self.transfer(best.id, reason, now)),
-            Some(obstacle) => self.wait(best.id, reason, obstacle, now),
+    /// Notes that a member has served the read of [`Question::Read`]. While all disks stall, a
+    /// member that has applied everything still serves reads, so that one counts for nothing.
+    pub(crate) fn note_read(&mut self, now: Duration, id: u64, has_slow_disk: bool) {
+        if !has_slow_disk {
+            self.peers.note_read(now, id);
         }
     }
 
-    fn others_have_healthy_disks(&self, others: &[KnownMember], now: Duration) -> bool {
-        let voters = others.iter().filter(|member| member.is_voter);
-        let reports = voters.clone().filter_map(|voter| self.peers.recent_report(voter.id, now));
-        let healthy = reports.filter(|report| report.has_slow_disk == Some(false));
-        healthy.count() >= quorum(voters.count() + 1)
-    }
-
-    /// Updates the table of the peers, and follows their priorities.
-    fn check_peers(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
-        let others = self.others(seen);
-        self.peers.forget_outdated(&others, now);
-        let previous = self.last_check.replace((now, seen.commit));
-        self.needed_index = previous.map_or(0, |(_, commit)| commit);
-        let mut candidates = self.candidates(&others, self.needed_index, now, seen);
-        self.peers.note_readiness(&candidates, now);
-
-        let own_priority = Some(self.settings.priority);
-        let may_hand_over = seen.disk != DiskState::Healthy
-            || self.syncs.is_slow(now)
-            || candidates.iter().any(|it| it.priority.is_some() && it.priority != own_priority);
-        let connected = candidates.iter().filter(|it| it.connected_for.is_some());
-        let asked = connected.filter(|it| may_hand_over || it.priority.is_none());
-        let mut actions: Vec<_> = asked.map(|it| Action::Ask(it.id)).collect();
-
-        candidates.retain(|it| it.priority > own_priority);
-        actions.extend(self.follow_priorities(candidates, now));
-        actions
-    }
-
-    /// Returns the transfer to the best of the members of higher priority, if one is ready.
-    fn follow_priorities(&mut self, preferred: Vec<Candidate>, now: Duration) -> Option<Action> {
-        let is_ready = |it: &&Candidate| {
-            self.peers.has_been_ready_for(READY_TIME, it.id, now)
-                && !self.peers.was_chosen_within(TRANSFER_PAUSE, it.id, now)
-                && !self.peers.was_elected_within(TRANSFER_PAUSE, it.id, now)
-        };
-        if let Some(best) = choose_successor(preferred.iter().filter(is_ready).copied()) {
-            return Some(self.transfer(best.id, Reason::Priority, now));
-        }
-        // A member that has just started is always behind.
-        let best = choose_successor(preferred).filter(|it| it.connected_for >= Some(READY_TIME))?;
-        self.wait(best.id, Reason::Priority, best.obstacle?, now)
-    }
-
-    /// Starts the pause of the member, whether the transfer will succeed or not.
-    fn transfer(&mut self, to: u64, reason: Reason, now: Duration) -> Action {
-        self.peers.note_chosen(to, now);
-        Action::Transfer { to, reason }
-    }
-
-    fn wait(
-        &mut self,
-        member: u64,
-        reason: Reason,
-        obstacle: Obstacle,
-        now: Duration,
-    ) -> Option<Action> {
-        (now >= self.next_warning).then(|| {
-            self.next_warning = now + TRANSFER_PAUSE;
-            Action::Wait { member, reason, obstacle }
-        })
-    }
-
-    fn others(&self, seen: &Observations<'_>) -> Vec<KnownMember> {
-        let mut members = (seen.members)();
-        members.retain(|member| member.id != self.settings.id);
-        members
-    }
-
-    /// Judges the voters among these members. Those that lack the entry `index` are behind.
-    fn candidates(
-        &self,
-        members: &[KnownMember],
-        index: u64,
-        now: Duration,
-        seen: &Observations<'_>,
-    ) -> Vec<Candidate> {
-        let requirements = Requirements { members, index, sync_duration: seen.sync_duration };
-        let voters = members.iter().filter(|member| member.is_voter);
-        voters.map(|voter| Candidate::new(voter, &self.peers, &requirements, now)).collect()
+    /// Notes the end of the read of [`Question::OwnRead`].
+    pub(crate) fn note_own_read(&mut self, now: Duration, is_served: bool) {
+        self.clients.note_own_read(now, self.settings.election_timeout, is_served);
     }
 }

@@ -4,7 +4,7 @@
 
 pub(crate) mod append_stats;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -15,7 +15,7 @@ use proto::etcdserverpb::Member;
 use proto::raftpb;
 use tokio::sync::Notify;
 
-use crate::{AppendStats, DbSnapshot, HashKv, SnapshotMessage};
+use crate::{AppendStats, BackupRole, DbSnapshot, HashKv, Question, SnapshotMessage};
 
 /// A pending response of another member. It may be dropped at any time.
 pub type PeerResponse<T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send>>;
@@ -73,8 +73,8 @@ pub struct PeerHealth {
     pub has_slow_disk: bool,
 }
 
-/// The report of a member on its fitness to lead. `None` stands for a value that it does not
-/// report, and the default for a member of etcd.
+/// The report of a member for the supervisors of the others. `None` stands for a value that it does
+/// not report, and the default for a member of etcd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeerReport {
     /// Its `--leader-priority`.
@@ -87,6 +87,8 @@ pub struct PeerReport {
     pub sync_duration: Option<Duration>,
     /// The ids of the members to which it is connected.
     pub reaches: Option<Vec<u64>>,
+    /// Its role for each target of backups, by the place of the target.
+    pub backups: BTreeMap<String, BackupRole>,
 }
 
 /// Sends messages and requests to the other members. Only `stop` may block.
@@ -151,7 +153,7 @@ pub trait PeerTransport: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 
-    /// Requests the report of a member on its fitness to lead. By default the request fails.
+    /// Requests the report of a member. By default the request fails.
     fn report(&self, _member: u64) -> PeerResponse<PeerReport> {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
@@ -168,9 +170,9 @@ pub(crate) struct PeersHandle {
     peers: OnceLock<Arc<dyn PeerTransport>>,
     /// Members whose version could not be fetched the last time.
     without_version: Mutex<HashSet<u64>>,
-    /// Members whose reports the supervisor wants, and that have not been asked yet.
-    report_requests: Mutex<BTreeSet<u64>>,
-    report_requested: Notify,
+    /// The questions of the supervisor that have not been asked yet.
+    questions: Mutex<BTreeSet<Question>>,
+    has_questions: Notify,
 }
 
 impl PeersHandle {
@@ -185,17 +187,17 @@ impl PeersHandle {
         if is_known { without.remove(&member) } else { without.insert(member) }
     }
 
-    pub(crate) fn request_report(&self, member: u64) {
-        self.report_requests.lock().unwrap_or_else(PoisonError::into_inner).insert(member);
-        self.report_requested.notify_one();
+    pub(crate) fn ask(&self, question: Question) {
+        self.questions.lock().unwrap_or_else(PoisonError::into_inner).insert(question);
+        self.has_questions.notify_one();
     }
 
-    pub(crate) async fn wait_for_report_request(&self) {
-        self.report_requested.notified().await;
+    pub(crate) async fn wait_for_questions(&self) {
+        self.has_questions.notified().await;
     }
 
-    pub(crate) fn take_report_requests(&self) -> BTreeSet<u64> {
-        std::mem::take(&mut self.report_requests.lock().unwrap_or_else(PoisonError::into_inner))
+    pub(crate) fn take_questions(&self) -> BTreeSet<Question> {
+        std::mem::take(&mut self.questions.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Sets the transport. Later calls have no effect.

@@ -334,8 +334,7 @@ fn members_json(members: &[Member]) -> String {
 async fn status(node: &Node) -> HttpResponse {
     match node.status().for_peers().await {
         Ok(status) => {
-            let (fitness, roles) = (node.status().report(), node.backups().roles());
-            let body = member_status::encode_with(&status, Some(&fitness), roles);
+            let body = member_status::encode_with(&status, Some(&node.status().report()));
             new_response(StatusCode::OK, "application/json", body)
         }
         Err(error) => error_response(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),

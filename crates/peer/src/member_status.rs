@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::PeerReport;
 use node::rejoin::{DataState, PeerStatus};
+use node::{BackupRole, PeerReport};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_info;
@@ -16,7 +16,17 @@ pub const PATH: &str = "/pintle/status";
 const STATES: [(DataState, &str); 3] =
     [(DataState::Empty, "empty"), (DataState::Fresh, "fresh"), (DataState::Member, "member")];
 
-type BackupRoles = BTreeMap<String, String>;
+/// The query with which a member asks at its own peer URLs.
+const OWN_QUERY: &str = "own";
+
+/// A role in backups. The response has it as a string with this JSON in it.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "BackupRole", rename_all = "kebab-case")]
+enum RoleJson {
+    Standby,
+    Shipping(u64),
+    Unable,
+}
 
 /// The response. Ids are hexadecimal.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,23 +52,20 @@ struct StatusJson {
     reaches: Option<Vec<String>>,
     /// Its role for each target of backups, by a hash of the target's URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    backups: BackupRoles,
+    backups: BTreeMap<String, String>,
 }
 
 /// Returns the body of the response.
 pub fn encode(status: &PeerStatus) -> String {
-    encode_with(status, None, BackupRoles::new())
+    encode_with(status, None)
 }
 
-/// Like [`encode`], with the fitness of a running member to lead, and its part in backups.
-pub(crate) fn encode_with(
-    status: &PeerStatus,
-    report: Option<&PeerReport>,
-    backups: BackupRoles,
-) -> String {
+/// Like [`encode`], with the report of a running member.
+pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> String {
     let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, wants_vote } =
         *status;
     let reaches = report.and_then(|it| it.reaches.as_ref());
+    let roles = report.iter().flat_map(|it| &it.backups);
     let json = StatusJson {
         process_id: format!("{process_id:x}"),
         state: STATES.iter().filter(|it| it.0 == state).map(|it| it.1).collect(),
@@ -71,9 +78,18 @@ pub(crate) fn encode_with(
         log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
         reaches: reaches.map(|ids| ids.iter().map(|id| format!("{id:x}")).collect()),
-        backups,
+        backups: roles.map(|(place, role)| (place.clone(), encode_role(role))).collect(),
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
+}
+
+fn encode_role(role: &BackupRole) -> String {
+    let json = RoleJson::serialize(role, serde_json::value::Serializer);
+    json.expect("a role can be serialized").to_string()
+}
+
+fn decode_role((place, text): (String, String)) -> Option<(String, BackupRole)> {
+    Some((place, RoleJson::deserialize(&mut serde_json::Deserializer::from_str(&text)).ok()?))
 }
 
 fn decode(body: &[u8]) -> Option<PeerStatus> {
@@ -101,16 +117,20 @@ pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> 
         has_slow_disk: json.has_slow_disk,
         sync_duration: json.log_sync_micros.map(Duration::from_micros),
         reaches: json.reaches.and_then(parse),
+        backups: json.backups.into_iter().filter_map(decode_role).collect(),
     })
 }
 
-/// Returns the status of the member at a peer URL; `None` if it does not know the route.
+/// Returns the status of the member at a peer URL; `None` if it does not know the route. `is_own`
+/// is set for a URL of the member that asks.
 pub async fn fetch(
     dialer: &Dialer,
     url: &str,
+    is_own: bool,
     timeout: Duration,
 ) -> Result<Option<PeerStatus>, RequestError> {
-    match cluster_info::fetch(dialer, url, PATH, timeout).await {
+    let path = if is_own { format!("{PATH}?{OWN_QUERY}") } else { PATH.to_owned() };
+    match cluster_info::fetch(dialer, url, &path, timeout).await {
         Ok(response) => decode(response.body())
             .map(Some)
             .ok_or_else(|| RequestError::Malformed("no status of a member".to_owned())),
@@ -119,16 +139,9 @@ pub async fn fetch(
     }
 }
 
-/// Returns the part in backups of the member at a peer URL, if it answers and is of this cluster.
-pub async fn fetch_backup_roles(
-    dialer: &Dialer,
-    url: &str,
-    timeout: Duration,
-    cluster_id: u64,
-) -> Option<BackupRoles> {
-    let response = cluster_info::fetch(dialer, url, PATH, timeout).await.ok()?;
-    let json: StatusJson = serde_json::from_slice(response.body()).ok()?;
-    (json.cluster_id? == format!("{cluster_id:x}")).then_some(json.backups)
+/// Returns whether a request asks for the status, and is not one of a member at its own URL.
+pub fn is_asked_by_another(uri: &http::Uri) -> bool {
+    uri.path() == PATH && uri.query() != Some(OWN_QUERY)
 }
 
 #[cfg(test)]
@@ -157,9 +170,12 @@ mod tests {
             has_slow_disk: Some(true),
             sync_duration: Some(Duration::from_micros(70)),
             reaches: Some(vec![1, u64::MAX]),
+            backups: [("a".into(), BackupRole::Shipping(5)), ("b".into(), BackupRole::Unable)]
+                .into(),
         });
         let status = decode(waiting.as_bytes()).unwrap();
-        let running = encode_with(&status, fitness.as_ref(), BackupRoles::new());
+        let running = encode_with(&status, fitness.as_ref());
+        assert!(running.contains(r#""backups":{"a":"{\"shipping\":5}","b":"\"unable\""}"#));
         assert_eq!(decode_report(running.as_bytes(), 0xa1), fitness);
         assert_eq!(decode_report(running.as_bytes(), 0xa2), None);
     }

@@ -1,4 +1,5 @@
 //! Continuous backups: two threads for each target. One uploads, the other prunes and rehearses.
+//! The supervisor of the member decides when they upload and prune.
 //!
 //! The guarantee: a target that is slow, full or unreachable never stops or slows the member, and
 //! delays its stop by at most [`FLUSH_TIME`] and a second.
@@ -19,8 +20,8 @@ use config::MemberConfig;
 use datadir::{MemberDir, OwnFile};
 use env::{Disk, RealClock, RealDisk};
 use logging::Logger;
-use node::Node;
-use peer::Dialer;
+use node::{BackupNews, BackupTargetId, Node};
+use sha2::{Digest as _, Sha256};
 use targets::TargetUrl;
 
 use metrics::{Families, TargetMetrics};
@@ -30,6 +31,8 @@ const FLUSH_TIME: Duration = Duration::from_secs(5);
 /// The time for which the stop then waits for threads whose requests are cancelled. Those that hang
 /// in a file system are left behind.
 const CANCEL_TIME: Duration = Duration::from_secs(1);
+/// The interval at which an idle thread asks the supervisor for work.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The threads of all targets. Dropping this ends them.
 pub(crate) struct Backups {
@@ -40,6 +43,7 @@ pub(crate) struct Backups {
 
 /// The state that the threads of a target share.
 struct Target {
+    id: BackupTargetId,
     url: TargetUrl,
     store: Store,
     buffer: Buffer,
@@ -57,15 +61,8 @@ struct Target {
 #[derive(Debug, Clone, Copy, Default)]
 struct Signals {
     is_stopping: bool,
-    is_shipping: bool,
-    /// The number of bases that this member has completed.
-    bases: u64,
-    /// The size of the db file in the last of them.
-    db_bytes: u64,
-    /// The number of failed uploads that were logged. A full target may be their reason.
-    outages: u64,
-    /// Whether a rehearsal has failed, and the run has not ended since.
-    needs_new_run: bool,
+    /// The size of the db file in the last base that this member has completed.
+    db_bytes: Option<u64>,
 }
 
 /// Checks the key file, and the options and credentials of the targets. Sends no request.
@@ -84,7 +81,7 @@ impl Backups {
     pub(crate) fn start(
         config: &MemberConfig,
         logger: &Logger,
-        (node, dialer): (&Node, &Dialer),
+        node: &Node,
         program: Option<&PathBuf>,
     ) -> anyhow::Result<Option<Self>> {
         let scratch_dir = MemberDir::of(&config.data_dir).own_file(OwnFile::BackupScratch);
@@ -100,6 +97,7 @@ impl Backups {
         let families = Families::new(node.metrics_registry());
         let targets = (0..).zip(&config.backups.urls).zip(stores).map(|((number, url), store)| {
             Arc::new(Target {
+                id: node.backups().add_target(hash_of_place(url), url.is_bucket()),
                 url: url.clone(),
                 store,
                 buffer: Buffer::new(Arc::new(RealClock::new()), config.backups.buffer_bytes),
@@ -118,8 +116,8 @@ impl Backups {
         node.backups().set_tap(|views| Box::new(backup::tap(buffers, views)));
         for target in &backups.targets {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let (own, dialer, program) = (Arc::clone(target), dialer.clone(), program.cloned());
-            spawn("backup", running.clone(), move || shipping::run(&own, &runtime, &dialer))?;
+            let (own, program) = (Arc::clone(target), program.cloned());
+            spawn("backup", running.clone(), move || shipping::run(&own, &runtime))?;
             let own = Arc::clone(target);
             spawn("backup-upkeep", running.clone(), move || upkeep::run(&own, program.as_deref()))?;
         }
@@ -137,6 +135,11 @@ impl Drop for Backups {
     }
 }
 
+/// Returns the name of a target among the members. Their status is public, so it is no URL.
+fn hash_of_place(url: &TargetUrl) -> String {
+    Sha256::digest(url.place())[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 fn spawn(
     name: &str,
     running: mpsc::Sender<()>,
@@ -150,6 +153,10 @@ fn spawn(
 }
 
 impl Target {
+    fn note(&self, news: BackupNews) {
+        self.node.backups().note(self.id, news);
+    }
+
     fn signal(&self, change: impl FnOnce(&mut Signals)) {
         change(&mut self.signals.lock().unwrap_or_else(PoisonError::into_inner));
         self.signalled.notify_all();

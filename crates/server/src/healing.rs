@@ -162,7 +162,7 @@ impl Healer {
         let mut log = WaitLog::new(logger, "waiting to join the cluster");
         loop {
             let answers = questions.ask_all(&mut self.admin, self.rejoin.cluster_id()).await;
-            let answers = Answers { stream_requests: room.stream_requests(), ..answers };
+            let answers = room.complete(answers);
             let action = self.rejoin.next_action(&policy, &answers)?;
             room.set_status(self.status(config, &policy));
             let reason = match action {

@@ -8,6 +8,7 @@ use raft::StateRole;
 use tokio::sync::{Notify, watch};
 
 use crate::Fatal;
+use crate::supervisor::DiskState;
 
 /// If syncs of the log take longer than this (in microseconds), a sole voter leaves them to a
 /// thread of their own, too.
@@ -16,17 +17,6 @@ const FAST_SYNC_MICROS: u64 = 1000;
 /// The time for which a member that has handed over because of its disk declines the leadership
 /// that its priority would bring back. Its disk may be slow only under the load of a leader.
 pub(crate) const DECLINE_TIME: Duration = Duration::from_secs(600);
-
-/// The state of the disk, judged by the duration of its operations.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum DiskState {
-    #[default]
-    Healthy,
-    /// An operation has recently taken a good part of `--disk-stall-timeout`.
-    Slow,
-    /// An operation in progress has taken longer than `--disk-stall-timeout`.
-    Stalled,
-}
 
 /// The status that the raft loop and the monitor update. Each value is atomic, but not several
 /// together.
@@ -59,6 +49,8 @@ pub(crate) struct MemberStatus {
     pub(crate) wants_vote: Flag,
     /// This learner does not ask for its promotion, because there are enough voters.
     pub(crate) stays_learner: Flag,
+    /// The member has begun to serve clients.
+    pub(crate) serves: Flag,
     /// The member is stopping or has failed.
     pub(crate) stopped: Flag,
     /// The end of [`DECLINE_TIME`], in milliseconds of the member's clock.
@@ -203,23 +195,13 @@ impl MemberStatus {
         let _ = self.disk_state.subscribe().wait_for(is_wanted).await;
     }
 
-    /// Waits until there is no leader, or the disk is not healthy.
-    pub(crate) async fn wait_for_trouble(&self) {
-        let mut leaders = self.leaders();
-        tokio::select! {
-            _ = leaders.wait_for(|leader| *leader == 0) => {}
-            () = self.wait_for_disk(|state| *state != DiskState::Healthy) => {}
-        }
-    }
-
     /// Returns a receiver of whether clients should move to other members.
     pub(crate) fn moves_clients(&self) -> watch::Receiver<bool> {
         self.moves_clients.subscribe()
     }
 
-    /// Sets whether clients should move to other members. Returns whether that has changed.
-    pub(crate) fn set_moves_clients(&self, moves: bool) -> bool {
-        self.moves_clients.send_if_modified(|known| std::mem::replace(known, moves) != moves)
+    pub(crate) fn set_moves_clients(&self, moves: bool) {
+        self.moves_clients.send_replace(moves);
     }
 
     /// Stops the member after an error that it cannot continue after. Only the first one is kept:

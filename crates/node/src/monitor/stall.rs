@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::POLL_INTERVAL;
-use crate::context::member_status::DiskState;
 use crate::driver::Driver;
+use crate::supervisor::DiskState;
 
 /// The time for which a disk counts as slow after an operation has taken a quarter of the timeout.
 const SLOW_TIME: Duration = Duration::from_secs(10);
@@ -45,8 +45,9 @@ impl StallDetector {
     }
 }
 
-/// Publishes the state of the disk if there is a timeout, and logs stalls. Also keeps the clients
-/// of a thread served while that waits for the disk. Never returns.
+/// Publishes the state of the disk if there is a timeout, and logs stalls. Its timer also steps the
+/// supervisor, and keeps the clients of a thread served while that waits for the disk. Never
+/// returns.
 pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
     let context = &driver.context;
     let mut detector = timeout.map(StallDetector::new);
@@ -54,6 +55,7 @@ pub(crate) async fn watch_stalls(driver: &Driver, timeout: Option<Duration>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         driver.take_over_blocked_runtime();
+        context.supervise(|| driver.views());
         let Some(detector) = &mut detector else { continue };
         let (oldest, now) = (context.environment.disk.oldest_operation(), context.now());
         let state = detector.observe(now, oldest.as_ref().map(|operation| operation.start));

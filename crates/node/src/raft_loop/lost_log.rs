@@ -9,6 +9,7 @@ use raft::{Body, LogIndex, Message, ProgressState, StateRole, Storage as _};
 use super::RaftLoop;
 use super::read_index::round_context;
 use crate::Fatal;
+use crate::context::Context;
 use crate::wire::Payload;
 
 /// The confirmation of the leader that a member needs after it has lost a part of its log.
@@ -32,7 +33,9 @@ impl RaftLoop {
             && !log_lost.is_set()
         {
             if self.options.auto_rejoin {
-                crate::rejoin::record_rollback(&self.context, fatal.to_string())?;
+                let Context { environment, member_dir, cluster_id, member_id, .. } = &*self.context;
+                let ids = (*cluster_id, *member_id);
+                crate::rejoin::record_rollback(environment, member_dir, ids, fatal.to_string())?;
             }
             log_lost.set(true);
             self.context.member_log().raft_log_lost(fatal);

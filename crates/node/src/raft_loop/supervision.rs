@@ -1,4 +1,5 @@
-//! Gives the [supervisor](crate::supervisor) its observations, and carries out its actions.
+//! Gives the [supervisor](crate::supervisor) the observations of a leader, and carries out the
+//! actions that follow from them.
 
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use raft::{NodeId, Progress, ProgressState, StateRole};
 use state::MemberId;
 
 use super::{Parts, RaftLoop};
-use crate::PeerReport;
+use crate::Question;
 use crate::context::Context;
 use crate::quorum::quorum;
-use crate::supervisor::{Action, KnownMember, LogPositions, Observations, Reason};
+use crate::supervisor::{KnownMember, LeaderAction, LeaderObservations, LogPositions, Reason};
 
 impl RaftLoop {
     /// Runs a step of the supervisor. Returns whether it has had any actions.
@@ -18,7 +19,7 @@ impl RaftLoop {
         let (now, log) = (self.now, self.log_positions());
         let members = || list_members(&self.context, &self.parts);
         let seen = observe(&self.context, &self.parts, log, &members);
-        let actions = self.supervisor.step(now, &seen);
+        let actions = self.context.supervisor().step_leader(now, &seen);
         actions.iter().for_each(|action| self.carry_out(*action));
         !actions.is_empty()
     }
@@ -27,16 +28,11 @@ impl RaftLoop {
     pub(crate) fn successor_of(&self, leaving: u64) -> Option<u64> {
         let members = || list_members(&self.context, &self.parts);
         let seen = observe(&self.context, &self.parts, None, &members);
-        self.supervisor.successor_of(leaving, self.now, &seen)
-    }
-
-    /// Takes the outcome of the request for a report.
-    pub(crate) fn note_report(&mut self, asked_at: Duration, id: u64, report: Option<PeerReport>) {
-        self.supervisor.note_report(asked_at, id, report);
+        self.context.supervisor().successor_of(leaving, self.now, &seen)
     }
 
     pub(super) fn is_muted(&self) -> bool {
-        self.supervisor.is_muted(self.now, || own_index(&self.parts.raft.status()))
+        self.context.supervisor().is_muted(self.now, || own_index(&self.parts.raft.status()))
     }
 
     pub(super) fn note_pre_vote(&mut self, from: NodeId) {
@@ -44,7 +40,7 @@ impl RaftLoop {
         let voters = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());
         let timeout = self.options.election_timeout;
         let hearing = voters.filter(|(id, _)| !self.heartbeats.is_silent(*id, now, timeout));
-        self.supervisor.note_pre_vote(now, from.get(), hearing.map(|(id, _)| id.get()));
+        self.context.supervisor().note_pre_vote(now, from.get(), hearing.map(|(id, _)| id.get()));
     }
 
     fn log_positions(&self) -> Option<LogPositions> {
@@ -62,18 +58,18 @@ impl RaftLoop {
         })
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn carry_out(&mut self, action: LeaderAction) {
         match action {
-            Action::Ask(id) => self.context.peers.request_report(id),
-            Action::Probe => _ = self.propose_no_op(),
-            Action::Mute => tracing::warn!(
+            LeaderAction::Ask(id) => self.context.peers.ask(Question::Report(id)),
+            LeaderAction::Probe => _ = self.propose_no_op(),
+            LeaderAction::Mute => tracing::warn!(
                 "pausing heartbeats because the log is slow and a member does not answer"
             ),
-            Action::Transfer { to, reason } => {
+            LeaderAction::Transfer { to, reason } => {
                 self.record_transfer(MemberId(to), reason);
                 NodeId::new(to).into_iter().for_each(|to| self.transfer_leader(to));
             }
-            Action::Wait { member, reason, obstacle } => tracing::warn!(
+            LeaderAction::Wait { member, reason, obstacle } => tracing::warn!(
                 "transferee-member-id" = %MemberId(member),
                 reason = if reason == Reason::Priority { "--leader-priority" } else { "slow disk" },
                 %obstacle,
@@ -117,9 +113,9 @@ fn observe<'a>(
     parts: &Parts,
     log: Option<LogPositions>,
     members: &'a dyn Fn() -> Vec<KnownMember>,
-) -> Observations<'a> {
+) -> LeaderObservations<'a> {
     let status = parts.raft.status();
-    Observations {
+    LeaderObservations {
         leads: leads(&status),
         commit: status.hard_state.commit.0,
         log,

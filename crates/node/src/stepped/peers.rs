@@ -1,6 +1,5 @@
 //! Messages from other members, and events of the connections to them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::raftpb;
@@ -9,7 +8,7 @@ use raft::NodeId;
 use super::Stepped;
 use crate::peer_events::incoming_snapshot::{ReceivedFile, snapshot_index, snapshot_message};
 use crate::raft_loop::queue::{Command, PeerEvent};
-use crate::{Error, PeerReport, PeerTransport, wire};
+use crate::{Error, PeerTransport, wire};
 
 impl Stepped {
     /// Sets the transport to the other members. To be called once, before the first step.
@@ -43,21 +42,6 @@ impl Stepped {
     pub fn report_snapshot(&mut self, id: u64, arrived: bool) {
         let event = NodeId::new(id).map(|id| PeerEvent::SnapshotSent(id, arrived));
         self.input.peer_events.extend(event);
-    }
-
-    /// Returns the members whose reports the supervisor has asked for since the last call.
-    pub fn take_report_requests(&self) -> BTreeSet<u64> {
-        self.context.peers.take_report_requests()
-    }
-
-    /// Returns the report of this member on its fitness to lead.
-    pub fn report(&self) -> PeerReport {
-        self.context.report(self.views())
-    }
-
-    /// Takes the report of another member; `None` if that has not answered.
-    pub fn note_report(&mut self, id: u64, report: Option<PeerReport>) {
-        self.raft_loop.note_report(self.context.now(), id, report);
     }
 
     /// Receives a `MsgSnap` with its db file. The next step installs it.

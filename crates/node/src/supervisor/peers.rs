@@ -23,6 +23,8 @@ pub(crate) struct KnownMember {
 struct Row {
     /// The last report, and the time at which it was requested.
     report: Option<(Duration, PeerReport)>,
+    /// The last time at which it has served a linearizable read with a healthy disk.
+    read_served_at: Option<Duration>,
     /// The first and the last of the checks in a row at which it was ready to lead.
     ready: Option<(Duration, Duration)>,
     /// The time of the last transfer to it that this member has started.
@@ -59,6 +61,15 @@ impl PeerTable {
         }
     }
 
+    pub(super) fn note_read(&mut self, now: Duration, id: u64) {
+        self.rows.entry(id).or_default().read_served_at = Some(now);
+    }
+
+    /// Returns the last time at which any member with a healthy disk has served a read.
+    pub(super) fn last_read(&self) -> Option<Duration> {
+        self.rows.values().filter_map(|row| row.read_served_at).max()
+    }
+
     pub(super) fn note_chosen(&mut self, id: u64, now: Duration) {
         self.rows.entry(id).or_default().chosen_at = Some(now);
     }
@@ -88,8 +99,16 @@ impl PeerTable {
     }
 
     pub(super) fn recent_report(&self, id: u64, now: Duration) -> Option<&PeerReport> {
-        let (time, report) = self.rows.get(&id)?.report.as_ref()?;
-        (now < *time + self.max_age).then_some(report)
+        self.recent_report_with_time(id, now).map(|(_, report)| report)
+    }
+
+    /// Also returns the time at which the report was requested.
+    pub(super) fn recent_report_with_time(
+        &self,
+        id: u64,
+        now: Duration,
+    ) -> Option<&(Duration, PeerReport)> {
+        self.rows.get(&id)?.report.as_ref().filter(|(time, _)| now < *time + self.max_age)
     }
 
     pub(super) fn has_been_ready_for(&self, time: Duration, id: u64, now: Duration) -> bool {

@@ -4,22 +4,14 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::election::{Election, Role};
-use backup::{Error, Shipper, ShipperOptions, ShipperStatus, Spool, UnixMillis};
+use backup::{Error, Shipper, ShipperOptions, ShipperStatus, Spool};
 use env::{Clock as _, Random, RealClock, RealDisk};
-use node::{Image, Node, PendingImage};
-use peer::{Dialer, member_status};
+use node::{BackupNews, Image, Node, PendingImage};
 use proto::etcdserverpb::AlarmType;
-use sha2::{Digest as _, Sha256};
 use tokio::runtime::Runtime;
-use tokio::task::JoinSet;
 
-use super::{FLUSH_TIME, Signals, Target};
+use super::{FLUSH_TIME, POLL_INTERVAL, Target};
 
-/// The interval in which the other members are asked for their roles.
-const ELECTION_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for their answers. Uploads wait meanwhile.
-const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const FLUSH_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -39,69 +31,27 @@ struct Turn<'a> {
     target: &'a Target,
     shipper: Shipper,
     member: Member<'a>,
-    since: UnixMillis,
     reported: ShipperStatus,
     /// Set while uploads fail: the time at which that was last logged.
     failure_logged_at: Option<Duration>,
 }
 
-pub(super) fn run(target: &Target, runtime: &Runtime, dialer: &Dialer) {
-    let (clock, node) = (RealClock::new(), &target.node);
-    // The status of a member is public to its peers, so it has no URL.
-    let place: String =
-        Sha256::digest(target.url.place())[..8].iter().map(|it| format!("{it:02x}")).collect();
-    let mut election = Election::new(node.member_id(), clock.now());
-    let (mut turn, mut next_election, mut pause) =
-        (None::<Turn<'_>>, Duration::ZERO, Duration::ZERO);
-    while let Signals { is_stopping: false, needs_new_run, .. } = target.pause(pause) {
-        if needs_new_run {
-            target.signal(|it| it.needs_new_run = false);
-            turn.iter_mut().for_each(|turn| turn.flush(&clock));
-            turn = turn.take().map(drop).map(|()| Turn::begin(target, runtime));
+pub(super) fn run(target: &Target, runtime: &Runtime) {
+    let (clock, supervisor) = (RealClock::new(), target.node.backups());
+    let (mut turn, mut pause) = (None::<Turn<'_>>, Duration::ZERO);
+    while !target.pause(pause).is_stopping {
+        if supervisor.take_new_run(target.id) {
+            turn.take().iter_mut().for_each(|turn| turn.flush(&clock));
         }
-        if clock.now() >= next_election {
-            let role = role(node, turn.as_ref());
-            node.backups().set_role(&place, serde_json::json!(role).to_string());
-            let ships = !target.url.is_bucket() || node.membership().list().len() == 1 || {
-                let others = runtime.block_on(ask_others(node, dialer, &place));
-                election.decide(clock.now(), (role, turn.is_some()), &others)
-            };
-            turn = ships.then(|| turn.take().unwrap_or_else(|| Turn::begin(target, runtime)));
-            next_election = clock.now() + ELECTION_INTERVAL;
-        }
-        pause = turn.as_mut().map_or(ELECTION_INTERVAL, |turn| turn.step(clock.now()));
+        let uploads = supervisor.uploads(target.id);
+        turn = uploads.then(|| turn.take().unwrap_or_else(|| Turn::begin(target, runtime)));
+        pause = turn.as_mut().map_or(POLL_INTERVAL, |turn| turn.step(clock.now()));
     }
     turn.iter_mut().for_each(|turn| turn.flush(&clock));
 }
 
-fn role(node: &Node, turn: Option<&Turn<'_>>) -> Role {
-    match turn {
-        _ if !node.status().has_leader() || is_corrupt(node) => Role::Unable,
-        Some(Turn { failure_logged_at: Some(_), .. }) => Role::Unable,
-        Some(turn) => Role::Shipping(turn.since.0),
-        None => Role::Standby,
-    }
-}
-
 fn is_corrupt(node: &Node) -> bool {
     node.status().alarms().iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt)
-}
-
-/// Returns the roles of the other members that have this target, and answer in time.
-async fn ask_others(node: &Node, dialer: &Dialer, place: &str) -> Vec<(u64, Role)> {
-    let mut asking = JoinSet::new();
-    for member in node.membership().list().into_iter().filter(|it| it.id != node.member_id()) {
-        for url in member.peer_urls {
-            let (dialer, place, cluster_id) = (dialer.clone(), place.to_owned(), node.cluster_id());
-            asking.spawn(async move {
-                let roles =
-                    member_status::fetch_backup_roles(&dialer, &url, ELECTION_TIMEOUT, cluster_id)
-                        .await?;
-                Some((member.id, serde_json::from_str(roles.get(&place)?).ok()?))
-            });
-        }
-    }
-    asking.join_all().await.into_iter().flatten().collect()
 }
 
 impl<'a> Turn<'a> {
@@ -116,12 +66,11 @@ impl<'a> Turn<'a> {
             spool: Some(Spool { disk: Arc::new(RealDisk), path: target.scratch_dir.join("spool") }),
         };
         target.metrics.shipping.set(1.0);
-        target.signal(|it| it.is_shipping = true);
+        target.note(BackupNews::UploadsWork);
         Self {
             target,
             shipper: Shipper::new(store.clone(), buffer.clone(), options, Random::from_os()),
             member: Member { node, runtime, image: None },
-            since: UnixMillis::new(node.wall_clock()),
             reported: ShipperStatus::default(),
             failure_logged_at: None,
         }
@@ -157,6 +106,7 @@ impl<'a> Turn<'a> {
         metrics.failing.set(f64::from(error.is_some()));
         let Some(error) = error else {
             if self.failure_logged_at.take().is_some() {
+                self.target.note(BackupNews::UploadsWork);
                 logger.info("the backup target works again").text("target", url.to_string()).send();
             }
             return;
@@ -164,7 +114,7 @@ impl<'a> Turn<'a> {
         metrics.failures.inc();
         if self.failure_logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
             self.failure_logged_at = Some(now);
-            self.target.signal(|it| it.outages += 1);
+            self.target.note(BackupNews::UploadsFail);
             logger
                 .warn("cannot write the backup")
                 .text("target", url.to_string())
@@ -190,7 +140,8 @@ impl<'a> Turn<'a> {
         if status.bases > before.bases {
             let line = logger.info("uploaded a full backup").text("target", url.to_string());
             line.text("db-size", cli::human_bytes(status.db_bytes)).send();
-            self.target.signal(|it| (it.bases, it.db_bytes) = (it.bases + 1, status.db_bytes));
+            self.target.signal(|it| it.db_bytes = Some(status.db_bytes));
+            self.target.note(BackupNews::NewBase);
         }
         metrics.pending_bytes.set(status.pending_bytes as f64);
         if let Some(shipped) = status.shipped {
@@ -206,7 +157,6 @@ impl Drop for Turn<'_> {
         for gauge in [&metrics.shipping, &metrics.failing, &metrics.pending_bytes] {
             gauge.set(0.0);
         }
-        self.target.signal(|it| it.is_shipping = false);
     }
 }
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use backup::{Catalog, Error, Retention, Routes};
 use env::{Clock as _, Disk as _, RealClock, RealDisk};
+use node::BackupNews;
 use targets::TargetUrl;
 
-use super::Target;
+use super::{POLL_INTERVAL, Target};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The first rehearsal follows the first base after at most this time, so that a member that is
 /// restarted daily has some.
 const FIRST_REHEARSAL: Duration = Duration::from_secs(600);
@@ -30,17 +30,13 @@ pub(super) fn run(target: &Target, program: Option<&Path>) {
         let line = logger.warn("the backup is on the file system of the data; is a mount missing?");
         line.text("target", url.to_string()).send();
     }
-    let (clock, mut pruned_at, mut rehearsal_due) = (RealClock::new(), 0, None);
-    // Older bases may be the only good ones.
-    let mut has_rehearsal_failed = false;
+    let (clock, supervisor, mut rehearsal_due) = (RealClock::new(), target.node.backups(), None);
     loop {
         let signals = target.pause(POLL_INTERVAL);
         if signals.is_stopping {
             return;
         }
-        let reasons = signals.bases + signals.outages;
-        if !has_rehearsal_failed
-            && reasons > std::mem::replace(&mut pruned_at, reasons)
+        if supervisor.take_prune(target.id)
             && let Err(error) = prune(target)
         {
             metrics.failures.inc();
@@ -50,12 +46,11 @@ pub(super) fn run(target: &Target, program: Option<&Path>) {
                 .error(error)
                 .send();
         }
-        let interval = options.verify_interval.filter(|_| signals.is_shipping && signals.bases > 0);
-        let Some(interval) = interval else { continue };
+        let interval = options.verify_interval.filter(|_| supervisor.uploads(target.id));
+        let Some((interval, db_bytes)) = interval.zip(signals.db_bytes) else { continue };
         if clock.now() >= *rehearsal_due.get_or_insert(clock.now() + interval.min(FIRST_REHEARSAL))
         {
-            has_rehearsal_failed = rehearse(target, program, signals.db_bytes);
-            target.signal(|it| it.needs_new_run |= has_rehearsal_failed);
+            rehearse(target, program, db_bytes);
             rehearsal_due = Some(clock.now().saturating_add(interval));
         }
     }
@@ -84,8 +79,7 @@ fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<()
     Ok(())
 }
 
-/// Returns whether the rehearsal has failed.
-fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) -> bool {
+fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) {
     let Target { logger, metrics, node, url, .. } = target;
     let dir = target.scratch_dir.join("rehearsal");
     let program =
@@ -95,7 +89,7 @@ fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) -> bool {
         Err(reason) => {
             let line = logger.warn("skipped the rehearsal of a restore");
             line.text("target", url.to_string()).text("reason", reason).send();
-            return false;
+            return;
         }
     };
     let outcome = run_verification(target, program, &dir);
@@ -104,16 +98,17 @@ fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) -> bool {
     match &outcome {
         Ok(false) => {}
         Ok(true) => {
+            target.note(BackupNews::RehearsalPassed);
             metrics.verified_timestamp.set(node.wall_clock().as_secs_f64());
             logger.info("rehearsed a restore").text("target", url.to_string()).send();
         }
         Err(error) => {
+            target.note(BackupNews::RehearsalFailed);
             metrics.verify_failures.inc();
             let line = logger.warn("the rehearsal of a restore has failed");
             line.text("target", url.to_string()).error(format!("{error:#}")).send();
         }
     }
-    outcome.is_err()
 }
 
 /// Checks that a rehearsal takes neither the disk nor the memory from the member.

@@ -90,7 +90,7 @@ impl<'a> Questions<'a> {
             Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,
             Err(reason) => Err(reason),
         };
-        Answers { at_urls, quorum, stream_requests: Vec::new() }
+        Answers { at_urls, quorum, stream_requests: Vec::new(), is_asked_by_others: false }
     }
 
     /// Returns the answers at the known URLs of other members.
@@ -106,13 +106,14 @@ impl<'a> Questions<'a> {
     ) -> (Vec<Answer>, Vec<String>) {
         let (timeout, own_ids, mut asking) = (self.timeout(), self.own_ids, JoinSet::new());
         for url in urls {
+            let is_own = self.own_urls.contains(&url);
             let is_of_join = self.config.healing.join.iter().any(|it| it.as_str() == url);
             for remote_address in if is_of_join { self.addresses(&url).await } else { vec![None] } {
                 let as_client = is_of_join
                     .then(|| admin.list_at(url.clone(), remote_address, self.stand_in.clone()));
                 let (url, dialer) = (url.clone(), Dialer { remote_address, ..self.dialer.clone() });
                 asking.spawn(async move {
-                    match (ask_peer(&dialer, &url, own_ids, timeout).await, as_client) {
+                    match (ask_peer(&dialer, (&url, is_own), own_ids, timeout).await, as_client) {
                         (Err(error), Some(as_client)) => match as_client.await {
                             Ok(list) => Ok(Answer::new(url, None, Some(list))),
                             Err(other) => Err(format!("{error}; as a client URL: {other}")),
@@ -227,12 +228,12 @@ impl<'a> Questions<'a> {
 
 async fn ask_peer(
     dialer: &Dialer,
-    url: &str,
+    (url, is_own): (&str, bool),
     own_ids: Option<(u64, u64)>,
     timeout: Duration,
 ) -> Result<Answer, String> {
     let (status, list) = tokio::join!(
-        member_status::fetch(dialer, url, timeout),
+        member_status::fetch(dialer, url, is_own, timeout),
         cluster_info::fetch_members_at(dialer, url, timeout)
     );
     let status = status.map_err(|error| format!("{url}: {error}"))?;

@@ -9,7 +9,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use net::{BoundSocket, Connection, ConnectionLimit, Security};
-use node::rejoin::{PeerStatus, StreamRequest};
+use node::rejoin::{Answers, PeerStatus, StreamRequest};
 use peer::member_status;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -47,6 +47,7 @@ struct State {
     is_unformed: bool,
     /// The oldest comes first.
     stream_requests: Vec<(StreamRequest, Instant)>,
+    is_asked_by_others: bool,
 }
 
 impl State {
@@ -111,9 +112,11 @@ impl WaitingRoom {
         });
     }
 
-    /// Returns the requests of other members that look for a member at this process.
-    pub(super) fn stream_requests(&self) -> Vec<StreamRequest> {
-        self.state.borrow().recent_requests(Instant::now())
+    /// Adds the requests of other members that look for a member at this process.
+    pub(super) fn complete(&self, answers: Answers) -> Answers {
+        let state = self.state.borrow();
+        let stream_requests = state.recent_requests(Instant::now());
+        Answers { stream_requests, is_asked_by_others: state.is_asked_by_others, ..answers }
     }
 
     /// Leaves the other sockets to the member, which serves clients only when it has its data.
@@ -135,6 +138,9 @@ async fn serve_connection(
     let service = service_fn(|request| {
         if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
             state.send_modify(|state| state.record(request, Instant::now()));
+        }
+        if kind == SocketKind::Peer && member_status::is_asked_by_another(request.uri()) {
+            state.send_modify(|state| state.is_asked_by_others = true);
         }
         std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
     });

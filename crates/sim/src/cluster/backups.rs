@@ -8,10 +8,9 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use backup::election::{Election, Role};
 use backup::{Buffer, Keys, RunId, Shipper, ShipperOptions, Store, UnixMillis};
 use env::{Clock as _, ManualClock, Random};
-use node::{Image, PendingImage, Stepped};
+use node::{BackupNews, BackupTargetId, Image, PendingImage, Stepped};
 
 use super::event_queue::HostIndex;
 use super::{Cluster, ClusterBug};
@@ -62,11 +61,9 @@ struct Process {
     incarnation: u64,
     buffer: Buffer,
     apply_times: ApplyTimes,
-    election: Election,
-    role: Role,
+    target: BackupTargetId,
     shipper: Option<Shipper>,
     image: Option<PendingImage>,
-    next_election: Duration,
     next_step: Duration,
 }
 
@@ -126,23 +123,16 @@ impl Backups {
             incarnation,
             buffer,
             apply_times,
-            election: Election::new(member.member_id(), self.clock.now()),
-            role: Role::Unable,
+            target: member.add_backup_target(!self.is_shared_by_all),
             shipper: None,
             image: None,
-            next_election: Duration::ZERO,
             next_step: Duration::ZERO,
         }
     }
 
-    fn elect(&mut self, process: &mut Process, member: &Stepped, others: &[(u64, Role)]) {
-        let now = self.clock.now();
-        if process.shipper.is_none() {
-            let has_leader = member.raft().soft_state.leader.is_some();
-            process.role = if has_leader { Role::Standby } else { Role::Unable };
-        }
-        let own = (process.role, process.shipper.is_some());
-        if !self.is_shared_by_all && !process.election.decide(now, own, others) {
+    /// Begins or ends the uploads of a member, as its supervisor has decided.
+    fn follow_supervisor(&mut self, process: &mut Process, member: &Stepped) {
+        if !member.uploads(process.target) {
             (process.shipper, process.image) = (None, None);
         } else if process.shipper.is_none() {
             let options = ShipperOptions {
@@ -156,7 +146,6 @@ impl Backups {
             let (store, buffer) = (self.store.clone(), process.buffer.clone());
             process.shipper = Some(Shipper::new(store, buffer, options, self.random.split()));
         }
-        process.next_election = now + Duration::from_secs(1);
     }
 
     fn step(&mut self, process: &mut Process, stepped: &mut Stepped) {
@@ -169,10 +158,8 @@ impl Backups {
         let status = shipper.status();
         self.report.gaps += status.gaps - gaps;
         self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));
-        process.role = match (&pause, status.run) {
-            (Ok(_), Some(run)) => Role::Shipping(run.start.0),
-            _ => Role::Unable,
-        };
+        let news = if pause.is_ok() { BackupNews::UploadsWork } else { BackupNews::UploadsFail };
+        stepped.note_backup_news(process.target, news);
         process.next_step = now + pause.unwrap_or(Duration::from_millis(300));
     }
 }
@@ -196,6 +183,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns whether one member uploads to a bucket, or each one to a directory.
+    pub(super) fn has_right_uploaders(&self) -> bool {
+        let Some(backups) = &self.backups else { return true };
+        let members = self.members();
+        let processes = members.iter().filter_map(|at| backups.processes.get(at));
+        let uploaders = processes.filter(|process| process.shipper.is_some()).count();
+        uploaders == if backups.is_shared_by_all { members.len() } else { 1 }
+    }
+
     /// Stops the backups of a member, which may hold its db file open.
     pub(super) fn stop_backups(&mut self, host: HostIndex) {
         if let Some(backups) = &mut self.backups {
@@ -211,16 +207,11 @@ impl Cluster {
         backups.target.set_healthy(self.recovering);
         backups.processes.retain(|at, it| it.incarnation == self.hosts[*at].incarnation);
         let process = backups.processes.remove(&host);
-        let answers = |at: HostIndex| self.hosts[at].is_running() && !self.network.is_cut(host, at);
-        let others = backups.processes.iter().filter(|(at, _)| answers(**at));
-        let others: Vec<_> = others.map(|(at, it)| (self.hosts[*at].id, it.role)).collect();
         let machine = &mut self.hosts[host];
         let Some(member) = &mut machine.member else { return };
         let mut process =
             process.unwrap_or_else(|| backups.start_process(member, machine.incarnation));
-        if now >= process.next_election {
-            backups.elect(&mut process, member, &others);
-        }
+        backups.follow_supervisor(&mut process, member);
         backups.step(&mut process, member);
         backups.processes.insert(host, process);
     }

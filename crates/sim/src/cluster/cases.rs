@@ -30,6 +30,8 @@ cases! {
     VoterAddedLate,
     /// A leader hands over to a member with a higher `--leader-priority`.
     PriorityTransfer,
+    /// A member without a leader sends its clients away.
+    ClientsMoved,
     /// A machine has joined by itself, and votes.
     Join,
     /// A member has replaced itself, and votes.
@@ -46,6 +48,8 @@ cases! {
     RollbackBeforeLeader,
     /// A clone gets a member list from a quorum while its original runs.
     CloneBesideOriginal,
+    /// A clone finds all other initial members empty.
+    CloneAmongEmptyMembers,
     /// A member without data gets a member list while a `CORRUPT` alarm names one that runs.
     AlarmDuringHealing,
     /// A member finds its id replaced, and joins again.

@@ -78,6 +78,7 @@ impl Cluster {
             self.run_until(self.now() + Duration::from_millis(500))?;
         }
         self.wait_until_whole()?;
+        self.wait_for_supervisors()?;
         self.wait_until_idle()?;
         self.compare_members().map(|()| true)
     }

@@ -150,6 +150,8 @@ pub(super) struct Host {
     pub(super) syncing: u64,
     /// The time of the next scheduled step.
     pub(super) wake: Option<Duration>,
+    /// The earliest time of the next step of its supervisor.
+    pub(super) next_supervision: Duration,
     /// Set if the member was removed from the cluster.
     pub(super) has_left: bool,
     /// The number of steps until all keys of the v2 API are compared.
@@ -182,6 +184,7 @@ impl Host {
             sync_duration: None,
             syncing: 0,
             wake: None,
+            next_supervision: Duration::ZERO,
             has_left: false,
             steps_to_v2_comparison: 0,
         }

@@ -28,6 +28,8 @@ pub struct ClusterPlan {
     pub makes_backups: bool,
     /// Whether the members have different values of `--leader-priority`.
     pub has_priorities: bool,
+    /// Whether the members have `--move-clients`.
+    pub moves_clients: bool,
     /// Whether wall clocks are 30 days ahead, or start at the same time again. Not with the v2 API,
     /// whose keys expire by these clocks.
     pub has_wrong_wall_clocks: bool,
@@ -50,6 +52,7 @@ impl Default for ClusterPlan {
             has_checksums: true,
             makes_backups: false,
             has_priorities: false,
+            moves_clients: false,
             has_wrong_wall_clocks: false,
             healing: Healing::Off,
             auto_rejoin: false,
@@ -79,6 +82,7 @@ impl ClusterPlan {
             has_wrong_wall_clocks: random.chance(1, 2),
             healing,
             auto_rejoin: heals && random.chance(7, 8),
+            moves_clients: random.chance(1, 2),
             ..Self::default()
         }
     }
@@ -88,6 +92,7 @@ impl ClusterPlan {
         let mut common = options(random, members);
         common.protections.scrub_interval = Some(Duration::from_secs(3));
         common.protections.data_checksums = self.has_checksums;
+        common.protections.move_clients = self.moves_clients;
         common.protections.slow_leader_transfer = self.bug != Some(ClusterBug::SlowLeaderStays);
         if self.uses_v2 {
             common.enable_v2 = true;

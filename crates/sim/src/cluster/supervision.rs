@@ -1,10 +1,9 @@
-//! Gives the supervisor of a leader its connections and the reports of the others, and checks its
-//! transfers for `--leader-priority`.
+//! Steps the supervisor of each member, answers its questions, and checks its decisions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::Stepped;
+use node::{Question, Stepped};
 use proto::etcdserverpb::AlarmType;
 use raft::StateRole;
 
@@ -12,6 +11,9 @@ use super::Cluster;
 use super::cases::Case;
 use super::event_queue::HostIndex;
 use crate::violation::{CheckResult, Checker, ensure};
+
+/// The interval of the steps of a supervisor that follow a timer.
+const STEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The connections of a member, as far as it has looked at them.
 #[derive(Debug, Default)]
@@ -37,19 +39,63 @@ impl Cluster {
         member.priority_transfers()
     }
 
-    /// Answers the requests of a step for reports, and checks a transfer that it has begun.
+    /// Follows a step of a member: steps its supervisor if that is due, answers its questions, and
+    /// checks a transfer that it has begun.
     pub(super) fn end_supervision(&mut self, host: HostIndex, transfers: u64) -> CheckResult {
-        let Some(member) = &self.hosts[host].member else { return Ok(()) };
-        let has_transferred = member.priority_transfers() > transfers;
-        for id in member.take_report_requests() {
-            let asked = self.by_id.get(&id).copied();
-            let asked =
-                asked.filter(|to| self.is_linked(host, *to) && self.hosts[*to].is_running());
-            asked.into_iter().for_each(|asked| self.update_connections(asked));
-            let report = asked.and_then(|to| self.hosts[to].member.as_ref()).map(Stepped::report);
-            self.hosts[host].member.as_mut().expect("the member runs").note_report(id, report);
+        let (now, machine) = (self.now(), &mut self.hosts[host]);
+        let Some(member) = &mut machine.member else { return Ok(()) };
+        let (has_transferred, has_moved) =
+            (member.priority_transfers() > transfers, member.moves_clients());
+        if now >= machine.next_supervision {
+            machine.next_supervision = now + STEP_INTERVAL;
+            member.supervise();
+        }
+        let begins_to_move = member.moves_clients() && !has_moved;
+        for question in member.take_questions() {
+            self.answer_question(host, question);
+        }
+        if begins_to_move {
+            self.check_move(host)?;
         }
         if has_transferred { self.check_priority_transfer(host) } else { Ok(()) }
+    }
+
+    fn answer_question(&mut self, host: HostIndex, question: Question) {
+        let (Question::Report(id) | Question::Read(id)) = question else { return };
+        let asked = self.by_id.get(&id).copied();
+        let asked = asked.filter(|to| self.is_linked(host, *to) && self.hosts[*to].is_running());
+        let member = self.hosts[host].member.as_ref().expect("the member runs");
+        if question == Question::Report(id) {
+            asked.into_iter().for_each(|asked| self.update_connections(asked));
+            let report = asked.and_then(|to| self.hosts[to].member.as_ref()).map(Stepped::report);
+            member.note_report(id, report);
+        } else if asked.is_some_and(|asked| self.follows_leader(asked)) {
+            member.note_read(id);
+        }
+    }
+
+    /// Returns whether a member leads, or reaches the newest leader and knows it.
+    fn follows_leader(&self, host: HostIndex) -> bool {
+        let known = self.hosts[host].member.as_ref().and_then(|it| it.raft().soft_state.leader);
+        self.leader().is_some_and(|leader| {
+            known.map(|id| id.get()) == Some(self.hosts[leader].id) && self.is_linked(host, leader)
+        })
+    }
+
+    /// Checks a member that has begun to send its clients away. No disk counts as stalled here.
+    fn check_move(&mut self, host: HostIndex) -> CheckResult {
+        self.report.cases.record(Case::ClientsMoved);
+        let is_right = self.plan.moves_clients && !self.follows_leader(host);
+        ensure(is_right, Checker::Stable, || format!("host {host} sends its clients away"))
+    }
+
+    /// Waits until all members of a healthy cluster take clients, and the right number uploads.
+    pub(super) fn wait_for_supervisors(&mut self) -> CheckResult {
+        self.wait_until("all members take clients", |it| {
+            let mut members = it.members().into_iter().flat_map(|at| &it.hosts[at].member);
+            !members.any(Stepped::moves_clients)
+        })?;
+        self.wait_until("the right number of members uploads", Self::has_right_uploaders)
     }
 
     fn check_priority_transfer(&mut self, host: HostIndex) -> CheckResult {

@@ -78,6 +78,7 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("gaps in backups", gaps),
         ("compared bases", compared_bases),
         ("pruned objects", pruned),
+        ("moved clients", sum.cases.of(Case::ClientsMoved)),
         ("joins", sum.cases.of(Case::Join)),
         ("replacements", sum.cases.of(Case::Replacement)),
         ("late voters", sum.cases.of(Case::LateVoter)),

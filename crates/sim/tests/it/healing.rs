@@ -38,3 +38,8 @@ fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not
 fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
     passes(0, Case::PriorityTransfer);
 }
+
+#[test]
+fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
+    passes(122, Case::CloneAmongEmptyMembers);
+}

@@ -46,8 +46,7 @@ impl Backups {
         // The last upload was before now, and the clocks of the members are ahead.
         let oldest = UnixMillis::new(WALL_CLOCK_START + cluster.now() + MAX_SKEW - time);
         for route in routes.all.iter().filter(|route| route.end.time > oldest) {
-            let is_kept = pruned.all.iter().any(|it| (it.base, it.end) == (route.base, route.end));
-            ensure(is_kept, Checker::Backup, || {
+            ensure(has_points_of(&pruned, route, oldest), Checker::Backup, || {
                 let left: Vec<_> = pruned.all.iter().map(|it| (it.base.position, it.end)).collect();
                 format!("{retention:?} has cut {route:?}, and has left {left:?}")
             })?;
@@ -136,6 +135,20 @@ impl Backups {
         self.report.crossings += u64::from(plan.segments.iter().any(|it| it.run != plan.base.run));
         Ok(())
     }
+}
+
+/// Returns whether routes have the end of another one, and all its times from `oldest` on. After a
+/// prune, these points may be on the way from another base.
+fn has_points_of(routes: &Routes<'_>, wanted: &Route, oldest: UnixMillis) -> bool {
+    let mut missing = oldest.max(wanted.base.position.time);
+    // The routes are ordered by their start.
+    for Route { base, end, .. } in &routes.all {
+        if (base.position.time..=end.time).contains(&missing) {
+            missing = UnixMillis(end.time.0 + 1);
+        }
+    }
+    let has_end = |it: &Route| (it.base.position.index..=it.end.index).contains(&wanted.end.index);
+    missing > wanted.end.time && routes.all.iter().any(has_end)
 }
 
 fn is_listed(ranges: &[Range], point: Point) -> bool {

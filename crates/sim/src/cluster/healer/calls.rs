@@ -104,8 +104,8 @@ impl Cluster {
         })
     }
 
-    /// Completes the answers of a round with the requests for streams. Each member sends these to
-    /// the peer URLs in its list, so none arrives at a clone.
+    /// Completes the answers of a round with the requests of the others. Each member sends these to
+    /// the peer URLs that it knows, so none arrives at a clone.
     pub(super) fn answers(
         &self,
         host: HostIndex,
@@ -123,7 +123,12 @@ impl Cluster {
             Some(StreamRequest { from: MemberId(self.hosts[other].id), to })
         });
         let quorum = quorum.ok_or_else(|| "no quorum has confirmed the members".to_owned());
-        Answers { at_urls, quorum, stream_requests: requests.collect() }
+        let asks = |other: HostIndex| {
+            let waits = self.has_process(other) && self.hosts[other].member.is_none();
+            is_reached && other != host && waits && !self.network.is_cut(other, host)
+        };
+        let is_asked_by_others = (0..self.hosts.len()).any(asks);
+        Answers { at_urls, quorum, stream_requests: requests.collect(), is_asked_by_others }
     }
 
     /// Calls a voter at another URL that serves clients, and continues with a task afterwards.

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use node::rejoin::{Action, Answer, Answers};
+use node::rejoin::{Action, Answer, Answers, DataState};
 use node::{Bootstrap, MemberId};
 
 use crate::cluster::Cluster;
@@ -70,6 +70,10 @@ impl Cluster {
         };
         let has_original = healer.is_clone && has_quorum && (0..host).any(is_twin);
         self.report.cases.record_if(has_original, Case::CloneBesideOriginal);
+        let is_empty = |it: &Answer| it.status.is_some_and(|it| it.state == DataState::Empty);
+        let initial = healer.policy.initial_members.as_ref().map_or(usize::MAX, Vec::len);
+        let all_are_empty = answers.at_urls.iter().filter(|it| is_empty(it)).count() >= initial;
+        self.report.cases.record_if(healer.is_clone && all_are_empty, Case::CloneAmongEmptyMembers);
         self.report.cases.record_if(has_alarm, Case::AlarmDuringHealing);
         let check = |is_right, problem: &str| {
             let name = &healer.policy.name;

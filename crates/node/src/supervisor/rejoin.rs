@@ -10,7 +10,7 @@
 //!    the others looks for that member at this very process.
 //! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
 //! 5. Silence never means that there is no cluster: one is formed only if all initial members
-//!    answer that they are empty.
+//!    answer that they are empty, and another member has found this very process.
 //! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
 //!    that finds its peer URLs under another id was replaced while its files were away, and joins
 //!    again.
@@ -46,7 +46,6 @@ pub use answers::{
 pub use decision::{Action, Policy, check_replaceable};
 pub use promotion::Promotion;
 
-use crate::context::Context;
 use crate::storage::state_opener::StateOpener;
 use crate::{Environment, Fatal, Options};
 use decision::{Local, Step, decide};
@@ -304,11 +303,16 @@ fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<()
     }
 }
 
-/// Records that a running member has found its log rolled back, which a restart would hide.
-pub(crate) fn record_rollback(context: &Context, reason: String) -> Result<(), Fatal> {
-    let time = context.environment.clock.unix().as_secs();
-    let marker = Marker::lost(Some((context.cluster_id, context.member_id)), time, reason);
-    marker.write(&*context.environment.disk, &context.member_dir)
+/// Records that a running member has found its log rolled back, which a restart would hide. `ids`
+/// are those of its cluster and its own.
+pub(crate) fn record_rollback(
+    environment: &Environment,
+    member_dir: &datadir::MemberDir,
+    ids: (u64, u64),
+    reason: String,
+) -> Result<(), Fatal> {
+    let time = environment.clock.unix().as_secs();
+    Marker::lost(Some(ids), time, reason).write(&*environment.disk, member_dir)
 }
 
 /// Fails if the member has begun to replace itself, so that its old id must not start again.

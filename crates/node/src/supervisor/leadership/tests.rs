@@ -3,7 +3,9 @@
 use env::Random;
 
 use super::*;
+use crate::PeerReport;
 use crate::context::member_status::DECLINE_TIME;
+use crate::supervisor::Settings;
 
 /// The condition of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,13 +52,15 @@ fn seconds(count: u64) -> Duration {
 }
 
 fn supervisor(id: u64, priority: i64) -> Supervisor {
-    let (tick, election_timeout) = (Duration::from_millis(100), seconds(1));
-    Supervisor::new(Settings { id, priority, slow_leader_transfer: true, tick, election_timeout })
+    Supervisor::new(Settings { priority, ..Settings::of_test(id) })
 }
 
-fn observations<'a>(commit: u64, members: &'a dyn Fn() -> Vec<KnownMember>) -> Observations<'a> {
+fn observations<'a>(
+    commit: u64,
+    members: &'a dyn Fn() -> Vec<KnownMember>,
+) -> LeaderObservations<'a> {
     let (disk, sync_duration) = (DiskState::Healthy, Duration::from_millis(2));
-    Observations { leads: true, commit, log: None, disk, sync_duration, members }
+    LeaderObservations { leads: true, commit, log: None, disk, sync_duration, members }
 }
 
 impl Model {
@@ -136,6 +140,7 @@ impl Model {
             has_slow_disk: Some(self.health[at] == Health::SlowLog),
             sync_duration: Some(self.sync_duration(at)),
             reaches: Some((1..=self.health.len() as u64).filter(is_reached).collect()),
+            ..PeerReport::default()
         })
     }
 
@@ -151,17 +156,17 @@ impl Model {
     fn step(&mut self, disk: DiskState, log: Option<LogPositions>) -> Option<usize> {
         let (now, members, mut transferee) = (seconds(self.now), self.members(), None);
         let members = || members.clone();
-        let seen = Observations { disk, log, ..observations(self.now, &members) };
-        for action in self.supervisors[self.leader].step(now, &seen) {
+        let seen = LeaderObservations { disk, log, ..observations(self.now, &members) };
+        for action in self.supervisors[self.leader].step_leader(now, &seen) {
             match action {
-                Action::Ask(id) => {
+                LeaderAction::Ask(id) => {
                     let report = self.report(id as usize - 1);
                     self.supervisors[self.leader].note_report(now, id, report);
                     self.requests += 1;
                 }
-                Action::Transfer { to, .. } => transferee = Some(to as usize - 1),
-                Action::Wait { obstacle, .. } => self.warnings.push(obstacle),
-                Action::Probe | Action::Mute => {}
+                LeaderAction::Transfer { to, .. } => transferee = Some(to as usize - 1),
+                LeaderAction::Wait { obstacle, .. } => self.warnings.push(obstacle),
+                LeaderAction::Probe | LeaderAction::Mute => {}
             }
         }
         transferee

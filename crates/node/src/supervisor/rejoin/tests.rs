@@ -106,7 +106,7 @@ impl Case {
         let requests = callers.map(|it| StreamRequest { from: it.id, to: list.members[0].id });
         let (at_urls, stream_requests) = (self.at_urls.clone(), requests.collect());
         let quorum = Ok(Quorum { list, obstacle: None, corrupt });
-        Answers { at_urls, quorum, stream_requests }
+        Answers { at_urls, quorum, stream_requests, is_asked_by_others: false }
     }
 
     fn act(&self, rejoin: &mut Rejoin) -> Action {
@@ -121,7 +121,8 @@ impl Case {
 
     fn act_without_quorum(&self) -> Action {
         let (at_urls, quorum) = (self.at_urls.clone(), Err("no quorum".to_owned()));
-        let answers = Answers { at_urls, quorum, stream_requests: Vec::new() };
+        let is_asked_by_others = !self.callers.is_empty();
+        let answers = Answers { at_urls, quorum, stream_requests: Vec::new(), is_asked_by_others };
         self.open().next_action(&self.policy, &answers).unwrap()
     }
 
@@ -456,4 +457,14 @@ fn the_second_of_two_voters_starts_without_a_quorum_only_if_it_has_never_served(
     case.list.members[0].client_urls.clear();
     case.at_urls[1].list = Some(case.list.clone());
     assert_says(&case.act_without_quorum(), "Start(Join", "");
+}
+
+#[test]
+fn a_member_that_no_other_one_reaches_forms_no_cluster() {
+    let mut case = Case::new();
+    (0..3).for_each(|at| case.set_status(at, |status| status.state = DataState::Empty));
+    assert!(matches!(case.act_without_quorum(), Action::Start(Bootstrap::New { .. })));
+    case.callers.clear();
+    let Action::Wait(reason) = case.act_without_quorum() else { panic!("it does not wait") };
+    assert!(reason.contains("none has reached this one"), "{reason}");
 }

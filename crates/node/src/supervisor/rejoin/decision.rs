@@ -335,6 +335,15 @@ impl Round<'_> {
             let names = silent.join(", ");
             return Err(wait(&format!("no answer from {names}, which may have data: start them")));
         }
+        // The others may all have lost their data, and wait for the original of this machine.
+        let is_found = self.answers.is_asked_by_others || !self.answers.stream_requests.is_empty();
+        if members.len() > 1 && !is_found {
+            return Err(Action::Wait(format!(
+                "all initial members are empty, but none has reached this one at {}. If this \
+                 machine is a copy of another one, give it its own --name and URLs",
+                self.policy.peer_urls.join(",")
+            )));
+        }
         Ok(Step::Act(Action::Start(Bootstrap::New { members: members.clone() })))
     }
 

@@ -122,6 +122,8 @@ pub struct Answers {
     pub quorum: Result<Quorum, String>,
     /// The requests that have arrived in the last seconds.
     pub stream_requests: Vec<StreamRequest>,
+    /// Whether another process has asked this one for its status, as each member does that waits.
+    pub is_asked_by_others: bool,
 }
 
 impl Answers {

@@ -1,0 +1,69 @@
+//! Gives the [supervisor](crate::supervisor) the observations that need no raft loop, and carries
+//! out the actions that follow from them.
+
+use std::ops::Deref;
+use std::sync::{MutexGuard, PoisonError};
+
+use proto::etcdserverpb::AlarmType;
+use state::Views;
+
+use super::Context;
+use crate::PeerReport;
+use crate::supervisor::{Action, DiskState, Observations, Supervisor};
+
+impl Context {
+    pub(crate) fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
+        self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a step of the supervisor.
+    pub(crate) fn supervise<V: Deref<Target = Views>>(&self, views: impl FnOnce() -> V) {
+        if self.supervisor().is_idle() {
+            return;
+        }
+        let (views, status) = (views(), &self.member_status);
+        let mut others = views.members.list();
+        others.retain(|member| member.id.0 != self.member_id);
+        let seen = Observations {
+            serves: status.serves.is_set(),
+            has_leader: status.leader.read() != 0,
+            disk: status.disk_state(),
+            has_corrupt_alarm: !views.alarms.get(AlarmType::Corrupt).is_empty(),
+            wall_clock: self.environment.clock.unix(),
+            others: &others,
+        };
+        let actions = self.supervisor().step(self.now(), &seen);
+        for action in actions {
+            match action {
+                Action::Ask(question) => self.peers.ask(question),
+                Action::SendClientsAway => {
+                    status.set_moves_clients(true);
+                    let reason =
+                        if seen.has_leader { "the disk is stalled" } else { "there is no leader" };
+                    tracing::warn!(
+                        reason,
+                        "moving gRPC clients to other members, which can serve them"
+                    );
+                }
+                Action::TakeClientsBack => {
+                    status.set_moves_clients(false);
+                    tracing::info!("accepting gRPC clients again");
+                }
+            }
+        }
+    }
+
+    /// Returns the report of this member for the supervisors of the others.
+    pub(crate) fn report(&self, views: &Views) -> PeerReport {
+        let (status, transport) = (&self.member_status, self.peers.get());
+        let ids = views.members.list().into_iter().map(|member| member.id.0);
+        PeerReport {
+            priority: self.leader_priority,
+            declines: status.declines_leadership(self.now()),
+            has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
+            sync_duration: Some(status.sync_duration()),
+            reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
+            backups: self.supervisor().backup_roles(),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The steps, questions and decisions of the supervisor.
+
+use std::collections::BTreeSet;
+
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::Stepped;
+use crate::{BackupNews, BackupTargetId, PeerReport, Question};
+
+impl Stepped {
+    /// Runs the step of the supervisor that a running member takes ten times a second.
+    pub fn supervise(&mut self) {
+        let read = self.own_read.as_mut().map(oneshot::Receiver::try_recv);
+        if let Some(read) = read.filter(|read| !matches!(read, Err(TryRecvError::Empty))) {
+            self.own_read = None;
+            self.context.supervisor().note_own_read(self.context.now(), read == Ok(Ok(())));
+        }
+        self.context.member_status.serves.set(true);
+        self.context.supervise(|| self.views());
+    }
+
+    /// Returns the questions of the supervisor since the last call. The next step begins the read
+    /// of [`Question::OwnRead`], so that one needs no answer from the caller.
+    pub fn take_questions(&mut self) -> BTreeSet<Question> {
+        let questions = self.context.peers.take_questions();
+        if questions.contains(&Question::OwnRead) {
+            let (read, result) = oneshot::channel();
+            self.own_read = Some(result);
+            self.input.reads.push(read);
+        }
+        questions
+    }
+
+    /// Returns the report of this member for the supervisors of the others.
+    pub fn report(&self) -> PeerReport {
+        self.context.report(self.views())
+    }
+
+    /// Takes the report of another member; `None` if that has not answered.
+    pub fn note_report(&self, id: u64, report: Option<PeerReport>) {
+        self.context.supervisor().note_report(self.context.now(), id, report);
+    }
+
+    /// Notes that another member with a healthy disk has served a read.
+    pub fn note_read(&self, id: u64) {
+        self.context.supervisor().note_read(self.context.now(), id, false);
+    }
+
+    /// Returns whether this member sends its clients away.
+    pub fn moves_clients(&self) -> bool {
+        *self.context.member_status.moves_clients().borrow()
+    }
+
+    /// See [`Backups::add_target`](crate::Backups::add_target).
+    pub fn add_backup_target(&self, is_shared: bool) -> BackupTargetId {
+        self.context.supervisor().add_backup_target(self.context.now(), String::new(), is_shared)
+    }
+
+    /// Tells the supervisor what has happened at a target.
+    pub fn note_backup_news(&self, target: BackupTargetId, news: BackupNews) {
+        self.context.supervisor().note_backup_news(target, news);
+    }
+
+    /// Returns whether this member is to upload to a target.
+    pub fn uploads(&self, target: BackupTargetId) -> bool {
+        self.context.supervisor().uploads(target)
+    }
+}

@@ -1,0 +1,278 @@
+//! The decisions which member uploads to a target of backups, and when it prunes that.
+//!
+//! The guarantee: of the members that hear each other and can upload to a bucket, one does within a
+//! few seconds. Nothing depends on there being only one, since each has its own run. A member
+//! prunes nothing between a rehearsal that has failed and one that has passed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Action, CHECK_INTERVAL, DiskState, Observations, Question, Supervisor};
+
+/// The time for which no member must have uploaded before another one begins.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+
+/// A target of backups, as the supervisor of one member knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BackupTargetId(usize);
+
+/// The part that a member plays for a target, as it tells the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupRole {
+    /// It would begin if nobody else did.
+    Standby,
+    /// It has uploaded since this time in milliseconds, and its last upload has succeeded.
+    Shipping(u64),
+    /// It has no leader, a stalled disk or an alarm, or its uploads fail.
+    Unable,
+}
+
+/// An event in the backups of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupNews {
+    /// Uploads fail, or still do. A full target may be the reason.
+    UploadsFail,
+    /// Uploads work again.
+    UploadsWork,
+    /// A base is complete.
+    NewBase,
+    /// A restore was rehearsed with success.
+    RehearsalPassed,
+    /// A restore was rehearsed, and has failed. Older bases may be the only good ones.
+    RehearsalFailed,
+}
+
+#[derive(Debug)]
+pub(super) struct BackupTarget {
+    /// The name under which all members report their role.
+    place: String,
+    /// Whether one member uploads for all. Otherwise each one may have a target of its own.
+    is_shared: bool,
+    role: BackupRole,
+    /// The wall clock in milliseconds at which this member has begun to upload, while it does.
+    uploads_since: Option<u64>,
+    /// The last time at which another member was seen to upload, or the start.
+    last_seen: Duration,
+    is_failing: bool,
+    is_prune_due: bool,
+    has_failed_rehearsal: bool,
+    needs_new_run: bool,
+}
+
+impl Supervisor {
+    pub(crate) fn add_backup_target(
+        &mut self,
+        now: Duration,
+        place: String,
+        is_shared: bool,
+    ) -> BackupTargetId {
+        self.backups.push(BackupTarget {
+            place,
+            is_shared,
+            role: BackupRole::Unable,
+            uploads_since: None,
+            last_seen: now,
+            is_failing: false,
+            is_prune_due: false,
+            has_failed_rehearsal: false,
+            needs_new_run: false,
+        });
+        BackupTargetId(self.backups.len() - 1)
+    }
+
+    pub(crate) fn note_backup_news(&mut self, target: BackupTargetId, news: BackupNews) {
+        let target = &mut self.backups[target.0];
+        match news {
+            BackupNews::UploadsFail => (target.is_failing, target.is_prune_due) = (true, true),
+            BackupNews::UploadsWork => target.is_failing = false,
+            BackupNews::NewBase => target.is_prune_due = true,
+            BackupNews::RehearsalPassed => target.has_failed_rehearsal = false,
+            BackupNews::RehearsalFailed => {
+                (target.has_failed_rehearsal, target.needs_new_run) = (true, true);
+            }
+        }
+    }
+
+    /// Returns whether this member is to upload to a target.
+    pub(crate) fn uploads(&self, target: BackupTargetId) -> bool {
+        self.backups[target.0].uploads_since.is_some()
+    }
+
+    /// Returns whether this member is to end its run and begin another, once for each reason.
+    pub(crate) fn take_new_run(&mut self, target: BackupTargetId) -> bool {
+        std::mem::take(&mut self.backups[target.0].needs_new_run)
+    }
+
+    /// Returns whether this member is to prune a target now, once for each reason.
+    pub(crate) fn take_prune(&mut self, target: BackupTargetId) -> bool {
+        let target = &mut self.backups[target.0];
+        !target.has_failed_rehearsal && std::mem::take(&mut target.is_prune_due)
+    }
+
+    /// Returns the role of this member at each place.
+    pub(crate) fn backup_roles(&self) -> BTreeMap<String, BackupRole> {
+        self.backups.iter().map(|target| (target.place.clone(), target.role)).collect()
+    }
+
+    pub(super) fn step_backups(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
+        let ids = || seen.others.iter().map(|member| member.id.0);
+        for target in &mut self.backups {
+            let others = ids().filter_map(|id| {
+                let (time, report) = self.peers.recent_report_with_time(id, now)?;
+                Some(OtherRole { id, time: *time, role: *report.backups.get(&target.place)? })
+            });
+            let others: Vec<_> = others.collect();
+            target.update_role(seen);
+            if !target.is_shared
+                || seen.others.is_empty()
+                || target.has_turn(now, self.settings.id, &others)
+            {
+                let millis = u64::try_from(seen.wall_clock.as_millis()).unwrap_or(u64::MAX);
+                target.uploads_since.get_or_insert(millis);
+            } else {
+                (target.uploads_since, target.is_failing) = (None, false);
+            }
+            target.update_role(seen);
+        }
+        if now < self.next_backup_check || !self.backups.iter().any(|target| target.is_shared) {
+            return Vec::new();
+        }
+        self.next_backup_check = now + CHECK_INTERVAL;
+        ids().map(|id| Action::Ask(Question::Report(id))).collect()
+    }
+}
+
+/// The role that another member has reported, with the time at which it was asked.
+struct OtherRole {
+    id: u64,
+    time: Duration,
+    role: BackupRole,
+}
+
+impl BackupTarget {
+    fn update_role(&mut self, seen: &Observations<'_>) {
+        let is_able = seen.has_leader
+            && seen.disk != DiskState::Stalled
+            && !seen.has_corrupt_alarm
+            && !self.is_failing;
+        self.role = match self.uploads_since {
+            _ if !is_able => BackupRole::Unable,
+            Some(since) => BackupRole::Shipping(since),
+            None => BackupRole::Standby,
+        };
+    }
+
+    /// Returns whether the member with this id is to upload to a shared target from now on.
+    fn has_turn(&mut self, now: Duration, id: u64, others: &[OtherRole]) -> bool {
+        let mut oldest = None;
+        for other in others {
+            if let BackupRole::Shipping(since) = other.role {
+                self.last_seen = self.last_seen.max(other.time);
+                oldest = oldest.into_iter().chain([(since, other.id)]).min();
+            }
+        }
+        if let Some(oldest) = oldest {
+            return matches!(self.role, BackupRole::Shipping(since) if (since, id) < oldest);
+        }
+        let is_next = others.iter().all(|it| it.role != BackupRole::Standby || it.id > id);
+        let may_begin = self.role == BackupRole::Standby && now >= self.last_seen + QUIET_TIME;
+        self.uploads_since.is_some() || (is_next && may_begin)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::{Member, MemberId};
+
+    use super::BackupRole::{Shipping, Standby, Unable};
+    use super::*;
+    use crate::PeerReport;
+    use crate::supervisor::Settings;
+
+    /// The member 2 of three, with one bucket.
+    struct Case {
+        supervisor: Supervisor,
+        target: BackupTargetId,
+        seconds: u64,
+        disk: DiskState,
+    }
+
+    impl Case {
+        fn new() -> Self {
+            let mut supervisor = Supervisor::new(Settings::of_test(2));
+            let target = supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true);
+            Self { supervisor, target, seconds: 0, disk: DiskState::Healthy }
+        }
+
+        /// Runs some seconds in which the others report these roles. Returns whether it uploads.
+        fn run(&mut self, seconds: u64, roles: &[(u64, BackupRole)]) -> bool {
+            let others = [1, 3].map(|id| Member { id: MemberId(id), ..Member::default() });
+            for _ in 0..seconds {
+                self.seconds += 1;
+                let now = Duration::from_secs(self.seconds);
+                for id in [1, 3] {
+                    let report = roles.iter().find(|it| it.0 == id).map(|(_, role)| PeerReport {
+                        backups: [("place".to_owned(), *role)].into(),
+                        ..PeerReport::default()
+                    });
+                    self.supervisor.note_report(now, id, report);
+                }
+                let seen = Observations {
+                    serves: true,
+                    has_leader: true,
+                    disk: self.disk,
+                    has_corrupt_alarm: false,
+                    wall_clock: now,
+                    others: &others,
+                };
+                self.supervisor.step(now, &seen);
+            }
+            self.supervisor.uploads(self.target)
+        }
+
+        fn note(&mut self, news: BackupNews) {
+            self.supervisor.note_backup_news(self.target, news);
+        }
+    }
+
+    #[test]
+    fn the_lowest_member_that_can_begins_after_a_quiet_time() {
+        let begins = |seconds, disk, others: &[(u64, BackupRole)]| {
+            let mut case = Case { disk, ..Case::new() };
+            assert!(!case.run(10, &[(3, Shipping(1))]));
+            case.run(seconds, others)
+        };
+        assert!(begins(3, DiskState::Healthy, &[(1, Unable), (3, Standby)]));
+        assert!(!begins(2, DiskState::Healthy, &[]));
+        assert!(!begins(9, DiskState::Healthy, &[(1, Standby)]));
+        assert!(!begins(9, DiskState::Stalled, &[]));
+    }
+
+    #[test]
+    fn of_two_uploaders_the_younger_or_failing_one_ends() {
+        let goes_on = |news, other| {
+            let mut case = Case::new();
+            assert!(case.run(3, &[]));
+            case.note(news);
+            case.run(1, &[other])
+        };
+        let works = |other| goes_on(BackupNews::UploadsWork, other);
+        assert!(works((1, Shipping(3001))) && works((3, Shipping(3000))));
+        assert!(!works((3, Shipping(2999))) && !works((1, Shipping(3000))));
+        let fails = |other| goes_on(BackupNews::UploadsFail, other);
+        assert!(!fails((3, Shipping(9000))) && fails((1, Standby)));
+    }
+
+    #[test]
+    fn nothing_is_pruned_from_a_failed_rehearsal_until_one_passes() {
+        let mut case = Case::new();
+        let mut prunes_after = |news| {
+            case.note(news);
+            case.supervisor.take_prune(case.target)
+        };
+        assert!(prunes_after(BackupNews::NewBase) && !prunes_after(BackupNews::RehearsalPassed));
+        assert!(!prunes_after(BackupNews::RehearsalFailed));
+        assert!(!prunes_after(BackupNews::NewBase) && !prunes_after(BackupNews::UploadsFail));
+        assert!(prunes_after(BackupNews::RehearsalPassed));
+    }
+}
