@@ -38,6 +38,8 @@ struct LinkFaults {
     delays: BTreeMap<Direction, Duration>,
     /// The delay of the directions that are not in `delays`.
     default_delay: Duration,
+    /// The connections that arrive at another address than the peer port of their receiver.
+    redirects: BTreeMap<Direction, SocketAddr>,
 }
 
 impl LinkFaults {
@@ -114,6 +116,11 @@ impl Links {
         self.faults.send_modify(|faults| faults.default_delay = delay);
     }
 
+    /// Leads the connections of one member for another to this address, until [`Links::heal`].
+    pub(crate) fn redirect(&self, from: usize, to: usize, address: SocketAddr) {
+        self.faults.send_modify(|faults| _ = faults.redirects.insert((from, to), address));
+    }
+
     /// Removes all faults. The data that was held back is delivered.
     pub(crate) fn heal(&self) {
         self.faults.send_replace(LinkFaults::default());
@@ -157,7 +164,8 @@ impl LinkProxy {
                 return Ok(());
             }
         }
-        let server = TcpStream::connect(self.peer_address).await?;
+        let redirect = self.faults.borrow().redirects.get(&request.direction).copied();
+        let server = TcpStream::connect(redirect.unwrap_or(self.peer_address)).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
         let (client_reader, client_writer) = client.into_split();

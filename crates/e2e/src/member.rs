@@ -101,6 +101,11 @@ impl Member {
         Ok(())
     }
 
+    /// Returns the flags with name and cluster.
+    pub(crate) fn identity(&self) -> &[String] {
+        &self.identity
+    }
+
     /// Sets the flags with name and cluster for the next start.
     pub(crate) fn set_identity(&mut self, identity: Vec<String>) {
         self.identity = identity;

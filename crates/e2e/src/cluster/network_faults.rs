@@ -49,7 +49,7 @@ impl Cluster {
         self.links().delay_all(delay);
     }
 
-    fn links(&self) -> &Links {
+    pub(super) fn links(&self) -> &Links {
         match &self.network {
             Network::Links(links) => links,
             Network::Hosts(_) => panic!("members on hosts have no links: use the faults of Hosts"),

@@ -181,6 +181,20 @@ fn a_member_whose_volume_was_missing_once_joins_again_and_a_removed_one_stays_ou
 }
 
 #[test]
+fn a_copy_of_a_machine_waits_also_if_all_others_have_lost_their_data() {
+    let mut cluster = start("clone", 3, &[AT_ONCE]);
+    let id = cluster.wait_until_voter(2).unwrap();
+    let clone = cluster.start_clone(2).unwrap();
+    cluster.wait_for_reason(clone, "may still run on another machine").unwrap();
+    assert_eq!(cluster.wait_until_voter(2).unwrap(), id);
+
+    (0..2).for_each(|at| cluster.kill(at).unwrap());
+    (0..2).for_each(|at| cluster.restart_empty(at).unwrap());
+    cluster.wait_for_reason(clone, "none has reached this one").unwrap();
+    assert!(!cluster.member(clone).data_dir().exists());
+}
+
+#[test]
 fn a_wiped_member_waits_while_an_alarm_names_another_one() {
     let mut cluster = start("alarm", 3, &[AT_ONCE]);
     let (member_id, alarm) = (cluster.id(0).unwrap(), AlarmType::Corrupt as i32);

@@ -22,6 +22,9 @@ const SHORT_LOG: [&str; 2] = ["--snapshot-count=50", "--snapshot-catchup-entries
 /// 7 s, and so be away for a much shorter time than pintle, or not at all.
 const STOP_TIME: Duration = Duration::from_millis(500);
 
+/// The time for which a member that heals itself may be away after the clients have stopped.
+const HEALING_TIME: Duration = Duration::from_secs(15);
+
 /// The start of the values that the clients list.
 const LISTED_VALUE: &str = "a listed value";
 
@@ -34,7 +37,8 @@ pub(super) fn run(
 ) -> anyhow::Result<Outcome> {
     let first = if schedule.starts_as_etcd { &programs.etcd } else { server };
     let mut flags = if schedule.has_short_log { SHORT_LOG.to_vec() } else { Vec::new() };
-    flags.extend((schedule.heals && server.name != programs.etcd.name).then_some("--auto-rejoin"));
+    let heals = schedule.heals && server.name != programs.etcd.name;
+    flags.extend(heals.then_some("--auto-rejoin"));
     let mut run = Run {
         programs,
         server,
@@ -43,6 +47,8 @@ pub(super) fn run(
         members: [0, 1, 2],
         followers_have_roles: false,
         loads: BTreeMap::new(),
+        heals,
+        clone: None,
     };
     let outcome = run.start_clients().and_then(|clients| {
         let first_term = run.term();
@@ -65,6 +71,10 @@ struct Run<'a> {
     /// The member of each role.
     members: [usize; 3],
     followers_have_roles: bool,
+    /// Whether the members have `--auto-rejoin`.
+    heals: bool,
+    /// The index of a clone that runs.
+    clone: Option<usize>,
 }
 
 impl Run<'_> {
@@ -157,6 +167,7 @@ impl Run<'_> {
                     self.cluster.save_data(at)?;
                     self.cluster.restart_empty(at)?;
                 }
+                Fault::Clone => self.clone = Some(self.cluster.start_clone(at)?),
                 Fault::Pause => self.cluster.pause(at)?,
                 Fault::SlowSyncs(files, delay_ms) => {
                     self.cluster.slow_syncs(at, files, Duration::from_millis(delay_ms));
@@ -194,6 +205,7 @@ impl Run<'_> {
                     self.cluster.flip_bit(at, Files::Db, LISTED_VALUE)?;
                     self.cluster.restart_without_waiting(at)?;
                 }
+                Fault::Clone => self.cluster.kill(self.clone.take().context("no clone runs")?)?,
                 Fault::Pause => self.cluster.resume(at)?,
                 Fault::SlowSyncs(..) | Fault::StallSyncs(_) => self.cluster.heal_syncs(at),
                 Fault::SlowReaders => drop(self.loads.remove(SLOW_READERS)),
@@ -218,8 +230,9 @@ impl Run<'_> {
     /// Stops the clients and jobs, and checks the reports against the keys of the members.
     fn finish(&mut self, clients: RunningCommand) -> anyhow::Result<Outcome> {
         // pintle stops a member with a flipped bit, and etcd serves the wrong value.
-        let flipped = self.schedule.steps.iter().find(|step| step.fault == Fault::FlipBit);
-        let flipped = flipped.and_then(|step| step.target);
+        let flipped = self.schedule.target_of(Fault::FlipBit);
+        // etcd goes on with a volume that returns. pintle has replaced its id, and does that again.
+        let replaced = self.schedule.target_of(Fault::MissingVolume);
         let mut outcome = Outcome::default();
         for (command, job) in std::mem::take(&mut self.loads) {
             let output = job.interrupt()?;
@@ -243,7 +256,8 @@ impl Run<'_> {
             let shape = report["Shape"].as_str().context("a report has no shape")?;
             let client = format!("{shape} at {role:?}");
             outcome.check(&client, &report, &stored)?;
-            if flipped != Some(role) {
+            let waits_for_healing = replaced == Some(role) && shape == "one-endpoint";
+            if flipped != Some(role) && !waits_for_healing {
                 outcome.add_measures(&client, &report)?;
             }
         }
@@ -255,7 +269,11 @@ impl Run<'_> {
     fn stored_keys(&mut self, role: Role) -> Option<Vec<Write>> {
         let has_lost_data = |step: &Step| step.fault.destroys_data() && step.target == Some(role);
         let may_stay_away = self.schedule.steps.iter().any(has_lost_data);
-        let timeout = if may_stay_away { Duration::from_secs(3) } else { TIMEOUT };
+        let timeout = match (may_stay_away, self.heals) {
+            (false, _) => TIMEOUT,
+            (true, true) => HEALING_TIME,
+            (true, false) => Duration::from_secs(3),
+        };
         let (key, range_end) = ("/written/".into(), "/written0".into());
         let request = RangeRequest { key, range_end, ..RangeRequest::default() };
         let at = self.member(role);

@@ -44,6 +44,8 @@ pub(super) enum Fault {
     RollBack,
     /// SIGKILL, a start without the data directory, and another one with it at the end.
     MissingVolume,
+    /// A copy of the machine runs beside it, without data.
+    Clone,
     /// Like `Stop`, and a bit flips in a value that the clients list.
     FlipBit,
     Isolate,
@@ -113,7 +115,7 @@ impl Fault {
             Self::Isolate | Self::CutOutgoing | Self::CutIncoming | Self::CutOneLink => Part::Links,
             Self::Delay(_) => Part::Latency,
             Self::SlowSyncs(..) | Self::StallSyncs(_) => Part::Syncs,
-            Self::SlowReaders | Self::Job(_) => Part::Load,
+            Self::SlowReaders | Self::Job(_) | Self::Clone => Part::Load,
         }
     }
 
@@ -200,18 +202,26 @@ impl Schedule {
     }
 
     /// Like [`Schedule::new`], for members that heal themselves. A missing volume takes the place
-    /// of a swap, because etcd would refuse the option.
+    /// of a swap, because etcd would refuse the option. Every third seed also has a clone.
     pub(super) fn with_healing(seed: u64) -> Self {
         let mut schedule = Self { starts_as_etcd: false, heals: true, ..Self::new(seed) };
         if schedule.has(Fault::Swap) {
             let fault = (Fault::MissingVolume, false);
             schedule.steps = vec![random_step(&mut Random::new(seed), fault, FIRST_FAULT_MS)];
         }
+        if seed.is_multiple_of(3) {
+            let clone = random_step(&mut Random::new(!seed), (Fault::Clone, false), FIRST_FAULT_MS);
+            schedule.steps.push(clone);
+        }
         schedule
     }
 
     pub(super) fn has(&self, fault: Fault) -> bool {
         self.steps.iter().any(|step| step.fault == fault)
+    }
+
+    pub(super) fn target_of(&self, fault: Fault) -> Option<Role> {
+        self.steps.iter().find(|step| step.fault == fault)?.target
     }
 
     /// Returns the starts and ends of all steps in order: the time, whether it is a start, and the
