@@ -7,7 +7,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use crate::driver::Driver;
 use crate::raft_loop::Tap;
 use crate::raft_loop::queue::Command;
-use crate::{BackupNews, BackupTargetId};
+use crate::{BackupEvent, BackupTargetId};
 
 /// The handle for backups.
 #[derive(Clone, Copy)]
@@ -52,8 +52,8 @@ impl<'a> Backups<'a> {
     }
 
     /// Tells the supervisor what has happened at a target.
-    pub fn note(self, target: BackupTargetId, news: BackupNews) {
-        self.driver.context.supervisor().note_backup_news(target, news);
+    pub fn note(self, target: BackupTargetId, event: BackupEvent) {
+        self.driver.context.supervisor().note_backup_event(target, event);
     }
 
     /// Returns whether this member is to upload to a target.
@@ -61,12 +61,12 @@ impl<'a> Backups<'a> {
         self.driver.context.supervisor().uploads(target)
     }
 
-    /// Returns whether this member is to end its run and begin another, once for each reason.
+    /// Returns whether this member is to end its run and begin another. Each order is returned once.
     pub fn take_new_run(self, target: BackupTargetId) -> bool {
         self.driver.context.supervisor().take_new_run(target)
     }
 
-    /// Returns whether this member is to prune a target now, once for each reason.
+    /// Returns whether this member is to prune a target now. Each order is returned once.
     pub fn take_prune(self, target: BackupTargetId) -> bool {
         self.driver.context.supervisor().take_prune(target)
     }

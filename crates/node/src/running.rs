@@ -139,6 +139,7 @@ impl Running {
     /// is ready. Never returns.
     pub async fn watch_disk(&self) {
         let (driver, protections) = (&self.node.driver, &self.options.protections);
+        let _stop = scopeguard::guard((), |()| driver.context.supervisor().note_stop());
         tokio::join!(
             monitor::watch_stalls(driver, protections.disk_stall_timeout),
             monitor::watch_space(driver, &self.options),

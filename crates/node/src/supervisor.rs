@@ -25,7 +25,7 @@ mod successor;
 use std::time::Duration;
 
 use backups::BackupTarget;
-pub use backups::{BackupNews, BackupRole, BackupTargetId};
+pub use backups::{BackupEvent, BackupRole, BackupTargetId};
 use clients::ClientMoves;
 pub(crate) use leadership::{LeaderAction, LeaderObservations, Reason};
 pub(crate) use peers::KnownMember;
@@ -72,6 +72,8 @@ pub(crate) struct Observations<'a> {
     pub(crate) has_corrupt_alarm: bool,
     /// The time since 1970.
     pub(crate) wall_clock: Duration,
+    /// Whether its list has only this member. That of a member that has just joined is empty.
+    pub(crate) is_sole_member: bool,
     /// All members but this one.
     pub(crate) others: &'a [Member],
 }
@@ -87,7 +89,7 @@ pub enum Question {
     OwnRead,
 }
 
-/// The work that the supervisor has for its member. The threads of backups fetch theirs.
+/// The work that the supervisor has for its member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Ask(Question),

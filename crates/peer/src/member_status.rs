@@ -16,8 +16,8 @@ pub const PATH: &str = "/pintle/status";
 const STATES: [(DataState, &str); 3] =
     [(DataState::Empty, "empty"), (DataState::Fresh, "fresh"), (DataState::Member, "member")];
 
-/// The query with which a member asks at its own peer URLs.
-const OWN_QUERY: &str = "own";
+/// The start of the query with which a member that waits tells its process id.
+const ASKER_QUERY: &str = "from=";
 
 /// A role in backups. The response has it as a string with this JSON in it.
 #[derive(Serialize, Deserialize)]
@@ -121,15 +121,15 @@ pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> 
     })
 }
 
-/// Returns the status of the member at a peer URL; `None` if it does not know the route. `is_own`
-/// is set for a URL of the member that asks.
+/// Returns the status of the member at a peer URL; `None` if it does not know the route. `asker` is
+/// the process id of a member that waits for its cluster.
 pub async fn fetch(
     dialer: &Dialer,
     url: &str,
-    is_own: bool,
+    asker: Option<u64>,
     timeout: Duration,
 ) -> Result<Option<PeerStatus>, RequestError> {
-    let path = if is_own { format!("{PATH}?{OWN_QUERY}") } else { PATH.to_owned() };
+    let path = asker.map_or(PATH.to_owned(), |id| format!("{PATH}?{ASKER_QUERY}{id:x}"));
     match cluster_info::fetch(dialer, url, &path, timeout).await {
         Ok(response) => decode(response.body())
             .map(Some)
@@ -139,9 +139,10 @@ pub async fn fetch(
     }
 }
 
-/// Returns whether a request asks for the status, and is not one of a member at its own URL.
-pub fn is_asked_by_another(uri: &http::Uri) -> bool {
-    uri.path() == PATH && uri.query() != Some(OWN_QUERY)
+/// Returns the process id of a member that waits, if this is its request for the status.
+pub fn asker(uri: &http::Uri) -> Option<u64> {
+    let id = uri.query().filter(|_| uri.path() == PATH)?.strip_prefix(ASKER_QUERY)?;
+    u64::from_str_radix(id, 16).ok()
 }
 
 #[cfg(test)]

@@ -119,7 +119,7 @@ async fn is_reached(shared: &Shared, own: &Mismatch) -> bool {
             continue;
         }
         let timeout = shared.identity.dial_timeout.min(CHECK_INTERVAL);
-        let status = member_status::fetch(&shared.identity.dialer, url, true, timeout).await;
+        let status = member_status::fetch(&shared.identity.dialer, url, None, timeout).await;
         if matches!(status, Ok(Some(status)) if status.process_id == own_status.process_id) {
             return true;
         }

@@ -20,7 +20,7 @@ use config::MemberConfig;
 use datadir::{MemberDir, OwnFile};
 use env::{Disk, RealClock, RealDisk};
 use logging::Logger;
-use node::{BackupNews, BackupTargetId, Node};
+use node::{BackupEvent, BackupTargetId, Node};
 use sha2::{Digest as _, Sha256};
 use targets::TargetUrl;
 
@@ -153,8 +153,8 @@ fn spawn(
 }
 
 impl Target {
-    fn note(&self, news: BackupNews) {
-        self.node.backups().note(self.id, news);
+    fn note(&self, event: BackupEvent) {
+        self.node.backups().note(self.id, event);
     }
 
     fn signal(&self, change: impl FnOnce(&mut Signals)) {

@@ -162,7 +162,7 @@ impl Healer {
         let mut log = WaitLog::new(logger, "waiting to join the cluster");
         loop {
             let answers = questions.ask_all(&mut self.admin, self.rejoin.cluster_id()).await;
-            let answers = room.complete(answers);
+            let answers = room.add_requests(answers);
             let action = self.rejoin.next_action(&policy, &answers)?;
             room.set_status(self.status(config, &policy));
             let reason = match action {
@@ -220,7 +220,7 @@ impl Healer {
                 self.rejoin.reason().unwrap_or("there is no log")
             );
         }
-        Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
+        Ok(questions.by_process(self.process_id).about_removal_of(self.rejoin.ids_to_ask_about()))
     }
 
     fn status(&self, config: &MemberConfig, policy: &Policy) -> PeerStatus {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Stepped;
-use crate::{BackupNews, BackupTargetId, PeerReport, Question};
+use crate::{BackupEvent, BackupTargetId, PeerReport, Question};
 
 impl Stepped {
     /// Runs the step of the supervisor that a running member takes ten times a second.
@@ -57,8 +57,8 @@ impl Stepped {
     }
 
     /// Tells the supervisor what has happened at a target.
-    pub fn note_backup_news(&self, target: BackupTargetId, news: BackupNews) {
-        self.context.supervisor().note_backup_news(target, news);
+    pub fn note_backup_event(&self, target: BackupTargetId, event: BackupEvent) {
+        self.context.supervisor().note_backup_event(target, event);
     }
 
     /// Returns whether this member is to upload to a target.

@@ -19,7 +19,7 @@ pub struct BackupTargetId(usize);
 /// The part that a member plays for a target, as it tells the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BackupRole {
-    /// It would begin if nobody else did.
+    /// It does not upload, and is ready to.
     Standby,
     /// It has uploaded since this time in milliseconds, and its last upload has succeeded.
     Shipping(u64),
@@ -29,7 +29,7 @@ pub enum BackupRole {
 
 /// An event in the backups of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BackupNews {
+pub enum BackupEvent {
     /// Uploads fail, or still do. A full target may be the reason.
     UploadsFail,
     /// Uploads work again.
@@ -51,7 +51,8 @@ pub(super) struct BackupTarget {
     role: BackupRole,
     /// The wall clock in milliseconds at which this member has begun to upload, while it does.
     uploads_since: Option<u64>,
-    /// The last time at which another member was seen to upload, or the start.
+    /// The last time at which another member was seen to upload, the leader changed, or this member
+    /// started.
     last_seen: Duration,
     is_failing: bool,
     is_prune_due: bool,
@@ -80,14 +81,14 @@ impl Supervisor {
         BackupTargetId(self.backups.len() - 1)
     }
 
-    pub(crate) fn note_backup_news(&mut self, target: BackupTargetId, news: BackupNews) {
+    pub(crate) fn note_backup_event(&mut self, target: BackupTargetId, event: BackupEvent) {
         let target = &mut self.backups[target.0];
-        match news {
-            BackupNews::UploadsFail => (target.is_failing, target.is_prune_due) = (true, true),
-            BackupNews::UploadsWork => target.is_failing = false,
-            BackupNews::NewBase => target.is_prune_due = true,
-            BackupNews::RehearsalPassed => target.has_failed_rehearsal = false,
-            BackupNews::RehearsalFailed => {
+        match event {
+            BackupEvent::UploadsFail => (target.is_failing, target.is_prune_due) = (true, true),
+            BackupEvent::UploadsWork => target.is_failing = false,
+            BackupEvent::NewBase => target.is_prune_due = true,
+            BackupEvent::RehearsalPassed => target.has_failed_rehearsal = false,
+            BackupEvent::RehearsalFailed => {
                 (target.has_failed_rehearsal, target.needs_new_run) = (true, true);
             }
         }
@@ -98,12 +99,12 @@ impl Supervisor {
         self.backups[target.0].uploads_since.is_some()
     }
 
-    /// Returns whether this member is to end its run and begin another, once for each reason.
+    /// Returns whether this member is to end its run and begin another. Each order is returned once.
     pub(crate) fn take_new_run(&mut self, target: BackupTargetId) -> bool {
         std::mem::take(&mut self.backups[target.0].needs_new_run)
     }
 
-    /// Returns whether this member is to prune a target now, once for each reason.
+    /// Returns whether this member is to prune a target now. Each order is returned once.
     pub(crate) fn take_prune(&mut self, target: BackupTargetId) -> bool {
         let target = &mut self.backups[target.0];
         !target.has_failed_rehearsal && std::mem::take(&mut target.is_prune_due)
@@ -112,6 +113,18 @@ impl Supervisor {
     /// Returns the role of this member at each place.
     pub(crate) fn backup_roles(&self) -> BTreeMap<String, BackupRole> {
         self.backups.iter().map(|target| (target.place.clone(), target.role)).collect()
+    }
+
+    /// Begins the quiet time anew. No member uploads without a leader, and the table of the peers
+    /// has just forgotten their roles.
+    pub(super) fn restart_quiet_time(&mut self, now: Duration) {
+        self.backups.iter_mut().for_each(|target| target.last_seen = now);
+    }
+
+    /// Notes that there are no more steps, so that the others do not wait for this member.
+    pub(crate) fn note_stop(&mut self) {
+        let standing_by = self.backups.iter_mut().filter(|it| it.role == BackupRole::Standby);
+        standing_by.for_each(|target| target.role = BackupRole::Unable);
     }
 
     pub(super) fn step_backups(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
@@ -124,7 +137,7 @@ impl Supervisor {
             let others: Vec<_> = others.collect();
             target.update_role(seen);
             if !target.is_shared
-                || seen.others.is_empty()
+                || seen.is_sole_member
                 || target.has_turn(now, self.settings.id, &others)
             {
                 let millis = u64::try_from(seen.wall_clock.as_millis()).unwrap_or(u64::MAX);
@@ -223,6 +236,7 @@ mod tests {
                     disk: self.disk,
                     has_corrupt_alarm: false,
                     wall_clock: now,
+                    is_sole_member: false,
                     others: &others,
                 };
                 self.supervisor.step(now, &seen);
@@ -230,8 +244,8 @@ mod tests {
             self.supervisor.uploads(self.target)
         }
 
-        fn note(&mut self, news: BackupNews) {
-            self.supervisor.note_backup_news(self.target, news);
+        fn note(&mut self, event: BackupEvent) {
+            self.supervisor.note_backup_event(self.target, event);
         }
     }
 
@@ -249,30 +263,38 @@ mod tests {
     }
 
     #[test]
+    fn after_an_election_a_member_asks_the_others_before_it_begins() {
+        let mut case = Case::new();
+        assert!(!case.run(10, &[(1, Standby)]));
+        case.supervisor.note_leader(Duration::from_secs(10), 3);
+        assert!(!case.run(2, &[]) && case.run(1, &[]));
+    }
+
+    #[test]
     fn of_two_uploaders_the_younger_or_failing_one_ends() {
-        let goes_on = |news, other| {
+        let goes_on = |event, other| {
             let mut case = Case::new();
             assert!(case.run(3, &[]));
-            case.note(news);
+            case.note(event);
             case.run(1, &[other])
         };
-        let works = |other| goes_on(BackupNews::UploadsWork, other);
+        let works = |other| goes_on(BackupEvent::UploadsWork, other);
         assert!(works((1, Shipping(3001))) && works((3, Shipping(3000))));
         assert!(!works((3, Shipping(2999))) && !works((1, Shipping(3000))));
-        let fails = |other| goes_on(BackupNews::UploadsFail, other);
+        let fails = |other| goes_on(BackupEvent::UploadsFail, other);
         assert!(!fails((3, Shipping(9000))) && fails((1, Standby)));
     }
 
     #[test]
     fn nothing_is_pruned_from_a_failed_rehearsal_until_one_passes() {
         let mut case = Case::new();
-        let mut prunes_after = |news| {
-            case.note(news);
+        let mut prunes_after = |event| {
+            case.note(event);
             case.supervisor.take_prune(case.target)
         };
-        assert!(prunes_after(BackupNews::NewBase) && !prunes_after(BackupNews::RehearsalPassed));
-        assert!(!prunes_after(BackupNews::RehearsalFailed));
-        assert!(!prunes_after(BackupNews::NewBase) && !prunes_after(BackupNews::UploadsFail));
-        assert!(prunes_after(BackupNews::RehearsalPassed));
+        assert!(prunes_after(BackupEvent::NewBase) && !prunes_after(BackupEvent::RehearsalPassed));
+        assert!(!prunes_after(BackupEvent::RehearsalFailed));
+        assert!(!prunes_after(BackupEvent::NewBase) && !prunes_after(BackupEvent::UploadsFail));
+        assert!(prunes_after(BackupEvent::RehearsalPassed));
     }
 }

@@ -82,6 +82,7 @@ impl Supervisor {
     /// Notes the new leader, or zero, and forgets all that this member has seen as the leader.
     pub(crate) fn note_leader(&mut self, now: Duration, leader: u64) {
         self.peers.note_leader(now, leader);
+        self.restart_quiet_time(now);
         self.syncs = SyncComparison::new(self.settings.election_timeout);
         (self.last_check, self.needed_index) = (None, 0);
     }

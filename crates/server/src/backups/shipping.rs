@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use backup::{Error, Shipper, ShipperOptions, ShipperStatus, Spool};
 use env::{Clock as _, Random, RealClock, RealDisk};
-use node::{BackupNews, Image, Node, PendingImage};
+use node::{BackupEvent, Image, Node, PendingImage};
 use proto::etcdserverpb::AlarmType;
 use tokio::runtime::Runtime;
 
@@ -66,7 +66,7 @@ impl<'a> Turn<'a> {
             spool: Some(Spool { disk: Arc::new(RealDisk), path: target.scratch_dir.join("spool") }),
         };
         target.metrics.shipping.set(1.0);
-        target.note(BackupNews::UploadsWork);
+        target.note(BackupEvent::UploadsWork);
         Self {
             target,
             shipper: Shipper::new(store.clone(), buffer.clone(), options, Random::from_os()),
@@ -106,7 +106,7 @@ impl<'a> Turn<'a> {
         metrics.failing.set(f64::from(error.is_some()));
         let Some(error) = error else {
             if self.failure_logged_at.take().is_some() {
-                self.target.note(BackupNews::UploadsWork);
+                self.target.note(BackupEvent::UploadsWork);
                 logger.info("the backup target works again").text("target", url.to_string()).send();
             }
             return;
@@ -114,7 +114,7 @@ impl<'a> Turn<'a> {
         metrics.failures.inc();
         if self.failure_logged_at.is_none_or(|at| now >= at + LOG_INTERVAL) {
             self.failure_logged_at = Some(now);
-            self.target.note(BackupNews::UploadsFail);
+            self.target.note(BackupEvent::UploadsFail);
             logger
                 .warn("cannot write the backup")
                 .text("target", url.to_string())
@@ -141,7 +141,7 @@ impl<'a> Turn<'a> {
             let line = logger.info("uploaded a full backup").text("target", url.to_string());
             line.text("db-size", cli::human_bytes(status.db_bytes)).send();
             self.target.signal(|it| it.db_bytes = Some(status.db_bytes));
-            self.target.note(BackupNews::NewBase);
+            self.target.note(BackupEvent::NewBase);
         }
         metrics.pending_bytes.set(status.pending_bytes as f64);
         if let Some(shipped) = status.shipped {

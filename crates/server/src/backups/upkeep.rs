@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use backup::{Catalog, Error, Retention, Routes};
 use env::{Clock as _, Disk as _, RealClock, RealDisk};
-use node::BackupNews;
+use node::BackupEvent;
 use targets::TargetUrl;
 
 use super::{POLL_INTERVAL, Target};
@@ -98,12 +98,12 @@ fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) {
     match &outcome {
         Ok(false) => {}
         Ok(true) => {
-            target.note(BackupNews::RehearsalPassed);
+            target.note(BackupEvent::RehearsalPassed);
             metrics.verified_timestamp.set(node.wall_clock().as_secs_f64());
             logger.info("rehearsed a restore").text("target", url.to_string()).send();
         }
         Err(error) => {
-            target.note(BackupNews::RehearsalFailed);
+            target.note(BackupEvent::RehearsalFailed);
             metrics.verify_failures.inc();
             let line = logger.warn("the rehearsal of a restore has failed");
             line.text("target", url.to_string()).error(format!("{error:#}")).send();

@@ -28,6 +28,8 @@ pub(super) struct Questions<'a> {
     dialer: Dialer,
     own_urls: Vec<String>,
     other_urls: BTreeSet<String>,
+    /// The id of this process, if it waits for its cluster.
+    process_id: Option<u64>,
     /// The ids of the cluster and of this member, if the others are asked about its removal.
     own_ids: Option<(u64, u64)>,
     /// The list that stands for a URL of `--join` that asks for a login.
@@ -49,9 +51,15 @@ impl<'a> Questions<'a> {
             dialer,
             other_urls: other_urls.collect(),
             own_urls,
+            process_id: None,
             own_ids: None,
             stand_in: None,
         }
+    }
+
+    /// Tells the others the id of this process, so that they know that a member has reached them.
+    pub(super) fn by_process(self, process_id: u64) -> Self {
+        Self { process_id: Some(process_id), ..self }
     }
 
     /// Also asks each member that does not list this id of its cluster whether that was removed.
@@ -106,14 +114,14 @@ impl<'a> Questions<'a> {
     ) -> (Vec<Answer>, Vec<String>) {
         let (timeout, own_ids, mut asking) = (self.timeout(), self.own_ids, JoinSet::new());
         for url in urls {
-            let is_own = self.own_urls.contains(&url);
+            let asker = self.process_id;
             let is_of_join = self.config.healing.join.iter().any(|it| it.as_str() == url);
             for remote_address in if is_of_join { self.addresses(&url).await } else { vec![None] } {
                 let as_client = is_of_join
                     .then(|| admin.list_at(url.clone(), remote_address, self.stand_in.clone()));
                 let (url, dialer) = (url.clone(), Dialer { remote_address, ..self.dialer.clone() });
                 asking.spawn(async move {
-                    match (ask_peer(&dialer, (&url, is_own), own_ids, timeout).await, as_client) {
+                    match (ask_peer(&dialer, &url, asker, own_ids, timeout).await, as_client) {
                         (Err(error), Some(as_client)) => match as_client.await {
                             Ok(list) => Ok(Answer::new(url, None, Some(list))),
                             Err(other) => Err(format!("{error}; as a client URL: {other}")),
@@ -228,12 +236,13 @@ impl<'a> Questions<'a> {
 
 async fn ask_peer(
     dialer: &Dialer,
-    (url, is_own): (&str, bool),
+    url: &str,
+    asker: Option<u64>,
     own_ids: Option<(u64, u64)>,
     timeout: Duration,
 ) -> Result<Answer, String> {
     let (status, list) = tokio::join!(
-        member_status::fetch(dialer, url, is_own, timeout),
+        member_status::fetch(dialer, url, asker, timeout),
         cluster_info::fetch_members_at(dialer, url, timeout)
     );
     let status = status.map_err(|error| format!("{url}: {error}"))?;

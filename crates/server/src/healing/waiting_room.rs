@@ -113,7 +113,7 @@ impl WaitingRoom {
     }
 
     /// Adds the requests of other members that look for a member at this process.
-    pub(super) fn complete(&self, answers: Answers) -> Answers {
+    pub(super) fn add_requests(&self, answers: Answers) -> Answers {
         let state = self.state.borrow();
         let stream_requests = state.recent_requests(Instant::now());
         Answers { stream_requests, is_asked_by_others: state.is_asked_by_others, ..answers }
@@ -139,8 +139,10 @@ async fn serve_connection(
         if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
             state.send_modify(|state| state.record(request, Instant::now()));
         }
-        if kind == SocketKind::Peer && member_status::is_asked_by_another(request.uri()) {
-            state.send_modify(|state| state.is_asked_by_others = true);
+        if let Some(asker) = member_status::asker(request.uri()) {
+            state.send_modify(|state| {
+                state.is_asked_by_others |= state.status.is_some_and(|it| it.process_id != asker);
+            });
         }
         std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
     });

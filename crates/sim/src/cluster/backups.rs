@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use backup::{Buffer, Keys, RunId, Shipper, ShipperOptions, Store, UnixMillis};
 use env::{Clock as _, ManualClock, Random};
-use node::{BackupNews, BackupTargetId, Image, PendingImage, Stepped};
+use node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
 
 use super::event_queue::HostIndex;
 use super::{Cluster, ClusterBug};
@@ -158,8 +158,8 @@ impl Backups {
         let status = shipper.status();
         self.report.gaps += status.gaps - gaps;
         self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));
-        let news = if pause.is_ok() { BackupNews::UploadsWork } else { BackupNews::UploadsFail };
-        stepped.note_backup_news(process.target, news);
+        let event = if pause.is_ok() { BackupEvent::UploadsWork } else { BackupEvent::UploadsFail };
+        stepped.note_backup_event(process.target, event);
         process.next_step = now + pause.unwrap_or(Duration::from_millis(300));
     }
 }

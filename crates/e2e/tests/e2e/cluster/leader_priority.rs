@@ -105,10 +105,12 @@ fn a_member_that_has_handed_over_for_its_disk_declines_the_leadership() {
     let _writes = cluster.start_client(ClientOptions::default()).unwrap();
     cluster.slow_syncs(0, Files::Log, Duration::from_millis(600));
     let declines = e2e::wait_until(TIMEOUT, || {
+        // In this order, a transfer between the two questions is not taken for an election.
+        let leader = cluster.wait_for_leader().unwrap();
         if peer_status(&cluster, 0).contains(r#""declines-leadership":true"#) {
             return Some(());
         }
-        if cluster.wait_for_leader().unwrap() != 0 {
+        if leader != 0 {
             // A transfer to a slow member may time out.
             let _ = cluster.move_leader(0);
         }

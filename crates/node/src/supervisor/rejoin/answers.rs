@@ -122,7 +122,7 @@ pub struct Answers {
     pub quorum: Result<Quorum, String>,
     /// The requests that have arrived in the last seconds.
     pub stream_requests: Vec<StreamRequest>,
-    /// Whether another process has asked this one for its status, as each member does that waits.
+    /// Whether another member that waits has asked this process for its status.
     pub is_asked_by_others: bool,
 }
 
