@@ -72,8 +72,8 @@ pub(crate) struct Observations<'a> {
     pub(crate) has_corrupt_alarm: bool,
     /// The time since 1970.
     pub(crate) wall_clock: Duration,
-    /// Whether its list has only this member. That of a member that has just joined is empty.
-    pub(crate) is_sole_member: bool,
+    /// Whether its own member list has it. That list is empty until a new member has its data.
+    pub(crate) is_listed: bool,
     /// All members but this one.
     pub(crate) others: &'a [Member],
 }

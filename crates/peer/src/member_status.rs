@@ -161,6 +161,12 @@ mod tests {
     }
 
     #[test]
+    fn only_a_request_with_a_process_id_has_an_asker() {
+        let uris = ["/pintle/status?from=a1", "/pintle/status", "/members?from=a1"];
+        assert_eq!(uris.map(|uri| asker(&uri.parse().unwrap())), [Some(0xa1), None, None]);
+    }
+
+    #[test]
     fn only_a_running_member_of_the_same_cluster_accepts_the_leadership() {
         let text = r#"{"process-id":"f","state":"member","cluster-id":"a1","has-keys":true,"#;
         let waiting = format!("{text}\"priority\":3,\"max-learners\":1}}");

@@ -23,7 +23,7 @@ impl Context {
         }
         let (views, status) = (views(), &self.member_status);
         let mut others = views.members.list();
-        let is_sole_member = matches!(&others[..], [only] if only.id.0 == self.member_id);
+        let is_listed = others.iter().any(|member| member.id.0 == self.member_id);
         others.retain(|member| member.id.0 != self.member_id);
         let seen = Observations {
             serves: status.serves.is_set(),
@@ -31,7 +31,7 @@ impl Context {
             disk: status.disk_state(),
             has_corrupt_alarm: !views.alarms.get(AlarmType::Corrupt).is_empty(),
             wall_clock: self.environment.clock.unix(),
-            is_sole_member,
+            is_listed,
             others: &others,
         };
         let actions = self.supervisor().step(self.now(), &seen);

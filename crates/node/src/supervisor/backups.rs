@@ -23,7 +23,7 @@ pub enum BackupRole {
     Standby,
     /// It has uploaded since this time in milliseconds, and its last upload has succeeded.
     Shipping(u64),
-    /// It has no leader, a stalled disk or an alarm, or its uploads fail.
+    /// It has no data or no leader, has a stalled disk or an alarm, or its uploads fail.
     Unable,
 }
 
@@ -115,8 +115,8 @@ impl Supervisor {
         self.backups.iter().map(|target| (target.place.clone(), target.role)).collect()
     }
 
-    /// Begins the quiet time anew. No member uploads without a leader, and the table of the peers
-    /// has just forgotten their roles.
+    /// Begins the quiet time anew. No member reports its uploads without a leader, and the table of
+    /// the peers has just forgotten their roles.
     pub(super) fn restart_quiet_time(&mut self, now: Duration) {
         self.backups.iter_mut().for_each(|target| target.last_seen = now);
     }
@@ -137,7 +137,7 @@ impl Supervisor {
             let others: Vec<_> = others.collect();
             target.update_role(seen);
             if !target.is_shared
-                || seen.is_sole_member
+                || (seen.is_listed && seen.others.is_empty())
                 || target.has_turn(now, self.settings.id, &others)
             {
                 let millis = u64::try_from(seen.wall_clock.as_millis()).unwrap_or(u64::MAX);
@@ -164,7 +164,8 @@ struct OtherRole {
 
 impl BackupTarget {
     fn update_role(&mut self, seen: &Observations<'_>) {
-        let is_able = seen.has_leader
+        let is_able = seen.is_listed
+            && seen.has_leader
             && seen.disk != DiskState::Stalled
             && !seen.has_corrupt_alarm
             && !self.is_failing;
@@ -208,13 +209,14 @@ mod tests {
         target: BackupTargetId,
         seconds: u64,
         disk: DiskState,
+        is_listed: bool,
     }
 
     impl Case {
         fn new() -> Self {
             let mut supervisor = Supervisor::new(Settings::of_test(2));
             let target = supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true);
-            Self { supervisor, target, seconds: 0, disk: DiskState::Healthy }
+            Self { supervisor, target, seconds: 0, disk: DiskState::Healthy, is_listed: true }
         }
 
         /// Runs some seconds in which the others report these roles. Returns whether it uploads.
@@ -236,7 +238,7 @@ mod tests {
                     disk: self.disk,
                     has_corrupt_alarm: false,
                     wall_clock: now,
-                    is_sole_member: false,
+                    is_listed: self.is_listed,
                     others: &others,
                 };
                 self.supervisor.step(now, &seen);
@@ -268,6 +270,18 @@ mod tests {
         assert!(!case.run(10, &[(1, Standby)]));
         case.supervisor.note_leader(Duration::from_secs(10), 3);
         assert!(!case.run(2, &[]) && case.run(1, &[]));
+    }
+
+    #[test]
+    fn a_member_that_has_no_data_yet_or_stops_leaves_the_uploads_to_the_others() {
+        let mut case = Case { is_listed: false, ..Case::new() };
+        assert!(!case.run(10, &[]));
+        assert_eq!(case.supervisor.backup_roles()["place"], Unable);
+        case.is_listed = true;
+        assert!(!case.run(1, &[(3, Shipping(1))]));
+        assert_eq!(case.supervisor.backup_roles()["place"], Standby);
+        case.supervisor.note_stop();
+        assert_eq!(case.supervisor.backup_roles()["place"], Unable);
     }
 
     #[test]

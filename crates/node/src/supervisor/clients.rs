@@ -130,7 +130,7 @@ mod tests {
                 disk: if is_stalled { DiskState::Stalled } else { DiskState::Healthy },
                 has_corrupt_alarm: false,
                 wall_clock: now,
-                is_sole_member: false,
+                is_listed: true,
                 others: &others,
             };
             for action in supervisor.step(now, &seen) {

@@ -139,7 +139,9 @@ async fn serve_connection(
         if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
             state.send_modify(|state| state.record(request, Instant::now()));
         }
-        if let Some(asker) = member_status::asker(request.uri()) {
+        if let Some(asker) =
+            member_status::asker(request.uri()).filter(|_| kind == SocketKind::Peer)
+        {
             state.send_modify(|state| {
                 state.is_asked_by_others |= state.status.is_some_and(|it| it.process_id != asker);
             });

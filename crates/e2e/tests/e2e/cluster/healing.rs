@@ -187,6 +187,8 @@ fn a_copy_of_a_machine_waits_also_if_all_others_have_lost_their_data() {
     let clone = cluster.start_clone(2).unwrap();
     cluster.wait_for_reason(clone, "may still run on another machine").unwrap();
     assert_eq!(cluster.wait_until_voter(2).unwrap(), id);
+    // Only a question at its peer URL would show that the others have found it.
+    assert_eq!(cluster.member(clone).get("/pintle/status?from=1").unwrap().0, 503);
 
     (0..2).for_each(|at| cluster.kill(at).unwrap());
     (0..2).for_each(|at| cluster.restart_empty(at).unwrap());

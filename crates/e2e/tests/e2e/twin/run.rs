@@ -147,7 +147,8 @@ impl Run<'_> {
 
     fn start_step(&mut self, step: &Step) -> anyhow::Result<()> {
         let names_follower = step.target.is_some_and(|role| role != Role::Leader);
-        if names_follower || step.fault == Fault::CutOneLink {
+        // A clone begins with the first fault, before the election that this may cause.
+        if (names_follower && step.fault != Fault::Clone) || step.fault == Fault::CutOneLink {
             self.assign_roles();
         }
         self.set_links(step, true);
