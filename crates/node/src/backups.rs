@@ -61,7 +61,7 @@ impl<'a> Backups<'a> {
         self.driver.context.supervisor().uploads(target)
     }
 
-    /// Returns whether this member is to end its run and begin another. Each order is returned once.
+    /// Returns whether this member is to begin a new run. Each order is returned once.
     pub fn take_new_run(self, target: BackupTargetId) -> bool {
         self.driver.context.supervisor().take_new_run(target)
     }

@@ -22,8 +22,8 @@
 //! | `error`, `options`, `wire` | errors, settings, and the encoding of entries and messages |
 //! | `observability` | metrics and log messages |
 //! | `storage` | commits, compactions, vacuum and snapshots of the files |
-//! | `transport` | the interface to other members |
 //! | `supervisor` | the pure decisions that a member takes by itself |
+//! | `transport` | the interface to other members |
 //! | `context` | the state that threads share: status, lessor, tokens |
 //! | `raft_loop`, `bootstrap` | the raft loop, and its creation from a data directory |
 //! | `driver` | runs the raft loop for requests, and passes work to other threads |
@@ -80,11 +80,11 @@ pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
-pub use supervisor::{BackupEvent, BackupRole, BackupTargetId, Question, rejoin};
+pub use supervisor::{BackupEvent, BackupRole, BackupTargetId, PeerReport, Question, rejoin};
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
-    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerReport, PeerResponse,
-    PeerTransport, PeerVersion,
+    LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerResponse, PeerTransport,
+    PeerVersion,
 };
 pub use v2::V2;
 pub use v2::member_stats::MemberStats;

@@ -29,12 +29,13 @@ pub use backups::{BackupEvent, BackupRole, BackupTargetId};
 use clients::ClientMoves;
 pub(crate) use leadership::{LeaderAction, LeaderObservations, Reason};
 pub(crate) use peers::KnownMember;
+pub use peers::PeerReport;
 use peers::PeerTable;
 pub(crate) use slow_log::LogPositions;
 use slow_log::SyncComparison;
 use state::Member;
 
-use crate::{Options, PeerReport};
+use crate::Options;
 
 /// The least time between two requests for the report of another member.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);

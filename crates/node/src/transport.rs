@@ -4,7 +4,7 @@
 
 pub(crate) mod append_stats;
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -15,7 +15,7 @@ use proto::etcdserverpb::Member;
 use proto::raftpb;
 use tokio::sync::Notify;
 
-use crate::{AppendStats, BackupRole, DbSnapshot, HashKv, Question, SnapshotMessage};
+use crate::{AppendStats, DbSnapshot, HashKv, PeerReport, Question, SnapshotMessage};
 
 /// A pending response of another member. It may be dropped at any time.
 pub type PeerResponse<T> = Pin<Box<dyn Future<Output = Result<T, PeerError>> + Send>>;
@@ -71,24 +71,6 @@ pub struct PeerVersion {
 pub struct PeerHealth {
     /// Whether it reports a slow or stalled disk, which members of etcd never do.
     pub has_slow_disk: bool,
-}
-
-/// The report of a member for the supervisors of the others. `None` stands for a value that it does
-/// not report, and the default for a member of etcd.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PeerReport {
-    /// Its `--leader-priority`.
-    pub priority: i64,
-    /// Whether it should not get the leadership now, because of its disk or a lost log.
-    pub declines: bool,
-    /// Whether an operation of its disk has recently been slow.
-    pub has_slow_disk: Option<bool>,
-    /// The average duration of its recent syncs of the log.
-    pub sync_duration: Option<Duration>,
-    /// The ids of the members to which it is connected.
-    pub reaches: Option<Vec<u64>>,
-    /// Its role for each target of backups, by the place of the target.
-    pub backups: BTreeMap<String, BackupRole>,
 }
 
 /// Sends messages and requests to the other members. Only `stop` may block.

@@ -99,7 +99,7 @@ impl Supervisor {
         self.backups[target.0].uploads_since.is_some()
     }
 
-    /// Returns whether this member is to end its run and begin another. Each order is returned once.
+    /// Returns whether this member is to begin a new run. Each order is returned once.
     pub(crate) fn take_new_run(&mut self, target: BackupTargetId) -> bool {
         std::mem::take(&mut self.backups[target.0].needs_new_run)
     }

@@ -3,8 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::BackupRole;
 use super::successor::Candidate;
-use crate::PeerReport;
+
+/// The report of a member for the supervisors of the others. `None` stands for a value that it does
+/// not report, and the default for a member of etcd.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerReport {
+    /// Its `--leader-priority`.
+    pub priority: i64,
+    /// Whether it should not get the leadership now, because of its disk or a lost log.
+    pub declines: bool,
+    /// Whether an operation of its disk has recently been slow.
+    pub has_slow_disk: Option<bool>,
+    /// The average duration of its recent syncs of the log.
+    pub sync_duration: Option<Duration>,
+    /// The ids of the members to which it is connected.
+    pub reaches: Option<Vec<u64>>,
+    /// Its role for each target of backups, by the place of the target.
+    pub backups: BTreeMap<String, BackupRole>,
+}
 
 /// A member as this one sees it, without asking it.
 #[derive(Debug, Clone, Copy)]
