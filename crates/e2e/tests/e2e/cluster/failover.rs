@@ -28,16 +28,7 @@ fn a_stopped_leader_hands_over_before_the_election_timeout() {
 fn members_that_restart_serve_without_waiting_for_one_that_hangs() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("third-hangs", &[&pintle; 3], &super::FLAGS).unwrap();
-    for at in 0..2 {
-        let has_version = || {
-            cluster
-                .member(at)
-                .get("/version")
-                .ok()
-                .filter(|it| it.1.contains(r#""etcdcluster":"3.7"#))
-        };
-        e2e::wait_until(TIMEOUT, has_version).expect("the cluster has its version");
-    }
+    (0..2).for_each(|at| cluster.member(at).wait_for_cluster_version("3.7").unwrap());
     cluster.pause(2).unwrap();
     (0..2).for_each(|at| cluster.kill(at).unwrap());
     cluster.restart_all_as(&[0, 1], &pintle).unwrap();
