@@ -129,7 +129,7 @@
 //! | reads of an earlier leadership are dropped, and the number of pending reads is limited | kept, unlimited | memory; no client waits for them | `a_deposed_leader_answers_no_reads`, `etcd_12680_reads_beyond_the_limit_are_dropped` |
 //! | lease-based reads end with the first `TimeoutNow` of a term | continue | the transfer target may be elected at once | `openraft_1747_a_transfer_ends_the_read_lease` |
 //! | a lost log, a conflicting committed entry and failing storage are [`Fatal`] errors | panic | the driver decides | `raft_25_a_member_that_lost_its_log_takes_no_part_in_elections`, `openraft_1892_conflicting_committed_entries_stop_the_member` |
-//! | a member that rejects an entry it has acknowledged is probed from the start | the same append is repeated forever | a lost log is repaired | `raft_104_the_leader_repairs_a_member_that_lost_its_log` |
+//! | a member that rejects an entry it has acknowledged gets a heartbeat, and is probed from the start | the same append is repeated forever | a lost log is repaired | `raft_104_the_leader_repairs_a_member_that_lost_its_log` |
 //! | applied entries count as committed after a restart | an applied index beyond the stored commit index panics | a state machine may be saved when a commit index is not | `applied_entries_count_as_committed_after_a_restart` |
 //! | entries of an append must be consecutive, with terms that do not decrease | trusted | peers cannot break the log | `rejects_malformed_appends` |
 //! | proposals and commit indexes since the last `Ready` go in one append, and have one response | each is sent on its own | fewer messages | `proposals_share_their_messages` |

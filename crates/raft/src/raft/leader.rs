@@ -236,9 +236,16 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         } else {
             hint.index
         };
+        let acknowledged = progress.matched();
         if progress.maybe_decrease(rejected, next_probe) {
             if progress.state() == ProgressState::Replicate {
                 progress.become_probe();
+            }
+            if progress.matched() < acknowledged {
+                // The member has lost entries. Only this commit index can tell it that, and later
+                // heartbeats no longer have it. It must find out, since it may have lost votes too.
+                let commit = acknowledged.min(self.log.committed());
+                self.send(from, Body::Heartbeat { commit, context: None });
             }
             self.send_append_to(from)?;
         }

@@ -466,6 +466,20 @@ fn raft_104_the_leader_repairs_a_member_that_lost_its_log() {
     }
 }
 
+/// Only a heartbeat shows a member that it has lost entries, and only while the leader remembers
+/// that it had them. So the leader sends one before it forgets that.
+#[test]
+fn a_member_learns_of_its_lost_log_also_if_an_append_reaches_it_first() {
+    let mut cluster = Cluster::new(3, basic_config);
+    cluster.elect(1);
+    cluster.propose(1, "a");
+    *cluster.get(3) = Member::new(basic_config(3), storage(voters(&[1, 2, 3])));
+    cluster.propose(1, "b");
+    assert_eq!(cluster.commits(), [3, 3, 3]);
+    let lost = Fatal::LogLost { commit: LogIndex(2), last: LogIndex::ZERO };
+    assert_eq!(cluster.get(3).node.fatal(), Some(&lost));
+}
+
 /// Committed entries must be equal on all members. A member that detects a difference stops
 /// (openraft #1892).
 #[test]
