@@ -93,6 +93,10 @@ pub struct Options {
     pub rejoin_if_removed: bool,
     /// `--rejoin-delay`.
     pub rejoin_delay: Duration,
+    /// `--rejoin-delay-at-start`.
+    pub rejoin_delay_at_start: bool,
+    /// `--strict-membership`.
+    pub strict_membership: bool,
     /// `--leader-priority`.
     pub leader_priority: i64,
     /// The random number by which other members tell this process from others.
@@ -239,6 +243,8 @@ impl Options {
             auto_rejoin: false,
             rejoin_if_removed: false,
             rejoin_delay: Duration::ZERO,
+            rejoin_delay_at_start: false,
+            strict_membership: false,
             leader_priority: 0,
             process_id: 0,
             hold_cpu: false,

@@ -95,31 +95,12 @@ impl Healer {
         config: &MemberConfig,
         dialer: Dialer,
     ) -> anyhow::Result<bool> {
-        let Some((cluster_id, id)) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
-        if config.healing.rejoin_delay_at_start && !config.healing.rejoin_delay.is_zero() {
-            self.rejoin.note_membership();
-        }
+        let Some(ids) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
         let questions = Questions::new(config, dialer, urls_in_options(config).await.into_iter());
-        let questions = questions.about_removal_of(Some((cluster_id, id)));
-        let questions = questions.without_login(MemberList::default());
-        let (answers, own_urls) = (questions.ask_others(&self.admin).await, own_peer_urls(config));
-        let mut listed = answers.iter().flat_map(|it| &it.list).flat_map(|list| &list.members);
-        if answers.iter().any(|answer| answer.knows_removal) {
-            return Ok(self.rejoin.note_removal(&own_urls, &answers));
-        }
-        if listed.any(|member| member.id.0 == id) {
-            self.rejoin.note_membership();
-        }
-        let other = node::rejoin::other_cluster(&answers, cluster_id, &own_urls);
-        match other.filter(|_| config.healing.strict_membership) {
-            None => Ok(false),
-            Some(other) => bail!(
-                "{} has data of the cluster {cluster_id:x}, but the others run {other:x}. It may \
-                 be the only right copy: stop them if they are wrong, or empty the directory to \
-                 join them",
-                config.data_dir.display()
-            ),
-        }
+        let questions = questions.about_removal_of(Some(ids)).without_login(MemberList::default());
+        let answers = questions.ask_others(&self.admin).await;
+        let joins_again = self.rejoin.note_answers_at_start(ids, &own_peer_urls(config), &answers);
+        joins_again.map_err(anyhow::Error::msg)
     }
 
     /// Returns whether a member that has stopped because of its removal joins again.

@@ -84,6 +84,8 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         auto_rejoin: config.healing.auto_rejoin,
         rejoin_if_removed: config.healing.rejoin_if_removed,
         rejoin_delay: config.healing.rejoin_delay,
+        rejoin_delay_at_start: config.healing.rejoin_delay_at_start,
+        strict_membership: config.healing.strict_membership,
         leader_priority: config.raft.leader_priority,
         process_id: member.process_id,
         hold_cpu: config.extensions.hold_cpu,

@@ -40,9 +40,7 @@ use std::time::Duration;
 
 use state::{Member, MemberId};
 
-pub use answers::{
-    Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest, other_cluster,
-};
+pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest};
 pub use decision::{Action, Policy, check_replaceable};
 pub use promotion::Promotion;
 
@@ -128,6 +126,32 @@ impl Rejoin {
     pub fn ids_to_ask_about(&self) -> Option<(u64, u64)> {
         let in_marker = || self.cluster_id().zip(self.old_id());
         self.options.rejoin_if_removed.then(|| self.files.ids_in_log().or_else(in_marker))?
+    }
+
+    /// Notes what the others answer about [`Self::ids_to_ask_about`]. Returns whether the member
+    /// joins again instead of starting with its log, or the reason why it must exit.
+    pub fn note_answers_at_start(
+        &mut self,
+        (cluster_id, id): (u64, u64),
+        peer_urls: &[String],
+        answers: &[Answer],
+    ) -> Result<bool, String> {
+        let Options { rejoin_delay, rejoin_delay_at_start, strict_membership, .. } = self.options;
+        self.was_member |= rejoin_delay_at_start && !rejoin_delay.is_zero();
+        if answers.iter().any(|answer| answer.knows_removal) {
+            return Ok(self.note_removal(peer_urls, answers));
+        }
+        let mut listed = answers.iter().flat_map(|it| &it.list).flat_map(|list| &list.members);
+        self.was_member |= listed.any(|member| member.id.0 == id);
+        match answers::other_cluster(answers, cluster_id, peer_urls) {
+            Some(other) if strict_membership => Err(format!(
+                "{} has data of the cluster {cluster_id:x}, but the others run {other:x}. It may \
+                 be the only right copy: stop them if they are wrong, or empty the directory to \
+                 join them",
+                self.options.data_dir.display()
+            )),
+            _ => Ok(false),
+        }
     }
 
     /// Returns the reason why the member replaces itself, if it does.

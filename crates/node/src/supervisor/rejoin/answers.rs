@@ -85,10 +85,10 @@ impl Answer {
 /// member. Both clusters would serve the same clients if this member started with its files.
 ///
 /// If a member of the own cluster runs, the other one is the stranger.
-pub fn other_cluster(answers: &[Answer], cluster_id: u64, own_urls: &[String]) -> Option<u64> {
+pub(super) fn other_cluster(answers: &[Answer], cluster_id: u64, urls: &[String]) -> Option<u64> {
     let lists = answers.iter().filter_map(|it| it.list.as_ref()).filter(|list| list.has_served());
     let (own, others): (Vec<_>, Vec<_>) = lists.partition(|list| list.cluster_id == cluster_id);
-    let other = others.into_iter().find(|list| list.member_at(own_urls).is_none());
+    let other = others.into_iter().find(|list| list.member_at(urls).is_none());
     other.filter(|_| own.is_empty()).map(|list| list.cluster_id)
 }
 
