@@ -201,9 +201,10 @@ impl Cluster {
             self.call_member(leader, |member| member.transfer(id))?;
         }
         let written = self.committed_state.committed() + 50;
+        // A new leader that has no acknowledgement of the member yet cannot know what it has lost.
         self.wait_until("the members make progress", |cluster| {
-            let has_applied = |it: &node::Stepped| it.applied().index > written;
-            let is_ahead = cluster.hosts[host].member.as_ref().is_none_or(has_applied);
+            let is_ahead =
+                cluster.hosts[host].member.is_none() || cluster.acknowledged_index(host) > written;
             is_ahead && cluster.has_converged()
         })?;
         let may_lose = self.has_own_data(host) && self.has_quorum_without(host);
@@ -214,6 +215,14 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the last index that the leader knows the member of a host to have.
+    fn acknowledged_index(&self, host: HostIndex) -> u64 {
+        let leader = self.leader().and_then(|leader| self.hosts[leader].member.as_ref());
+        let progress = leader.into_iter().flat_map(|leader| leader.raft().progress);
+        let mut own = progress.filter(|(id, _)| id.get() == self.hosts[host].id);
+        own.next().map_or(0, |(_, progress)| progress.matched().0)
+    }
+
     /// Restarts a follower with an old copy of its volume, and waits until it stops for that.
     fn start_with_old_copy(&mut self, copy: OldCopy, leader: HostIndex) -> CheckResult {
         let OldCopy { host, volume, id, .. } = copy;
@@ -222,8 +231,7 @@ impl Cluster {
         self.crash_host_for(host, false, 1000)?;
         self.swap_volume(host, volume, Some(id))?;
         self.committed_state.raft.forget_votes(id);
-        // The leader finds the port closed, and so sends a heartbeat before any entries. A member
-        // learns of its rollback only from that heartbeat.
+        // The leader finds the port closed.
         self.call_member(leader, |member| member.report_unreachable(current_id))?;
         self.wait_until("the member starts", |it| it.has_process(host))?;
         let member = self.hosts[host].member.as_ref().filter(|_| id == current_id);
