@@ -2,12 +2,13 @@
 //! other members, and changes the member list through their client API, which etcd has too.
 //!
 //! Files in reading order: this one, `questions`, `admin`, `directories`, `waiting_room`,
-//! `initial_snapshot`, `final_role`, `readiness`.
+//! `initial_snapshot`, `mounts`, `final_role`, `readiness`.
 
 mod admin;
 mod directories;
 mod final_role;
 mod initial_snapshot;
+mod mounts;
 mod questions;
 mod readiness;
 mod waiting_room;
@@ -103,10 +104,11 @@ impl Healer {
         joins_again.map_err(anyhow::Error::msg)
     }
 
-    /// Returns whether a member that has stopped because of its removal joins again.
+    /// Returns whether a member that has stopped because of its removal joins again. It waits for
+    /// an answer that tells this, because nothing restarts a member that exits after its removal.
     pub(crate) async fn rejoins_after_removal(
         &mut self,
-        config: &MemberConfig,
+        BoundMember { config, logger, .. }: &BoundMember,
         dialer: Dialer,
     ) -> bool {
         if !config.healing.auto_rejoin && !config.healing.rejoin_if_removed {
@@ -114,8 +116,17 @@ impl Healer {
         }
         let urls = urls_in_options(config).await.into_iter().chain(self.seen_urls.clone());
         let questions = Questions::new(config, dialer, urls).without_login(MemberList::default());
-        let answers = questions.ask_others(&self.admin).await;
-        self.rejoin.note_removal(&own_peer_urls(config), &answers)
+        let mut log = WaitLog::new(logger, "waiting to learn whether this member was replaced");
+        loop {
+            let answers = questions.ask_others(&self.admin).await;
+            if self.rejoin.note_removal(&own_peer_urls(config), &answers) {
+                return true;
+            }
+            if self.rejoin.shows_removal(&answers) || questions.knows_no_other_member() {
+                return false;
+            }
+            log.pause("no member has sent a list from after its removal".to_owned()).await;
+        }
     }
 
     /// Remembers the peer URLs of the members, to ask them after this one has stopped.
@@ -131,6 +142,9 @@ impl Healer {
         dialer: Dialer,
     ) -> anyhow::Result<Bootstrap> {
         let BoundMember { config, listeners, logger, .. } = member;
+        if config.healing.auto_rejoin {
+            mounts::check_mounted(config).map_err(anyhow::Error::msg)?;
+        }
         let snapshot = InitialSnapshot::of(config, cluster);
         let policy = policy(member, cluster, snapshot.as_ref(), self.is_joining()).await?;
         let questions = self.questions(config, cluster, dialer)?;

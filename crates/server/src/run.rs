@@ -90,7 +90,12 @@ fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<St
                 let parts = Parts { running, dialer: dialer.clone(), auth };
                 let mut end = run_parts(&runtime, &mut member, parts, healer.as_mut(), owner)?;
                 if let (End::Stop(StopReason::Removed), Some(healer)) = (&end, &mut healer)
-                    && runtime.block_on(healer.rejoins_after_removal(&member.config, dialer))
+                    && runtime.block_on(async {
+                        tokio::select! {
+                            rejoins = healer.rejoins_after_removal(&member, dialer) => rejoins,
+                            _ = owner.stop.changed() => false,
+                        }
+                    })
                 {
                     end = End::Rejoin;
                 }

@@ -15,6 +15,8 @@
 //!    that finds its peer URLs under another id was replaced while its files were away, and joins
 //!    again.
 //! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
+//! 8. The log of a learner that has never served starts again only while the cluster lists its id
+//!    as unused. A volume that was missing may have served with that id in the meantime.
 //!
 //! ```text
 //!   lost data --> Removing --> remove the old id --> move the files --> Joining --> add a learner
@@ -47,7 +49,7 @@ pub use promotion::Promotion;
 use crate::storage::state_opener::StateOpener;
 use crate::{Environment, Fatal, Options};
 use decision::{Local, Step, decide};
-use files::Files;
+use files::{Extent, Files};
 use marker::{Marker, Phase};
 
 /// A member that is damaged this soon after a replacement exits: its disk is probably faulty.
@@ -59,6 +61,8 @@ pub struct Rejoin {
     options: Options,
     files: Files,
     marker: Option<Marker>,
+    /// The files as the member has last judged them.
+    known_files: Extent,
     /// The voter whose entry a quorum of the others has updated since this process began.
     updated: Option<MemberId>,
     /// Whether this process has had a place in the cluster.
@@ -80,6 +84,7 @@ impl Rejoin {
         Ok(Self {
             environment: environment.clone(),
             options,
+            known_files: files.extent(),
             files,
             marker,
             updated: None,
@@ -90,19 +95,29 @@ impl Rejoin {
         })
     }
 
-    /// Returns whether the member has a log with which it may start. A db file without one counts
-    /// as damage.
+    /// Returns whether the member has a log with which it may start without asking the others. A db
+    /// file without one counts as damage.
     pub fn can_restart(&mut self) -> Result<bool, Fatal> {
+        let has_usable_log = self.has_usable_log();
+        self.known_files = self.files.extent();
+        has_usable_log
+    }
+
+    fn has_usable_log(&mut self) -> Result<bool, Fatal> {
         if self.marker.as_ref().is_some_and(Marker::retires_id) {
             return Ok(false);
         }
         if self.files.has_log()? {
-            return Ok(true);
+            return Ok(!self.is_unserved());
         }
         match check_db_is_unused(&self.environment, &self.options) {
             Err(failure) if self.note_damage(&failure) => Ok(false),
             checked => checked.map(|()| false),
         }
+    }
+
+    fn is_unserved(&self) -> bool {
+        self.marker.as_ref().is_some_and(|marker| marker.is_unserved)
     }
 
     /// Returns whether the member has begun to join or to replace itself, and has not finished. It
@@ -173,7 +188,12 @@ impl Rejoin {
         }
         let time = self.environment.clock.unix().as_secs();
         let is_recent = |then: &u64| time.abs_diff(*then) < MIN_TIME_BETWEEN_DAMAGES.as_secs();
-        if self.files.old_copies().unwrap_or_default().iter().any(is_recent) {
+        // A log and a db file of different ages are intact, but one of two volumes was missing.
+        let is_mismatch = matches!(
+            failure,
+            Fatal::DbWithoutLog(_) | Fatal::LogBehindDb { .. } | Fatal::DbBehindSnapshot { .. }
+        );
+        if !is_mismatch && self.files.old_copies().unwrap_or_default().iter().any(is_recent) {
             tracing::error!(
                 remedy = "check its disk and memory, then move its data directory away",
                 "this member is damaged again within an hour, and does not replace itself"
@@ -184,9 +204,25 @@ impl Rejoin {
         true
     }
 
-    /// Notes that this process belongs to the cluster, so that a removal from now on is a new one.
-    pub fn note_membership(&mut self) {
+    /// Notes that the member has published its client URLs, so that nobody takes its id any more,
+    /// and a removal from now on is a new one. This must come before its promotion.
+    pub fn note_serving(&mut self) -> Result<(), Fatal> {
         self.was_member = true;
+        // The raft loop may have replaced the marker.
+        if let Some(marker) = self.files.read_current_marker(false)?.filter(|it| it.is_unserved) {
+            let marker = Marker { is_unserved: false, ..marker };
+            self.files.write_marker(&marker)?;
+            self.marker = Some(marker);
+        }
+        Ok(())
+    }
+
+    /// Returns whether these answers tell if a removed member was replaced: one of them has a list
+    /// of its cluster from after the removal.
+    pub fn shows_removal(&self, answers: &[Answer]) -> bool {
+        let Some((cluster_id, id)) = self.files.ids_in_log() else { return true };
+        let mut lists = answers.iter().filter_map(|answer| answer.list.as_ref());
+        lists.any(|it| it.cluster_id == cluster_id && it.members.iter().all(|it| it.id.0 != id))
     }
 
     /// Notes that the cluster has removed the id of this member. Returns whether it joins again.
@@ -246,14 +282,25 @@ impl Rejoin {
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
+        // After its removal may have been committed, the member must go on until it is added again.
+        let is_removing = self.marker.as_ref().is_some_and(|it| it.phase == Phase::Removing);
+        if !is_removing && self.files.extent().exceeds(self.known_files) {
+            return Ok(Action::Refuse(format!(
+                "files of {} have appeared since this member has looked for them: if a volume was \
+                 mounted late, start the member again",
+                self.options.data_dir.display()
+            )));
+        }
         if let Ok(Quorum { list, .. }) = &answers.quorum {
             self.note_removals(policy, list);
             self.has_seen_all_voters |=
                 policy.is_full(list) && list.member_at(&policy.peer_urls).is_none();
         }
         loop {
+            let unserved_ids = self.is_unserved().then(|| self.files.ids_in_log()).flatten();
             let local = Local {
                 marker: self.marker.as_ref(),
+                unserved_id: unserved_ids.map(|(_, id)| id),
                 updated: self.updated,
                 may_replace: self.options.auto_rejoin,
                 may_return: self.options.rejoin_if_removed,
@@ -272,7 +319,11 @@ impl Rejoin {
                     return Ok(action);
                 }
                 Step::Record(marker) => marker,
-                Step::MoveFiles(marker) => self.files.move_aside(marker.time).map(|()| marker)?,
+                Step::MoveFiles(marker) => {
+                    self.files.move_aside(marker.time)?;
+                    self.known_files = self.files.extent();
+                    marker
+                }
             };
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);

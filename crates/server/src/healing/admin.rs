@@ -257,6 +257,8 @@ fn tls_info(config: &MemberConfig, peer_tls: &TlsInfo) -> TlsInfo {
     let authorities = [&cacert, &peer_tls.trusted_ca_file, &config.tls.client.trusted_ca_file];
     info.trusted_ca_file =
         authorities.into_iter().find(|it| !it.is_empty()).cloned().unwrap_or_default();
+    // These name the certificates of the peer URLs, and not those of the client URLs.
+    (info.allowed_cns, info.allowed_hostnames) = (Vec::new(), Vec::new());
     // No authority has signed the certificates of `--auto-tls`.
     info.insecure_skip_verify = config.healing.insecure_skip_verify
         || (cacert.is_empty() && config.tls.client_auto && config.tls.client.is_empty());

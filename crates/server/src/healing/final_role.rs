@@ -26,7 +26,7 @@ impl Healer {
         dialer: &Dialer,
         node: &Node,
     ) -> Result<(), Fatal> {
-        self.rejoin.note_membership();
+        self.rejoin.note_serving()?;
         if config.healing.auto_rejoin {
             self.metrics.register(node);
         }

@@ -240,7 +240,7 @@ impl Cluster {
                 self.continue_with(host, Task::Ask);
             }
             Task::Watch => return self.watch_member(host),
-            Task::Publish => self.end_publication(host, reply.is_some()),
+            Task::Publish => return self.end_publication(host, reply.is_some()),
             Task::CatchUp(since) => return self.end_sync(host, since, reply.is_some()),
             Task::ConfirmTurn => return self.ask_for_promotion(host, reply.map(|it| it.list)),
         }

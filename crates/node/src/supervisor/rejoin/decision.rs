@@ -60,6 +60,8 @@ pub enum Action {
 /// The state of the deciding member.
 pub(super) struct Local<'a> {
     pub(super) marker: Option<&'a Marker>,
+    /// The id in its log, if that is of a learner that has not served.
+    pub(super) unserved_id: Option<u64>,
     /// The voter for which an [`Action::Update`] has succeeded.
     pub(super) updated: Option<MemberId>,
     /// Whether it replaces itself after a loss of data.
@@ -110,6 +112,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), Strin
     own_answers.for_each(|answer| answer.list = None);
     let local = Local {
         marker: None,
+        unserved_id: None,
         updated: None,
         may_replace: true,
         may_return: false,
@@ -145,11 +148,42 @@ impl Round<'_> {
                 namesake.peer_urls.join(",")
             )));
         }
+        if let Some((marker, id)) = self.local.marker.zip(self.local.unserved_id) {
+            return self.resume(marker, id, entry, quorum);
+        }
         match (self.local.marker, entry) {
             (Some(marker), _) if marker.retires_id() => self.retire(marker, entry, quorum),
             (_, Some(entry)) if entry.client_urls.is_empty() => self.take(entry, quorum),
             (_, Some(entry)) => self.replace(entry, quorum, "it has no data"),
             (_, None) => self.add(quorum),
+        }
+    }
+
+    /// Returns the step of a learner that was stopped before it had served with the id in its log.
+    /// If that id has served since, another disk may have its votes and acknowledgements.
+    fn resume(
+        &self,
+        marker: &Marker,
+        id: u64,
+        entry: Option<&Member>,
+        quorum: &Quorum,
+    ) -> Decision {
+        match entry.filter(|entry| entry.id.0 == id) {
+            Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
+            // It has never voted, and cannot be replaced. Most likely the stop came a moment early.
+            Some(own) if own.is_learner && !self.local.may_replace => {
+                Ok(self.start_as(own, &quorum.list))
+            }
+            _ => {
+                let reason = format!(
+                    "its files have never served with their id {}, which has since been used or \
+                     removed",
+                    MemberId(id)
+                );
+                let lost =
+                    Marker::lost(Some((quorum.list.cluster_id, id)), self.local.time, reason);
+                Ok(Step::Record(Marker { was_voter: marker.was_voter, ..lost }))
+            }
         }
     }
 
@@ -215,6 +249,7 @@ impl Round<'_> {
             time: self.local.time,
             reason: reason.to_owned(),
             was_voter: !entry.is_learner || self.local.marker.is_some_and(|it| it.was_voter),
+            is_unserved: false,
         }))
     }
 
@@ -304,12 +339,21 @@ impl Round<'_> {
 
     fn start_as(&self, entry: &Member, list: &MemberList) -> Step {
         let MemberList { cluster_id, members } = list.clone();
-        if self.local.marker.is_none() {
-            let marker = Marker::lost(None, self.local.time, String::new());
-            let (phase, cluster_id) = (Phase::Joining, Some(cluster_id));
-            return Step::Record(Marker { phase, cluster_id, ..marker });
+        let is_unserved = entry.is_learner || self.local.unserved_id.is_some();
+        match self.local.marker {
+            None => {
+                let marker = Marker::lost(None, self.local.time, String::new());
+                let (phase, cluster_id) = (Phase::Joining, Some(cluster_id));
+                Step::Record(Marker { phase, cluster_id, is_unserved, ..marker })
+            }
+            Some(marker) if marker.is_unserved != is_unserved => {
+                Step::Record(Marker { is_unserved, ..marker.clone() })
+            }
+            Some(_) => {
+                let member_id = entry.id.0;
+                Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id, members }))
+            }
         }
-        Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id: entry.id.0, members }))
     }
 
     fn without_quorum(&self, reason: &str) -> Decision {
@@ -362,7 +406,7 @@ impl Round<'_> {
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }
 
-    /// Returns the own entry if this member was added as the second voter, and has never served.
+    /// Returns the own entry if this member is the second voter, and has never served.
     /// There is no quorum before it starts, and the first voter has every committed entry.
     fn second_voter(&self) -> Option<(&Member, &MemberList)> {
         if self.local.marker.is_some_and(Marker::retires_id) {
@@ -373,8 +417,11 @@ impl Round<'_> {
                 answer.list.as_ref().filter(|it| it.has_served() && it.voters().count() == 2)?;
             let entry = list.member_at(&self.policy.peer_urls)?;
             let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
-            let is_unused = !entry.is_learner && entry.client_urls.is_empty();
-            (is_from_voter && is_unused).then_some((entry, list))
+            let is_unused = match self.local.unserved_id {
+                Some(id) => entry.id.0 == id,
+                None => entry.client_urls.is_empty(),
+            };
+            (is_from_voter && !entry.is_learner && is_unused).then_some((entry, list))
         })
     }
 
@@ -428,7 +475,10 @@ impl Round<'_> {
     /// Checks that this member may change the members, and would get data that nobody doubts. Two
     /// equal copies of wrong data could outvote the last right one.
     fn check_no_obstacle(&self, quorum: &Quorum) -> Result<(), Action> {
-        if let Some(obstacle) = &quorum.obstacle {
+        // A learner that goes on with its log changes no members, and already uses its disk space.
+        if let Some(obstacle) =
+            quorum.obstacle.as_ref().filter(|_| self.local.unserved_id.is_none())
+        {
             return Err(Action::Wait(obstacle.clone()));
         }
         // A member that waits, as this one does, has a status but no list.

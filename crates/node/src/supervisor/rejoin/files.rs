@@ -27,6 +27,19 @@ pub(super) struct Files {
     separate_wal_dir: Option<PathBuf>,
 }
 
+/// The files that a member has, as far as that shows a volume that has been mounted over them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extent {
+    has_log: bool,
+    db_bytes: u64,
+}
+
+impl Extent {
+    pub(super) fn exceeds(self, earlier: Self) -> bool {
+        (self.has_log && !earlier.has_log) || self.db_bytes > earlier.db_bytes
+    }
+}
+
 impl Files {
     pub(super) fn new(environment: &Environment, options: &Options) -> Self {
         let disk = Arc::clone(&environment.disk);
@@ -44,6 +57,12 @@ impl Files {
     pub(super) fn has_log(&self) -> Result<bool, Fatal> {
         let dir = self.wal_dir();
         Wal::exists(&*self.disk, &dir).map_err(Fatal::io("look into", &dir))
+    }
+
+    pub(super) fn extent(&self) -> Extent {
+        let db = self.disk.open(&self.member_dir.db(), Access::Read);
+        let db_bytes = db.and_then(|db| db.len()).unwrap_or(0);
+        Extent { has_log: self.has_log().unwrap_or(false), db_bytes }
     }
 
     /// Returns the ids of the cluster and the member, if the start of the log can be read.

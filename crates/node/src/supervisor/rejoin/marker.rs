@@ -2,7 +2,8 @@
 //!
 //! It is text. The first line is `pintle rejoin 1`, with the version of the format. The second has
 //! the phase, the ids of the cluster and of the old member (hexadecimal, or `-` if unknown), and
-//! the Unix time. The reason follows. Its last line is `it was a voter` if the old id had a vote.
+//! the Unix time. The reason follows. It has the line `it has not served yet` while that holds for
+//! a new learner, and its last line is `it was a voter` if the old id had a vote.
 
 use datadir::{MemberDir, OwnFile};
 use env::Disk;
@@ -11,6 +12,7 @@ use crate::Fatal;
 use crate::storage::marker_file;
 
 const FIRST_LINE: &str = "pintle rejoin 1\n";
+const UNSERVED_LINE: &str = "\nit has not served yet";
 const VOTER_LINE: &str = "\nit was a voter";
 const PHASES: [(Phase, &str); 3] =
     [(Phase::Lost, "lost"), (Phase::Removing, "removing"), (Phase::Joining, "joining")];
@@ -38,13 +40,24 @@ pub(super) struct Marker {
     pub(super) reason: String,
     /// Whether the old id is known to have had a vote.
     pub(super) was_voter: bool,
+    /// Whether the member has taken the id of a learner, and has not served with it. Until it has,
+    /// the cluster lists that id as unused, and the member may take it again on another disk.
+    pub(super) is_unserved: bool,
 }
 
 impl Marker {
     /// Returns the marker of a member that has just found its files unusable.
     pub(super) fn lost(ids: Option<(u64, u64)>, time: u64, reason: String) -> Self {
         let (cluster_id, old_id) = ids.unzip();
-        Self { phase: Phase::Lost, cluster_id, old_id, time, reason, was_voter: false }
+        Self {
+            phase: Phase::Lost,
+            cluster_id,
+            old_id,
+            time,
+            reason,
+            was_voter: false,
+            is_unserved: false,
+        }
     }
 
     /// Returns whether the files of the member belong to an id that must not start again.
@@ -62,7 +75,9 @@ impl Marker {
         let [cluster, member] = [self.cluster_id, self.old_id]
             .map(|id| id.map_or("-".to_owned(), |id| format!("{id:x}")));
         let vote = if self.was_voter { VOTER_LINE } else { "" };
-        format!("{FIRST_LINE}{phase} {cluster} {member} {}\n{}{vote}\n", self.time, self.reason)
+        let unserved = if self.is_unserved { UNSERVED_LINE } else { "" };
+        let Self { time, reason, .. } = self;
+        format!("{FIRST_LINE}{phase} {cluster} {member} {time}\n{reason}{unserved}{vote}\n")
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
@@ -72,13 +87,15 @@ impl Marker {
         };
         let id =
             |text| if text == "-" { Ok(None) } else { u64::from_str_radix(text, 16).map(Some) };
+        let before_vote = reason.trim_end().trim_end_matches(VOTER_LINE);
         Some(Self {
             phase: PHASES.iter().find(|(_, name)| *name == phase)?.0,
             cluster_id: id(cluster).ok()?,
             old_id: id(member).ok()?,
             time: time.parse().ok()?,
-            reason: reason.trim_end().trim_end_matches(VOTER_LINE).to_owned(),
+            reason: before_vote.trim_end_matches(UNSERVED_LINE).to_owned(),
             was_voter: reason.trim_end().ends_with(VOTER_LINE),
+            is_unserved: before_vote.ends_with(UNSERVED_LINE),
         })
     }
 }

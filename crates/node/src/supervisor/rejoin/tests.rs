@@ -238,6 +238,89 @@ fn an_old_volume_takes_the_learner_that_was_added_for_this_process() {
 }
 
 #[test]
+fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
+    let stopped_learner = || {
+        let mut case = Case::new();
+        let own = &mut case.list.members[0];
+        (own.is_learner, own.client_urls) = (true, Vec::new());
+        let Action::Start(bootstrap) = case.act(&mut case.open()) else { panic!("it waits") };
+        let options = Options { bootstrap: Some(bootstrap), ..Case::options() };
+        case.start(&options).unwrap().close().unwrap();
+        assert!(!case.open().can_restart().unwrap());
+        case
+    };
+    let case = stopped_learner();
+    assert_says(&case.act_without_quorum(), "Wait", "no quorum");
+    let mut answers = case.answers();
+    answers.quorum.as_mut().unwrap().obstacle = Some("its own files fill the disk".to_owned());
+    assert_says(&case.open().next_action(&case.policy, &answers).unwrap(), "Start(Join", "");
+    case.open().note_serving().unwrap();
+    assert!(case.open().can_restart().unwrap());
+
+    // Another disk has served with the id. The actions are those with and without --auto-rejoin.
+    for (is_learner, actions) in [(true, ["Remove", "Start(Join"]), (false, ["Remove", "Refuse"])] {
+        for (auto_rejoin, action) in [true, false].into_iter().zip(actions) {
+            let mut case = stopped_learner();
+            let own = &mut case.list.members[0];
+            (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
+            let options = Options { auto_rejoin, ..Case::options() };
+            let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
+            assert_says(&case.act(&mut rejoin), action, "");
+        }
+    }
+    // An operator has made it the second voter, so there is no quorum without it.
+    let mut case = stopped_learner();
+    case.list.members.truncate(2);
+    (case.list.members[0].is_learner, case.list.members[0].client_urls) = (false, vec![url(1)]);
+    case.at_urls[1].list = Some(case.list.clone());
+    assert_says(&case.act_without_quorum(), "Start(Join", "");
+    let mut case = stopped_learner();
+    case.list.members.remove(0);
+    assert_says(&case.act(&mut case.open()), "Refuse", "lists no member");
+}
+
+#[test]
+fn a_volume_that_is_mounted_while_the_member_waits_ends_it_without_a_change() {
+    for dir in ["/data/member", "/data/member/wal", "/data/member/snap"].map(Path::new) {
+        let (case, away) = (Case::new(), Path::new("/data/away"));
+        case.start(&Case::options()).unwrap().close().unwrap();
+        case.disk.rename(dir, away).unwrap();
+        let mut rejoin = case.open();
+        if rejoin.can_restart().unwrap() {
+            assert!(rejoin.note_damage(&Fatal::Metadata("the db file is missing".to_owned())));
+        }
+        case.disk.rename(away, dir).unwrap();
+        assert_says(&case.act(&mut rejoin), "Refuse", "mounted late");
+        assert!(case.open().can_restart().unwrap());
+    }
+}
+
+#[test]
+fn a_log_that_does_not_fit_the_db_file_is_no_sign_of_a_faulty_disk() {
+    let mut case = Case::new();
+    let mut rejoin = case.damaged().unwrap();
+    assert_says(&case.act(&mut rejoin), "Remove", "");
+    case.list.members.remove(0);
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+    assert!(!case.open().note_damage(&Fatal::Metadata("bad".to_owned())));
+    assert!(case.open().note_damage(&Fatal::DbWithoutLog("/data".into())));
+}
+
+#[test]
+fn only_a_list_from_after_the_removal_tells_whether_the_member_was_replaced() {
+    let mut case = Case::new();
+    case.start(&Case::options()).unwrap().close().unwrap();
+    let shows = |case: &Case| {
+        case.open().shows_removal(&[Answer::new(url(2), None, Some(case.list.clone()))])
+    };
+    assert!(!case.open().shows_removal(&[]) && !shows(&case));
+    case.list.members.remove(0);
+    assert!(shows(&case));
+    case.list.cluster_id += 1;
+    assert!(!shows(&case));
+}
+
+#[test]
 fn a_removed_member_returns_only_if_a_voter_of_the_quorum_knows_of_the_removal() {
     let mut case = Case::new();
     let mut rejoin = case.returning(Duration::ZERO);
@@ -264,7 +347,7 @@ fn a_member_that_has_seen_its_removal_exits_or_waits_for_the_delay() {
     case.at_urls[1].knows_removal = true;
     let removed = |delay| {
         let mut rejoin = case.returning(delay);
-        rejoin.note_membership();
+        rejoin.note_serving().unwrap();
         rejoin.note_removal(&[url(1)], &[]).then_some(rejoin)
     };
     assert!(removed(Duration::ZERO).is_none());

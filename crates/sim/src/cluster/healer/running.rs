@@ -51,15 +51,19 @@ impl Cluster {
         self.call(host, host, Task::Publish, Request::Propose(Box::new(request)))
     }
 
-    pub(super) fn end_publication(&mut self, host: HostIndex, has_succeeded: bool) {
+    pub(super) fn end_publication(&mut self, host: HostIndex, has_succeeded: bool) -> CheckResult {
         if !has_succeeded {
             self.wait(host, Task::Watch, PAUSE);
-            return;
+            return Ok(());
+        }
+        if let Err(failure) = self.process(host).rejoin.note_serving() {
+            return self.handle_failure(host, &failure);
         }
         self.process(host).serves = true;
         (self.healers[host].has_served, self.healers[host].may_vote) = (true, true);
         self.ids.served.insert(self.hosts[host].id);
         self.continue_with(host, Task::Watch);
+        Ok(())
     }
 
     fn own_promotion(&mut self, host: HostIndex) -> &mut Promotion {
