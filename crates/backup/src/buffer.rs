@@ -1,4 +1,7 @@
 //! The applied entries that wait for their upload to one target.
+//!
+//! The guarantee: while there is room, each member keeps an entry until it knows that the target
+//! has it. So whichever member uploads after an outage leaves no gap.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,17 +15,16 @@ use crate::UnixMillis;
 use crate::secrets::without_secrets;
 use crate::segment::Record;
 
-/// The time for which a member that does not ship keeps entries. It uploads them first when it
-/// takes over, which closes the gap.
-const STANDBY_TIME: Duration = Duration::from_secs(30);
-/// The number of older entries that it keeps too, so that its run overlaps the previous one.
+/// The number of entries that are kept although the target has them, so that the next run overlaps
+/// the previous one.
 const OVERLAP_ENTRIES: usize = 16;
 /// The memory of an entry beside its data.
 const OVERHEAD_BYTES: usize = 128;
 /// A clock that is set back by more than this ends the run, whose times cannot follow it.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
 
-/// A queue of at most `max_bytes`, plus one entry. Clones refer to the same queue.
+/// A queue of at most `max_bytes`, plus one entry and those that a run has just taken. Clones refer
+/// to the same queue.
 #[derive(Debug, Clone)]
 pub struct Buffer {
     queue: Arc<Mutex<Queue>>,
@@ -37,6 +39,10 @@ struct Queue {
     /// Whether a run takes the records. If the queue is full, the newest ones are dropped then, so
     /// that the run gets as far as it can. Otherwise the oldest ones are.
     is_shipped: bool,
+    /// The records of the segment that the run is uploading, after the overlap.
+    taken: VecDeque<Record>,
+    /// The index up to which other runs have uploaded, if that was noted since the last own run.
+    uploaded_index: Option<u64>,
     last_time: UnixMillis,
 }
 
@@ -63,17 +69,34 @@ impl Buffer {
     fn push(&self, entry: Entry, revision: i64) {
         let mut queue = self.queue();
         let time = queue.stamp(&*self.clock);
-        let expired = time.minus(STANDBY_TIME);
-        while !queue.is_shipped
-            && (queue.bytes >= self.max_bytes
-                || queue.records.get(OVERLAP_ENTRIES).is_some_and(|it| it.time < expired))
-            && queue.pop().is_some()
-        {}
+        while !queue.is_shipped && queue.bytes >= self.max_bytes && queue.pop().is_some() {}
         if queue.bytes < self.max_bytes || queue.records.is_empty() {
             let record = Record { entry, revision, time };
             queue.bytes += cost(&record);
             queue.records.push_back(record);
         }
+    }
+
+    /// Notes up to which index the target has the entries, while this member does not ship.
+    pub fn note_uploaded(&self, index: u64) {
+        let mut queue = self.queue();
+        if queue.is_shipped {
+            return;
+        }
+        queue.uploaded_index = Some(index);
+        while queue.records.get(OVERLAP_ENTRIES).is_some_and(|it| it.entry.index() <= index) {
+            queue.pop();
+        }
+    }
+
+    pub(crate) fn take_uploaded_index(&self) -> Option<u64> {
+        self.queue().uploaded_index.take()
+    }
+
+    /// Notes that the target has all entries that the run has taken.
+    pub(crate) fn note_segment_uploaded(&self) {
+        let taken = &mut self.queue().taken;
+        taken.drain(..taken.len().saturating_sub(OVERLAP_ENTRIES));
     }
 
     /// Returns the time of this moment in a run. It is not before that of any entry so far.
@@ -118,8 +141,14 @@ impl Buffer {
         first.min(base_index + 1)
     }
 
+    /// Puts back what the run has not uploaded, for the next one.
     pub(crate) fn end_run(&self) {
-        self.queue().is_shipped = false;
+        let mut queue = self.queue();
+        queue.is_shipped = false;
+        while let Some(record) = queue.taken.pop_back() {
+            queue.bytes += cost(&record);
+            queue.records.push_front(record);
+        }
     }
 
     /// Removes consecutive entries from `first_index` on, until they have `max_bytes`.
@@ -132,6 +161,7 @@ impl Buffer {
             bytes += front.encoded_len();
             records.extend(queue.pop());
         }
+        queue.taken.extend(records.iter().cloned());
         records
     }
 

@@ -68,14 +68,13 @@ impl Catalog {
         self.runs.iter().find(is_meant).ok_or_else(|| Error::UnknownRun(text.to_owned()))
     }
 
-    /// Forgets the base to which an object belongs. Returns whether there was one.
-    pub fn forget_base_of(&mut self, object: &str) -> bool {
-        let count = |catalog: &Self| catalog.runs.iter().map(|run| run.bases.len()).sum::<usize>();
-        let before = count(self);
+    /// Forgets a segment, or the base to which an object belongs.
+    pub fn forget(&mut self, object: &str) {
+        let name = Name::parse(object);
         for run in &mut self.runs {
             run.bases.retain(|base| !object.starts_with(&base.directory()));
+            run.segments.retain(|segment| name != Some(Name::Segment(*segment)));
         }
-        count(self) < before
     }
 
     /// Returns the runs after which a cluster came back with less data, each with the base that

@@ -84,6 +84,18 @@ impl Error {
             _ => None,
         }
     }
+
+    /// Like [`Error::bad_object`], but also for an object that may be intact and yet cannot be read
+    /// by trying again: its key is retired, or it is in an archive tier.
+    pub fn unreadable_object(&self) -> Option<&str> {
+        match self {
+            Self::UnknownKey(name) | Self::NewerFormat { name, .. } => Some(name),
+            Self::Target { name, source, .. } => {
+                (source.kind() == io::ErrorKind::PermissionDenied).then_some(name)
+            }
+            _ => self.bad_object(),
+        }
+    }
 }
 
 fn join(items: &[impl ToString]) -> String {

@@ -88,6 +88,13 @@ impl Routes<'_> {
         ends.map(|end| end.revision).max().unwrap_or(0)
     }
 
+    /// Returns whether a run has a part of the route with the latest time, or the highest revision.
+    pub fn has_newest_point(&self, run: RunId) -> bool {
+        let by_time = self.all.iter().max_by_key(|route| route.end.time);
+        let by_revision = self.all.iter().max_by_key(|route| (route.end.revision, route.end.time));
+        by_time.into_iter().chain(by_revision).any(|route| route.has_run(run))
+    }
+
     fn plan_newest(&self, routes: &[&Route], only: Option<RunId>) -> Result<Option<Plan>, Error> {
         let by_time = routes.iter().max_by_key(|route| (route.end.time, route.end.index));
         let Some(mut best) = by_time.copied() else { return Ok(None) };
@@ -124,9 +131,16 @@ impl Routes<'_> {
         let mut found: Option<(&Route, Plan, Record)> = None;
         let has_entry =
             |it: &&&Route| (it.base.position.revision + 1..=it.end.revision).contains(&revision);
+        let mut unread = Vec::new();
         for route in routes.iter().rev().filter(has_entry) {
             let at = route.segments.partition_point(|segment| segment.end.revision < revision);
-            let records = segment::read(self.store, &route.segments[at])?;
+            let records = match segment::read(self.store, &route.segments[at]) {
+                Err(error) if error.unreadable_object().is_some() => {
+                    unread.push((route, error));
+                    continue;
+                }
+                records => records?,
+            };
             let Some(record) = records.into_iter().find(|it| it.revision == revision) else {
                 continue;
             };
@@ -134,6 +148,13 @@ impl Routes<'_> {
                 None => found = route.until(record.position()).map(|plan| (*route, plan, record)),
                 Some((_, _, first)) if first.entry == record.entry => {}
                 Some((first, ..)) => return Err(ambiguous(point, &[first, route])),
+            }
+        }
+        // A route that cannot be read may be of another history, which the user may mean.
+        for (route, error) in unread {
+            match &found {
+                Some((chosen, ..)) if self.is_same(chosen, route)? => {}
+                _ => return Err(error),
             }
         }
         let at_bases = routes.iter().filter(|route| route.base.position.revision == revision);
@@ -160,13 +181,13 @@ impl Routes<'_> {
             |route: &&&Route| (route.base.position.time..=route.end.time).contains(&time);
         let mut spanning = routes.iter().rev().filter(has_time);
         let Some(route) = spanning.next() else { return Ok(None) };
-        for other in spanning {
+        for other in spanning.clone() {
             if other.last_run() != route.last_run() && self.differ(route, other)? {
                 return Err(ambiguous(Point::Time(time), &[route, other]));
             }
         }
+        let (route, in_log) = self.last_point_or_copy(route, spanning.copied(), time)?;
         let own = self.run(route.last_run());
-        let in_log = self.last_point(&route.segments, time)?;
         let base = route.base.position;
         let (mut end, mut witness) =
             (in_log.filter(|it| it.index > base.index).unwrap_or(base), own);
@@ -180,13 +201,37 @@ impl Routes<'_> {
             let index = known.index.min(own.end().map_or(0, |end| end.index));
             if run.id == own.id || matches!(self.compare(own, run, index)?, History::Same(_)) {
                 (end, witness) = (known, run);
+            } else if known.time >= own.id.start && self.unread_reason(run.id).is_some() {
+                return Err(Error::Behind { time, nearest: route.end });
             }
         }
         let next = |route: &&Route| self.all.iter().find(|it| Some(it.base) == route.next);
         let of_witness = routes.iter().rev().copied().filter(|it| it.has_run(witness.id));
-        let mut ways = std::iter::successors(Some(*route), next).chain(of_witness);
+        let mut ways = std::iter::successors(Some(route), next).chain(of_witness);
         let plan = ways.find_map(|route| route.until(Position { time, ..end }));
         plan.map(Some).ok_or(Error::Behind { time, nearest: route.end })
+    }
+
+    /// Returns a route with its [`Self::last_point`]: the first one, or another one with the same
+    /// history if that cannot be read.
+    fn last_point_or_copy<'r>(
+        &self,
+        first: &'r Route,
+        others: impl Iterator<Item = &'r Route>,
+        time: UnixMillis,
+    ) -> Result<(&'r Route, Option<Position>), Error> {
+        let error = match self.last_point(&first.segments, time) {
+            Err(error) if error.unreadable_object().is_some() => error,
+            point => return Ok((first, point?)),
+        };
+        for other in others {
+            if self.is_same(first, other)?
+                && let Ok(point) = self.last_point(&other.segments, time)
+            {
+                return Ok((other, point));
+            }
+        }
+        Err(error)
     }
 
     /// Returns the last point in these segments that is not after a time.

@@ -4,13 +4,20 @@
 //! within the retention, the newest two bases with their logs, all runs of other clusters, and the
 //! end of each run after which the cluster came back with less data, or that no other one
 //! continues.
+//!
+//! The retention counts only the time in which a run has kept uploading. A member that starts with
+//! a wrong clock, or whose clock jumps far ahead, therefore ages the other objects only by the
+//! time for which it runs.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::manifest::Manifest;
 use crate::routes::History;
-use crate::{BaseName, Error, Route, Routes, Run, RunId, Store, UnixMillis};
+use crate::shipper::MAX_LOG_INTERVAL;
+use crate::{BaseName, Catalog, Error, Route, Routes, Run, RunId, Store, UnixMillis};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// The least age at which objects that belong to no base are deleted. Its upload may still go on.
@@ -19,7 +26,7 @@ const UPLOAD_TIME: Duration = Duration::from_millis(DAY_MILLIS);
 /// The backups to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
-    /// Each point of this time before the newest upload. Zero keeps everything.
+    /// Each point of the newest uploads that together cover this time. Zero keeps everything.
     pub time: Duration,
     /// The last base of each of this many days on which there is one.
     pub daily_bases: usize,
@@ -37,11 +44,14 @@ pub fn find_expired(
     let own: Vec<_> = routes.all.iter().filter(|it| it.base.run.cluster_id == cluster_id).collect();
     let mut own: Vec<_> = own.into_iter().map(|route| (end_time(routes, route), route)).collect();
     own.sort_by_key(|(_, route)| base_time(routes, &route.base));
-    let now = own.iter().map(|(time, _)| *time).max();
-    let Some(now) = now.filter(|_| !retention.time.is_zero()) else { return Ok(Vec::new()) };
-    let (cutoff, upload_cutoff) =
-        (now.minus(retention.time), now.minus(retention.time.max(UPLOAD_TIME)));
+    if own.is_empty() || retention.time.is_zero() {
+        return Ok(Vec::new());
+    }
     let runs = || catalog.runs.iter().filter(|run| run.id.cluster_id == cluster_id);
+    let mut periods: Vec<_> = runs().flat_map(|run| periods_of_uploads(catalog, run)).collect();
+    periods.sort_by_key(|period| Reverse(period.end));
+    let cutoff = count_back(&periods, retention.time);
+    let upload_cutoff = cutoff.minus(UPLOAD_TIME.saturating_sub(retention.time));
     let (undone, mut kept) = (catalog.undone_runs(cluster_id), Vec::new());
     let mut oldest_needed = None;
     for (at, (time, route)) in own.iter().enumerate() {
@@ -68,7 +78,9 @@ pub fn find_expired(
         let is_over = last_upload.unwrap_or(run.id.start) < upload_cutoff;
         for (index, parts) in &run.parts {
             let has_index = |base: &BaseName| base.position.index == *index;
-            let is_superseded = run.bases.last().is_some_and(|last| last.position.index > *index);
+            // A run uploads one base at a time.
+            let is_superseded = run.parts.keys().next_back() > Some(index)
+                || run.bases.last().is_some_and(|last| last.position.index > *index);
             let is_left_over = !run.bases.iter().any(has_index) && (is_over || is_superseded);
             if is_left_over || expired.iter().copied().any(has_index) {
                 rest.extend_from_slice(parts);
@@ -88,6 +100,31 @@ pub fn find_expired(
         read_parts(routes.store, &base)?;
     }
     Ok(vec![manifests, rest])
+}
+
+/// Returns the periods in which a run has uploaded without a pause or a jump of its clock.
+fn periods_of_uploads(catalog: &Catalog, run: &Run) -> Vec<Range<UnixMillis>> {
+    let bases = run.bases.iter().map(|base| catalog.upload_time(base, base.position.time));
+    let log = run.segments.iter().map(|segment| catalog.upload_time(segment, segment.end.time));
+    let mut times: Vec<_> = bases.chain(log).collect();
+    times.sort_unstable();
+    let periods = times.chunk_by(|one, next| next.minus(2 * MAX_LOG_INTERVAL) <= *one);
+    periods.map(|times| times[0]..times[times.len() - 1]).collect()
+}
+
+/// Returns the moment after which the periods cover this much time, or zero if they cover less.
+/// They may overlap, and the one that ends last comes first.
+fn count_back(periods: &[Range<UnixMillis>], time: Duration) -> UnixMillis {
+    let (mut rest, mut reached) = (UnixMillis::new(time).0, u64::MAX);
+    for period in periods {
+        let end = period.end.0.min(reached);
+        let length = end.saturating_sub(period.start.0);
+        if length >= rest {
+            return UnixMillis(end - rest);
+        }
+        (rest, reached) = (rest - length, reached.min(period.start.0));
+    }
+    UnixMillis(0)
 }
 
 /// Reads all parts of a base, which checks their digests.
@@ -112,7 +149,7 @@ fn is_continued(
     undone: &[(RunId, BaseName)],
 ) -> Result<bool, Error> {
     let run = routes.run(route.last_run());
-    if undone.iter().any(|(id, _)| *id == run.id) {
+    if undone.iter().any(|(id, _)| *id == run.id) || routes.unread_reason(run.id).is_some() {
         return Ok(false);
     }
     let has_later_base = run.bases.last().is_some_and(|it| it.position.index > route.end.index);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use env::{Access, BulkWriter, Disk};
-use mvcc::Backend;
+use mvcc::{Backend, CompactJob, CompactionProgress};
 use proto::Message as _;
 use proto::raftpb::Snapshot;
 use state::{ReplayedState, State};
@@ -14,6 +14,8 @@ use crate::{BaseName, Error, Plan, Position, Store, segment};
 
 /// The size of the changes after which they are committed, which limits the memory.
 const COMMIT_BYTES: usize = 32 << 20;
+/// The number of records that a compaction handles between two looks at that size.
+const COMPACTION_STEP: usize = 10_000;
 
 /// Is called for each object that has been read, with the number of those so far and of all.
 pub type Progress<'a> = &'a dyn Fn(u64, u64);
@@ -85,6 +87,9 @@ impl<'a> Replay<'a> {
         let (Plan { segments, end, .. }, store) = (self.plan, self.store);
         let names: Vec<_> = segments.iter().map(ToString::to_string).collect();
         let (parts, total) = (self.manifest.parts(), self.manifest.parts() + names.len() as u64);
+        if let Some(job) = self.state.take_resumed_compaction() {
+            self.compact(job)?;
+        }
         store.read_each(&names, |position, content| {
             let wanted = self.state.applied().index + 1..=end.index;
             for record in segment::decode(&segments[position], content)? {
@@ -101,12 +106,28 @@ impl<'a> Replay<'a> {
     }
 
     fn apply(&mut self, record: &segment::Record) -> Result<(), Error> {
-        self.state.apply_stored(&record.entry)?;
+        if let Some(job) = self.state.apply_stored(&record.entry)? {
+            self.compact(job)?;
+        }
         let (expected, found) = (record.revision, self.state.views().reader.current_revision());
         if found != expected {
             let (index, version) = (record.entry.index(), self.manifest.version.clone());
             return Err(Error::OtherRevision { index, expected, found, version });
         }
+        self.commit_if_due()
+    }
+
+    /// Carries out a compaction, and commits it so that its pages are used again. The db file would
+    /// otherwise get all that was written since the base, and exceed the quota.
+    fn compact(&mut self, mut job: CompactJob) -> Result<(), Error> {
+        // It never has to wait: there are no readers, and all earlier ones are done.
+        while job.step(COMPACTION_STEP)? == CompactionProgress::More {
+            self.commit_if_due()?;
+        }
+        self.commit()
+    }
+
+    fn commit_if_due(&mut self) -> Result<(), Error> {
         if self.state.views().backend.pending().bytes >= COMMIT_BYTES {
             self.commit()?;
         }

@@ -1,5 +1,8 @@
 //! The ways from each base through the log.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
 use crate::segment::{self, Record};
 use crate::{BaseName, Catalog, Error, Position, Run, RunId, SegmentName, Store};
 
@@ -34,6 +37,9 @@ pub struct Routes<'a> {
     pub(crate) catalog: &'a Catalog,
     /// One for each complete base, the oldest first.
     pub all: Vec<Route>,
+    /// For each run with a segment that may be intact but could not be read, the first such error.
+    /// Routes through that run may be missing.
+    unread: RefCell<BTreeMap<RunId, String>>,
 }
 
 /// The result of comparing the logs of two runs.
@@ -48,7 +54,7 @@ pub(crate) enum History {
 impl<'a> Routes<'a> {
     /// Finds the routes. It reads only the segments in which one run may continue another.
     pub fn find(store: &'a Store, catalog: &'a Catalog) -> Result<Self, Error> {
-        let mut routes = Self { store, catalog, all: Vec::new() };
+        let mut routes = Self { store, catalog, all: Vec::new(), unread: RefCell::default() };
         for run in &catalog.runs {
             for base in &run.bases {
                 let route = routes.route_from(run, *base)?;
@@ -78,6 +84,11 @@ impl<'a> Routes<'a> {
             (range.end, range.bases) = (*end, range.bases + 1);
         }
         ranges.into_iter().map(|(range, _)| range).collect()
+    }
+
+    /// Returns the reason why a segment of a run could not be read, such as a missing key.
+    pub fn unread_reason(&self, run: RunId) -> Option<String> {
+        self.unread.borrow().get(&run).cloned()
     }
 
     pub(crate) fn run(&self, id: RunId) -> &'a Run {
@@ -151,10 +162,14 @@ impl<'a> Routes<'a> {
         Ok(History::Unknown)
     }
 
-    /// Returns the entries of a segment; `None` if it is damaged, which must not hide other routes.
+    /// Returns the entries of a segment; `None` if it is unreadable. That must hide no route.
     fn read(&self, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
         match segment::read(self.store, name) {
             Err(error) if error.bad_object().is_some() => Ok(None),
+            Err(error) if error.unreadable_object().is_some() => {
+                self.unread.borrow_mut().entry(name.run).or_insert_with(|| error.to_string());
+                Ok(None)
+            }
             read => read.map(Some),
         }
     }

@@ -18,6 +18,8 @@ pub use base_upload::Spool;
 
 /// The interval in which an idle run records that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest interval between the uploads of a run that works. Pruning relies on it.
+pub(crate) const MAX_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 /// The interval in which a run checks that the target still has its newest base.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A run that has a gap within this time was too slow for the load. If that happens again, the next
@@ -59,9 +61,12 @@ pub struct ShipperStatus {
     pub run: Option<RunId>,
     /// The newest point that its uploads allow to restore.
     pub shipped: Option<Position>,
+    /// The index up to which the target has both a base and all entries of its log.
+    pub logged_index: Option<u64>,
     /// The size of the entries that are not uploaded yet.
     pub pending_bytes: usize,
-    /// The number of runs that have ended because they missed an entry, or lost their base.
+    /// The number of runs that have ended because they missed an entry or lost their base, or that
+    /// have begun too late to continue the run of another member.
     pub gaps: u64,
     /// The number of complete bases.
     pub bases: u64,
@@ -135,6 +140,8 @@ impl Shipper {
         };
         let stepped = self.step_run(&mut run, member);
         self.status.shipped = run.newest_point().or(self.status.shipped);
+        let log_end = run.complete.and(run.log_end);
+        self.status.logged_index = log_end.map(|end| end.index).or(self.status.logged_index);
         if run.has_ended && run.unsent.is_none() && run.base.is_none() {
             self.end_run();
             return stepped.map(|_| Duration::ZERO);
@@ -173,7 +180,9 @@ impl Shipper {
             self.confirmed_at.or_else(|| member.is_up_to_date().then_some(asked_at));
         let (confirmed_at, image) = (self.confirmed_at?, member.poll_image()?);
         self.confirmed_at = None;
+        let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
+        self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
         let (time, now) = (self.buffer.stamp(), self.buffer.now());
         // The image has all entries from before the run's start. If the start were later, an entry
         // that another member has applied meanwhile would make the run look like a rollback.
@@ -215,13 +224,20 @@ impl Shipper {
             self.cut_segment(run, member);
         }
         run.base.iter_mut().for_each(|base| base.spool_if_slow(&self.store, now));
+        if member.applied() > run.begun.index && run.base.take_if(|it| it.is_stuck(now)).is_some() {
+            // The spool has no room, so the disk may have none for a db file that keeps growing.
+            run.base_due = now;
+        }
         if let Some((name, sealed)) = &run.unsent {
             self.store.put(sealed)?;
+            self.buffer.note_segment_uploaded();
             (run.log_end, run.unsent) = (Some(name.end), None);
             self.check_base(run, now);
         }
         if let Some(base) = &mut run.base {
-            if base.upload_next(&self.store)? {
+            let is_complete = base.upload_next(&self.store)?;
+            base.note_progress(self.buffer.now());
+            if is_complete {
                 (self.status.bases, self.status.db_bytes) =
                     (self.status.bases + 1, base.db_bytes());
                 let first = run.complete.map_or(run.begun, |(first, _)| first);
@@ -261,7 +277,8 @@ impl Shipper {
         let records = self.buffer.take(run.next_index, max_bytes);
         let content = segment::encode(&records);
         let has_more = content.len() >= max_bytes;
-        run.log_due = if has_more { now } else { now.saturating_add(self.options.log_interval) };
+        let interval = self.options.log_interval.min(MAX_LOG_INTERVAL);
+        run.log_due = if has_more { now } else { now + interval };
         run.has_ended = self.buffer.is_clock_set_back();
         let end = match records.last() {
             Some(last) => last.position(),

@@ -76,6 +76,27 @@ impl Store {
         self.target.list(ROOT).map_err(failure("list", ROOT))
     }
 
+    /// Tries all that backups need of the target, with an object that no run and no listing of a
+    /// backup has. Returns the results of writing, listing, reading and deleting it.
+    pub fn try_all_calls(&self, random: u64) -> [io::Result<()>; 4] {
+        let (target, directory) = (&self.target, format!("check/{random:016x}"));
+        let name = format!("{directory}/object");
+        let content = self.seal(name.clone(), b"").bytes;
+        let written = target.put(&name, content.clone());
+        let expect = |is_right: bool, problem: &str| match is_right || written.is_err() {
+            true => Ok(()),
+            false => Err(io::Error::other(problem)),
+        };
+        let listed = target.list(&directory).and_then(|objects| {
+            expect(objects.iter().any(|it| it.name == name), "the new object is not listed")
+        });
+        let read = match target.get(&name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => expect(false, "it is not there"),
+            read => read.and_then(|bytes| expect(bytes == content, "it has other bytes")),
+        };
+        [written, listed, read, target.delete(&[name])]
+    }
+
     /// Deletes groups of objects, each only after the one before it.
     pub fn delete(&self, groups: &[Vec<String>], on_deleted: &dyn Fn(u64)) -> Result<(), Error> {
         for names in groups.iter().flat_map(|group| group.chunks(DELETE_BATCH)) {

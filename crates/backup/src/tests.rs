@@ -10,13 +10,15 @@ use env::{Clock, Disk, ManualClock, Random, SimDisk};
 use mvcc::Backend;
 use proto::Message as _;
 use proto::etcdserverpb::{
-    AuthUserAddRequest, AuthUserChangePasswordRequest, InternalAuthenticateRequest,
-    InternalRaftRequest, PutRequest, RequestHeader,
+    AuthUserAddRequest, AuthUserChangePasswordRequest, CompactionRequest,
+    InternalAuthenticateRequest, InternalRaftRequest, PutRequest, RequestHeader,
 };
 use proto::raftpb::{ConfState, Entry};
 use state::{Image, SnapshotInfo, State};
 
 use super::*;
+
+mod bad_days;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -78,22 +80,28 @@ impl Place {
     }
 
     fn restart(&mut self, cluster: &mut Cluster, cluster_id: u64) {
-        let buffer = Buffer::new(Arc::clone(&self.clock) as _, 4000);
-        cluster.tap = Box::new(tap(vec![buffer.clone()], cluster.state.views()));
-        cluster.shipper = Some(self.shipper(buffer, cluster_id));
+        let buffer = cluster.stand_by(4000);
+        self.take_over(cluster, &buffer, cluster_id);
+    }
+
+    fn take_over(&mut self, cluster: &mut Cluster, buffer: &Buffer, cluster_id: u64) {
+        cluster.shipper = Some(self.shipper(buffer.clone(), cluster_id));
         cluster.ship(Duration::from_secs(1));
     }
 
-    fn shipper(&mut self, buffer: Buffer, cluster_id: u64) -> Shipper {
-        let options = ShipperOptions {
+    fn options(cluster_id: u64) -> ShipperOptions {
+        ShipperOptions {
             cluster_id,
             log_interval: Duration::from_secs(1),
             full_interval: 6 * HOUR,
             max_log_bytes: u64::MAX,
             object_bytes: NonZeroU64::new(16 << 10).unwrap(),
             spool: Some(Spool { disk: Arc::new(SimDisk::new(2)), path: "/spool".into() }),
-        };
-        Shipper::new(self.store.clone(), buffer, options, self.random.split())
+        }
+    }
+
+    fn shipper(&mut self, buffer: Buffer, cluster_id: u64) -> Shipper {
+        Shipper::new(self.store.clone(), buffer, Self::options(cluster_id), self.random.split())
     }
 
     fn catalog(&self) -> Catalog {
@@ -120,7 +128,7 @@ impl Place {
         let (catalog, disk) = (self.catalog(), Arc::new(SimDisk::new(0)) as Arc<dyn Disk>);
         let db = DbFile { disk: &disk, path: Path::new("/db"), is_scratch: true };
         let routes = Routes::find(&self.store, &catalog).unwrap();
-        let problems = verify(&routes, usize::MAX, db, &|_, _| {}).unwrap().problems;
+        let problems = verify(&routes, usize::MAX, None, db, &|_, _| {}).unwrap().problems;
         problems.iter().map(Error::to_string).collect()
     }
 
@@ -134,13 +142,22 @@ impl Place {
 }
 
 impl Cluster {
+    /// Ends the uploads, and returns a new buffer of this size.
+    fn stand_by(&mut self, max_bytes: usize) -> Buffer {
+        let buffer = Buffer::new(Arc::clone(&self.clock) as _, max_bytes);
+        (self.tap, self.shipper) = (Box::new(tap(vec![buffer.clone()], self.state.views())), None);
+        buffer
+    }
+
     fn apply(&mut self, request: InternalRaftRequest) {
         let index = self.state.applied().index + 1;
         let header =
             Some(RequestHeader { id: self.name << 32 | index, ..RequestHeader::default() });
         let data = Some(InternalRaftRequest { header, ..request }.encode_to_vec().into());
         let entry = Entry { index: Some(index), term: Some(1), r#type: Some(0), data };
-        self.state.apply_stored(&entry).unwrap();
+        if let Some(mut job) = self.state.apply_stored(&entry).unwrap() {
+            while job.step(1000).unwrap() != mvcc::CompactionProgress::Done {}
+        }
         (self.tap)(entry, &self.state);
     }
 
@@ -153,6 +170,20 @@ impl Cluster {
         for _ in 0..count {
             self.apply(InternalRaftRequest { put: Some(put.clone()), ..Default::default() });
         }
+    }
+
+    /// Writes about 200 kB anew, and compacts and commits.
+    fn rewrite_keys(&mut self) {
+        for key in 0..100 {
+            let (key, value) = (format!("{key}").into(), vec![0; 2000].into());
+            let put = Some(PutRequest { key, value, ..Default::default() });
+            self.apply(InternalRaftRequest { put, ..Default::default() });
+        }
+        self.state.poll_image();
+        let revision = self.state.views().reader.current_revision();
+        let compaction = Some(CompactionRequest { revision, physical: false });
+        self.apply(InternalRaftRequest { compaction, ..Default::default() });
+        self.state.poll_image();
     }
 
     /// Lets time pass, and runs the shipper until it pauses or fails.

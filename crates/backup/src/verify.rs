@@ -8,7 +8,11 @@ use sha2::{Digest as _, Sha256};
 use state::State;
 use v2store::UnixTime;
 
-use crate::{BaseName, DbFile, Error, Progress, Replay, Route, Routes, Run, segment};
+use crate::names::Name;
+use crate::{
+    BaseName, Catalog, DbFile, Error, Progress, Replay, Route, Routes, Run, RunId, SegmentName,
+    segment,
+};
 
 /// The directories of the v2 API with keys, and with users and roles.
 const V2_DIRECTORIES: [&str; 2] = ["/1", "/2"];
@@ -31,19 +35,23 @@ pub struct Verification {
 /// The digest of each part of a state.
 type Digests = [(&'static str, Vec<u8>); 4];
 
-/// Verifies the routes of the `newest` bases, and all other segments if these are all routes. Fails
-/// only for reasons outside of the backup, such as the network or a missing key.
+/// Verifies the routes of the `newest` bases, or of those that lead into one run. Also reads all
+/// other segments if these are all routes. Fails only for reasons outside of the backup, such as
+/// the network or a missing key. Objects that are pruned in the meantime are no problem.
 pub fn verify(
     routes: &Routes<'_>,
     newest: usize,
+    run: Option<RunId>,
     scratch: DbFile<'_>,
     progress: Progress<'_>,
 ) -> Result<Verification, Error> {
-    let chosen = &routes.all[routes.all.len().saturating_sub(newest)..];
+    let of_run = routes.all.iter().filter(|route| run.is_none_or(|id| route.has_run(id)));
+    let mut chosen: Vec<_> = of_run.collect();
+    chosen.drain(..chosen.len().saturating_sub(newest));
     let mut result = Verification::default();
     result.problems.extend(chosen.is_empty().then_some(Error::Empty));
     let (mut expected, mut read) = (Vec::new(), BTreeSet::new());
-    for (done, route) in (0..).zip(chosen) {
+    for (done, route) in (0..).zip(&chosen) {
         let outcome = replay(routes, route, scratch, &mut expected, &mut result);
         if outcome.is_ok() {
             read.extend(route.segments.iter().map(|it| (it.run, it.sequence)));
@@ -64,7 +72,38 @@ pub fn verify(
             result.add_problem(segment::read(routes.store, name).map(drop))?;
         }
     }
+    if !result.problems.is_empty() && result.bases > 0 {
+        let current = Catalog::read(routes.store)?;
+        // A prune never deletes all bases, but the loss of a mount does.
+        let has_base = current.runs.iter().any(|run| !run.bases.is_empty());
+        result.problems.retain(|problem| !(has_base && is_pruned(&current, problem)));
+    }
     Ok(result)
+}
+
+/// Returns whether a problem is only that a prune has deleted objects since they were listed. It
+/// deletes a manifest before its parts, and the segments of a run from the oldest on.
+fn is_pruned(current: &Catalog, problem: &Error) -> bool {
+    let find = |id: RunId| current.runs.iter().find(|run| run.id == id);
+    let has_base = |id, index| {
+        find(id).is_some_and(|run| run.bases.iter().any(|base| base.position.index == index))
+    };
+    let is_before_log = |id, sequence| {
+        find(id).is_none_or(|run| {
+            let begins_later = |first: &SegmentName| first.sequence > sequence;
+            run.segments.first().map_or(run.bases.is_empty(), begins_later) && !lacks_start(run)
+        })
+    };
+    match problem {
+        Error::MissingSegments { run, last, .. } => is_before_log(*run, *last),
+        Error::Missing(name) => match Name::parse(name) {
+            Some(Name::Base(base)) => !has_base(base.run, base.position.index),
+            Some(Name::Part { run, base_index }) => !has_base(run, base_index),
+            Some(Name::Segment(segment)) => is_before_log(segment.run, segment.sequence),
+            None => false,
+        },
+        _ => false,
+    }
 }
 
 impl Verification {
@@ -122,13 +161,16 @@ fn find_holes(run: &Run) -> Vec<Error> {
     let missing = |first, next: u64| Error::MissingSegments { run: run.id, first, last: next - 1 };
     let pairs = run.segments.windows(2).filter(|pair| pair[0].sequence + 1 < pair[1].sequence);
     let mut holes: Vec<_> = pairs.map(|it| missing(it[0].sequence + 1, it[1].sequence)).collect();
-    if let (Some(first), Some(base)) = (run.segments.first(), run.bases.last())
-        && first.first_index > base.position.index + 1
-        && first.sequence > 0
-    {
-        holes.insert(0, missing(0, first.sequence));
+    if lacks_start(run) {
+        holes.insert(0, missing(0, run.segments[0].sequence));
     }
     holes
+}
+
+/// Returns whether the segments are missing that follow the newest base of a run.
+fn lacks_start(run: &Run) -> bool {
+    let (Some(first), Some(base)) = (run.segments.first(), run.bases.last()) else { return false };
+    first.first_index > base.position.index + 1 && first.sequence > 0
 }
 
 fn digests(state: &State) -> Result<Digests, Error> {

@@ -44,6 +44,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         for (name, text, command) in [
             ("gaps_total", "has had gaps", "list"),
             ("verify_failures_total", "has failed a rehearsal since the last restart", "verify"),
+            ("verify_skips_total", "has skipped a rehearsal since the last restart", "verify"),
         ] {
             let remedy = format!("run `pintle utl backup {command}`");
             findings.extend(

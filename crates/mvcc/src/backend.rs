@@ -56,6 +56,25 @@ struct Shared {
     commits: AtomicU64,
     /// Whether new records have extended the file since the last deletion or defragmentation.
     is_growing: AtomicBool,
+    /// The sum of the sizes of all [`QuotaExemption`]s.
+    exempt_bytes: AtomicU64,
+}
+
+/// Keeps the pages that a reader holds from counting towards the quota, until it is dropped.
+#[derive(Debug)]
+pub struct QuotaExemption {
+    shared: std::sync::Weak<Shared>,
+    bytes: u64,
+}
+
+impl Drop for QuotaExemption {
+    fn drop(&mut self) {
+        if let Some(shared) = self.shared.upgrade() {
+            // New records can use these pages now.
+            shared.is_growing.store(false, Ordering::Relaxed);
+            shared.exempt_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -112,8 +131,9 @@ impl Backend {
     fn new(db: bolt::Db) -> Self {
         let buffers = RwLock::new(WriteBuffers::default());
         let (commit_lock, commits) = (Mutex::new(()), AtomicU64::new(0));
-        let is_growing = AtomicBool::new(false);
-        Self { shared: Arc::new(Shared { buffers, db, commit_lock, commits, is_growing }) }
+        let (is_growing, exempt_bytes) = (AtomicBool::new(false), AtomicU64::new(0));
+        let shared = Shared { buffers, db, commit_lock, commits, is_growing, exempt_bytes };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Writes a key. Readers see it immediately.
@@ -189,8 +209,19 @@ impl Backend {
     /// Returns the bytes of the db file that new records cannot use. These include the free pages
     /// if the file has grown in spite of them: readers hold them, or they are too scattered.
     pub fn occupied_bytes(&self) -> u64 {
-        let Shared { db, is_growing, .. } = &*self.shared;
-        if is_growing.load(Ordering::Relaxed) { db.size() } else { db.size_in_use() }
+        let Shared { db, is_growing, exempt_bytes, .. } = &*self.shared;
+        if !is_growing.load(Ordering::Relaxed) {
+            return db.size_in_use();
+        }
+        db.size().saturating_sub(exempt_bytes.load(Ordering::Relaxed)).max(db.size_in_use())
+    }
+
+    /// Exempts a reader of the last commit from the quota. It holds at most the pages that are in
+    /// use now, so the file can exceed the quota by that much.
+    pub fn exempt_reader(&self) -> QuotaExemption {
+        let bytes = self.shared.db.size_in_use();
+        self.shared.exempt_bytes.fetch_add(bytes, Ordering::Relaxed);
+        QuotaExemption { shared: Arc::downgrade(&self.shared), bytes }
     }
 
     /// Begins to fill the pages that compactions have left partly empty.

@@ -54,7 +54,7 @@ mod store;
 mod watch;
 mod write;
 
-pub use backend::{Backend, Bucket, PendingWrites, checksum_options};
+pub use backend::{Backend, Bucket, PendingWrites, QuotaExemption, checksum_options};
 pub use compact::{CompactJob, CompactionProgress};
 pub use error::Error;
 pub use event::{Event, EventKind, EventPrevKv};

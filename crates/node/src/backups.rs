@@ -61,6 +61,11 @@ impl<'a> Backups<'a> {
         self.driver.context.supervisor().uploads(target)
     }
 
+    /// Returns the highest index that a restore from a target is known to reach.
+    pub fn restorable_index(self, target: BackupTargetId) -> Option<u64> {
+        self.driver.context.supervisor().restorable_index(target)
+    }
+
     /// Returns whether this member is to begin a new run. Each order is returned once.
     pub fn take_new_run(self, target: BackupTargetId) -> bool {
         self.driver.context.supervisor().take_new_run(target)

@@ -53,6 +53,9 @@ struct StatusJson {
     /// Its role for each target of backups, by a hash of the target's URL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     backups: BTreeMap<String, String>,
+    /// The highest index that it knows a restore from each of them to reach.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    restorable_indexes: BTreeMap<String, u64>,
 }
 
 /// Returns the body of the response.
@@ -79,6 +82,7 @@ pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> S
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
         reaches: reaches.map(|ids| ids.iter().map(|id| format!("{id:x}")).collect()),
         backups: roles.map(|(place, role)| (place.clone(), encode_role(role))).collect(),
+        restorable_indexes: report.map(|it| it.restorable_indexes.clone()).unwrap_or_default(),
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
 }
@@ -118,6 +122,7 @@ pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> 
         sync_duration: json.log_sync_micros.map(Duration::from_micros),
         reaches: json.reaches.and_then(parse),
         backups: json.backups.into_iter().filter_map(decode_role).collect(),
+        restorable_indexes: json.restorable_indexes,
     })
 }
 
@@ -179,6 +184,7 @@ mod tests {
             reaches: Some(vec![1, u64::MAX]),
             backups: [("a".into(), BackupRole::Shipping(5)), ("b".into(), BackupRole::Unable)]
                 .into(),
+            restorable_indexes: [("a".into(), 9)].into(),
         });
         let status = decode(waiting.as_bytes()).unwrap();
         let running = encode_with(&status, fitness.as_ref());

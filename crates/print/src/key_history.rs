@@ -41,14 +41,18 @@ pub struct Deletion {
 #[derive(Debug, Clone)]
 pub struct Deletions(pub Vec<Deletion>);
 
-/// The numbers of keys by what `undelete` has done with them.
-#[derive(Debug, Clone, Copy, Default)]
+/// The keys by what `undelete` has done with them.
+#[derive(Debug, Clone, Default)]
 pub struct Undeleted {
     /// Those that were put again.
-    pub restored: u64,
-    /// Those that were left alone because they exist.
+    pub restored: Vec<Vec<u8>>,
+    /// Those that were left out because a later request has deleted them.
+    pub deleted_later: Vec<Vec<u8>>,
+    /// Those that the server has refused, each with its reason.
+    pub failed: Vec<(Vec<u8>, String)>,
+    /// The number of those that were left alone because they exist.
     pub existing: u64,
-    /// Those that were left out because their lease has ended.
+    /// The number of those that were left out because their lease has ended.
     pub without_lease: u64,
     /// Whether nothing was written.
     pub is_dry_run: bool,
@@ -123,13 +127,26 @@ impl Printable for Deletions {
 }
 
 impl Printable for Undeleted {
-    fn simple(&self, _hex: bool) -> String {
-        let Self { restored, existing, without_lease, is_dry_run } = self;
+    fn simple(&self, hex: bool) -> String {
+        let Self { restored, deleted_later, failed, existing, without_lease, is_dry_run } = self;
         let verb = if *is_dry_run { "would restore" } else { "restored" };
-        format!(
-            "{verb} {restored} keys; skipped {existing} that exist and {without_lease} whose lease \
-             has ended\n"
-        )
+        let mut text = format!(
+            "{verb} {} keys; skipped {existing} that exist and {without_lease} whose lease has \
+             ended\n",
+            restored.len()
+        );
+        let line = |key: &Vec<u8>| format!("  {}\n", shown(key, hex));
+        text.extend(restored.iter().filter(|_| *is_dry_run).map(line));
+        if !deleted_later.is_empty() {
+            let count = deleted_later.len();
+            text += &format!("{count} keys were deleted later; --all restores them too\n");
+            text.extend(deleted_later.iter().filter(|_| *is_dry_run).map(line));
+        }
+        let failure = |(key, reason): &(Vec<u8>, String)| {
+            format!("cannot restore {}: {reason}\n", shown(key, hex))
+        };
+        text.extend(failed.iter().map(failure));
+        text
     }
 
     fn fields(&self, _hex: bool) -> Option<String> {
@@ -137,9 +154,22 @@ impl Printable for Undeleted {
     }
 
     fn json(&self, _hex: bool) -> String {
-        let object =
-            Object::new().number("restored", self.restored).number("existing", self.existing);
-        object.number("without_lease", self.without_lease).bool("dry_run", self.is_dry_run).line()
+        let names = |keys: &[Vec<u8>]| {
+            json::array(keys.iter().map(|key| json::string(&String::from_utf8_lossy(key))))
+        };
+        let failed = self.failed.iter().map(|(key, reason)| {
+            let object = Object::new().string("key", &String::from_utf8_lossy(key));
+            object.string("error", reason).finish()
+        });
+        Object::new()
+            .number("restored", self.restored.len() as u64)
+            .number("existing", self.existing)
+            .number("without_lease", self.without_lease)
+            .bool("dry_run", self.is_dry_run)
+            .raw("keys", &names(&self.restored))
+            .raw("deleted_later", &names(&self.deleted_later))
+            .raw("failed", &json::array(failed))
+            .line()
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {

@@ -15,7 +15,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use backup::{Buffer, Keys, Store};
+use backup::{Buffer, Keys, RunId, Store};
 use config::MemberConfig;
 use datadir::{MemberDir, OwnFile};
 use env::{Disk, RealClock, RealDisk};
@@ -61,8 +61,8 @@ struct Target {
 #[derive(Debug, Clone, Copy, Default)]
 struct Signals {
     is_stopping: bool,
-    /// The size of the db file in the last base that this member has completed.
-    db_bytes: Option<u64>,
+    /// The current run once it has a base, and the size of the db file in its last one.
+    last_base: Option<(RunId, u64)>,
 }
 
 /// Checks the key file, and the options and credentials of the targets. Sends no request.

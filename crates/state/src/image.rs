@@ -1,5 +1,8 @@
 //! The whole state after one entry, for a backup.
 
+use std::sync::Arc;
+
+use mvcc::QuotaExemption;
 use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 
 use crate::{EntryId, Options, State};
@@ -14,12 +17,13 @@ pub struct SnapshotInfo {
 }
 
 /// The db file and the rest of the state after the same entry. While it exists, the pages of the db
-/// file are not used again.
+/// file are not used again. They do not count towards the quota, or a slow backup would use it up.
 #[derive(Debug, Clone)]
 pub struct Image {
     info: SnapshotInfo,
     db: bolt::ReadTx,
     options: Options,
+    _exemption: Arc<QuotaExemption>,
 }
 
 impl SnapshotInfo {
@@ -49,7 +53,8 @@ impl SnapshotInfo {
 impl Image {
     /// Pairs `info` with the last commit of the db file, which must end with the same entry.
     pub fn new(info: SnapshotInfo, state: &State) -> Self {
-        Self { info, db: state.views().backend.snapshot(), options: state.options }
+        let (backend, options) = (&state.views().backend, state.options);
+        Self { info, db: backend.snapshot(), options, _exemption: backend.exempt_reader().into() }
     }
 
     /// Returns the last entry that it includes.

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Bound;
 
-use mvcc::{Backend, Bucket};
+use mvcc::{Backend, Bucket, CompactJob};
 use proto::Message as _;
 use proto::etcdserverpb::AlarmMember;
 use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
@@ -11,7 +11,7 @@ use v2store::{DEFAULT_HISTORY_LEN, Store, UnixTime};
 
 use crate::members::cluster_files;
 use crate::schema::{self, keys};
-use crate::{EntryId, EntryRequest, Error, Member, MemberChange, State, V2Tree, Version};
+use crate::{Effect, EntryId, EntryRequest, Error, Member, MemberChange, State, V2Tree, Version};
 
 /// The state in a db file, as far as it can be read without loading the keys.
 #[derive(Debug, Clone)]
@@ -111,25 +111,27 @@ fn encode_with_members(mut store: Store, members: &[Member]) -> Vec<u8> {
 
 impl State {
     /// Applies an entry of a stored log, without raft and without a client. A compaction is only
-    /// scheduled: a member finishes it after its start.
-    pub fn apply_stored(&mut self, entry: &Entry) -> Result<(), Error> {
+    /// scheduled, and returned. If nobody runs it, a member does so after its start.
+    pub fn apply_stored(&mut self, entry: &Entry) -> Result<Option<CompactJob>, Error> {
         let at = EntryId { index: entry.index(), term: entry.term() };
         let malformed =
             |reason: &dyn Display| Error::Entry { index: at.index, reason: reason.to_string() };
         let data = entry.data.clone().unwrap_or_default();
         if entry.r#type() != EntryType::EntryNormal {
             let change = ConfChange::decode(data).map_err(|error| malformed(&error))?;
-            return self.apply_conf_change(at, &change).map(drop);
+            return self.apply_conf_change(at, &change).map(|_| None);
         }
         match EntryRequest::read(&data).map_err(|error| malformed(&error))? {
             EntryRequest::Request(request) | EntryRequest::FromV2(request) => {
-                self.apply(at, &request, false)?;
+                if let Effect::Compaction(job) = self.apply(at, &request, false)?.effect {
+                    return Ok(Some(job));
+                }
             }
             // The time only determines the `ttl` in replies and events.
             EntryRequest::V2(request) => drop(self.apply_v2(at, &request, UnixTime(0))),
             EntryRequest::Empty => self.apply_empty(at),
         }
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -1,16 +1,15 @@
 //! A bucket as a [`Target`], whose calls block.
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 
 use backup::{ListedObject, Target, UnixMillis};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _};
+use object_store::{Error, ObjectStoreExt as _};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
+
+use crate::current_client::CurrentClient;
 
 /// Longer errors are cut: they may have a whole page of a proxy.
 const MAX_ERROR_CHARS: usize = 600;
@@ -19,19 +18,18 @@ const PARALLEL_DELETES: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Bucket {
-    store: PrefixStore<Arc<dyn ObjectStore>>,
+    client: CurrentClient,
     /// It runs on the threads of the callers. `None` only while this is dropped.
     runtime: Option<Runtime>,
     is_cancelled: watch::Sender<bool>,
 }
 
 impl Bucket {
-    pub(crate) fn new(store: Arc<dyn ObjectStore>, path: &str) -> Result<Self, String> {
-        let path = Path::parse(path).map_err(|error| error.to_string())?;
+    pub(crate) fn new(client: CurrentClient) -> Result<Self, String> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = Some(runtime.map_err(|error| error.to_string())?);
         let is_cancelled = watch::Sender::new(false);
-        Ok(Self { store: PrefixStore::new(store, path), runtime, is_cancelled })
+        Ok(Self { client, runtime, is_cancelled })
     }
 
     fn run<T>(&self, call: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
@@ -48,15 +46,15 @@ impl Bucket {
 
 impl Target for Bucket {
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
-        self.run(self.store.put(&name.into(), bytes.into())).map(drop)
+        self.run(self.client.get().put(&name.into(), bytes.into())).map(drop)
     }
 
     fn get(&self, name: &str) -> io::Result<Bytes> {
-        self.run(async { self.store.get(&name.into()).await?.bytes().await })
+        self.run(async { self.client.get().get(&name.into()).await?.bytes().await })
     }
 
     fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>> {
-        let objects = self.store.list(Some(&directory.into())).map_ok(|object| {
+        let objects = self.client.get().list(Some(&directory.into())).map_ok(|object| {
             let time = object.last_modified.timestamp_millis().try_into().ok().map(UnixMillis);
             ListedObject { name: object.location.into(), time }
         });
@@ -64,7 +62,8 @@ impl Target for Bucket {
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {
-        let delete = async |name: &String| match self.store.delete(&name.as_str().into()).await {
+        let client = self.client.get();
+        let delete = async |name: &String| match client.delete(&name.as_str().into()).await {
             Err(Error::NotFound { .. }) => Ok(()),
             deleted => deleted,
         };
@@ -86,6 +85,10 @@ impl Drop for Bucket {
 fn to_io_error(error: &Error) -> io::Error {
     let kind = match error {
         Error::NotFound { .. } => ErrorKind::NotFound,
+        // Azure answers with 409 for an object in its archive tier.
+        Error::PermissionDenied { .. } | Error::AlreadyExists { .. } => ErrorKind::PermissionDenied,
+        // The library has no type for the status of a listing.
+        _ if error.to_string().contains("status code: 403 ") => ErrorKind::PermissionDenied,
         _ => ErrorKind::Other,
     };
     io::Error::new(kind, without_queries(&without_xml(&error.to_string())))

@@ -8,11 +8,18 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
+use crate::aws_profile;
+use crate::external_account::ExternalAccount;
 use crate::http_client::Connector;
 use crate::url::{BucketUrl, Cloud, parse_endpoint};
 
 /// Returns the value of an environment variable.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The variables that name files with credentials, which [`connect`] reads.
+pub(crate) const CREDENTIAL_FILES: [&str; 2] = [AWS_FILE, GOOGLE_FILE];
+const AWS_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
+const GOOGLE_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 
 /// The variables of one way to log in, each with its option. All of them must be set.
 type Login<Key> = &'static [(&'static str, Key)];
@@ -56,13 +63,12 @@ pub(crate) fn connect(
     url: &BucketUrl,
     variables: Variables<'_>,
 ) -> Result<Arc<dyn ObjectStore>, String> {
-    // Values from files often end with a line break.
-    let trimmed = |name: &str| Some(variables(name)?.trim().to_owned()).filter(|it| !it.is_empty());
-    let connector = Connector::new(url.cacert.as_deref())?;
+    let bundle = || variables("AWS_CA_BUNDLE").filter(|_| url.cloud == Cloud::S3);
+    let connector = Connector::new(url.cacert.clone().or_else(bundle).as_deref())?;
     match url.cloud {
-        Cloud::S3 => connect_s3(url, &trimmed, connector),
-        Cloud::Azure => connect_azure(url, &trimmed, connector),
-        Cloud::Google => connect_google(url, &trimmed, connector),
+        Cloud::S3 => connect_s3(url, variables, connector),
+        Cloud::Azure => connect_azure(url, variables, connector),
+        Cloud::Google => connect_google(url, variables, connector),
     }
 }
 
@@ -72,25 +78,56 @@ fn connect_s3(
     connector: Connector,
 ) -> Result<Arc<dyn ObjectStore>, String> {
     let mut builder = AmazonS3Builder::new().with_bucket_name(&url.bucket).with_retry(retries());
-    for (key, value) in find_login(url, variables, &S3_LOGINS, S3_EXPLICIT_LOGINS)? {
+    for (key, value) in s3_login(url, variables)? {
         builder = builder.with_config(key, value);
     }
     let first = |names: [&str; 2]| names.into_iter().find_map(variables);
-    let endpoint =
-        url.endpoint.clone().or_else(|| first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+    let parse = |endpoint: Option<String>| endpoint.as_deref().map(parse_endpoint).transpose();
+    let mut endpoint =
+        parse(url.endpoint.clone().or_else(|| first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])))?;
+    if url.is_virtual {
+        endpoint = endpoint.map(|it| it.replacen("://", &format!("://{}.", url.bucket), 1));
+    }
     for (key, value) in [
-        (AmazonS3ConfigKey::Endpoint, endpoint.as_deref().map(parse_endpoint).transpose()?),
+        (AmazonS3ConfigKey::Endpoint, endpoint),
+        (AmazonS3ConfigKey::StsEndpoint, parse(variables("AWS_ENDPOINT_URL_STS"))?),
         (
             AmazonS3ConfigKey::Region,
             url.region.clone().or(first(["AWS_REGION", "AWS_DEFAULT_REGION"])),
         ),
-        (AmazonS3ConfigKey::Token, variables("AWS_SESSION_TOKEN")),
     ] {
         builder = value.into_iter().fold(builder, |builder, value| builder.with_config(key, value));
     }
-    // Buckets with object lock refuse uploads without a checksum.
-    let builder = builder.with_checksum_algorithm(Checksum::SHA256).with_http_connector(connector);
+    if url.sends_checksums {
+        // Buckets with object lock refuse uploads without a checksum.
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    if let Some(key) = &url.kms_key {
+        builder = builder.with_sse_kms_encryption(key);
+    }
+    let builder = builder
+        .with_virtual_hosted_style_request(url.is_virtual)
+        // Some stores have no `DeleteObjects`.
+        .with_disable_bulk_delete(true)
+        .with_http_connector(connector);
     Ok(Arc::new(builder.build().map_err(|error| error.to_string())?))
+}
+
+/// Returns the options of a login. As in the tools of AWS, keys or a web identity in variables come
+/// before a file. A URL that asks for the identity of the machine ignores the file.
+fn s3_login(
+    url: &BucketUrl,
+    variables: Variables<'_>,
+) -> Result<Vec<(AmazonS3ConfigKey, String)>, String> {
+    let is_set = |login: &Login<_>| login.iter().all(|(name, _)| variables(name).is_some());
+    let has_variables = S3_LOGINS[..S3_EXPLICIT_LOGINS].iter().any(is_set);
+    if let Some(file) = variables(AWS_FILE).filter(|_| !has_variables && !url.allows_instance) {
+        let profile = variables("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
+        return aws_profile::read(&file, &profile).map_err(|it| format!("{AWS_FILE}: {it}"));
+    }
+    let mut login = find_login(url, variables, &S3_LOGINS, S3_EXPLICIT_LOGINS)?;
+    login.extend(variables("AWS_SESSION_TOKEN").map(|token| (AmazonS3ConfigKey::Token, token)));
+    Ok(login)
 }
 
 fn connect_azure(
@@ -108,6 +145,12 @@ fn connect_azure(
     if let Some(endpoint) = &url.endpoint {
         builder = builder.with_endpoint(endpoint.clone());
     }
+    if let Some(host) = variables("AZURE_AUTHORITY_HOST") {
+        // The tools of Azure also take a host without a scheme.
+        let host = if host.contains("://") { host } else { format!("https://{host}") };
+        let host = parse_endpoint(&host).map_err(|it| format!("AZURE_AUTHORITY_HOST: {it}"))?;
+        builder = builder.with_authority_host(host);
+    }
     // The library's error may quote a malformed key.
     let built = builder.with_http_connector(connector).build();
     Ok(Arc::new(built.map_err(|_| "the account, key or token in AZURE_STORAGE_* is malformed")?))
@@ -118,18 +161,23 @@ fn connect_google(
     variables: Variables<'_>,
     connector: Connector,
 ) -> Result<Arc<dyn ObjectStore>, String> {
-    const FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+    let failed = |error: &dyn std::fmt::Display| format!("{GOOGLE_FILE}: {error}");
     let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(&url.bucket);
-    match variables(FILE) {
-        Some(file) => builder = builder.with_application_credentials(file),
+    match variables(GOOGLE_FILE) {
+        Some(file) => {
+            builder = match ExternalAccount::read(&file, &connector).map_err(|it| failed(&it))? {
+                Some(account) => builder.with_credentials(Arc::new(account)),
+                None => builder.with_application_credentials(file),
+            };
+        }
         None if url.allows_instance => {}
-        None => return Err(no_credentials(FILE)),
+        None => return Err(no_credentials(GOOGLE_FILE)),
     }
     if let Some(endpoint) = &url.endpoint {
         builder = builder.with_base_url(endpoint);
     }
     let built = builder.with_retry(retries()).with_http_connector(connector).build();
-    Ok(Arc::new(built.map_err(|error| format!("{FILE}: {error}"))?))
+    Ok(Arc::new(built.map_err(|error| failed(&error))?))
 }
 
 /// Returns the options of the first login whose variables are all set. Only the first `explicit`
@@ -164,14 +212,14 @@ fn retries() -> RetryConfig {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::TargetUrl;
+    use crate::current_client::CurrentClient;
 
     /// Builds a client, which opens no socket.
     fn check(url: &str, variables: &[(&str, &str)]) -> Result<(), String> {
         let Ok(TargetUrl::Bucket(url)) = TargetUrl::parse(url) else { panic!("{url}") };
         let find = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        connect(&url, &find).map(drop)
+        CurrentClient::new(&url, &find).map(drop)
     }
 
     #[test]

@@ -39,11 +39,12 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// Trusts the authorities in `cacert`, or else those of the system.
+    /// Trusts the authorities in `cacert`, and those of the system: the service that issues tokens
+    /// often has another one than the store.
     pub(crate) fn new(cacert: Option<&str>) -> Result<Self, String> {
         let trusted_ca_file = cacert.unwrap_or_default().into();
-        let tls = ClientTls::new(&TlsInfo { trusted_ca_file, ..TlsInfo::default() }, &[]);
-        let tls = Some(tls.map_err(|error| format!("cacert: {error}"))?);
+        let info = TlsInfo { trusted_ca_file, adds_system_cas: true, ..TlsInfo::default() };
+        let tls = Some(ClientTls::new(&info, &[]).map_err(|error| format!("cacert: {error}"))?);
         let dialer = Dialer { tls, proxies: Proxies::for_http(), ..Dialer::default() };
         Ok(Self { dialer, idle: Arc::default() })
     }

@@ -3,11 +3,17 @@
 //! The guarantee: credentials come only from the variables that the caller passes. No metadata
 //! address of a cloud is contacted unless the URL has `credentials=instance`.
 //!
-//! Files in reading order: `url`, `clouds`, `bucket`, `http_client`.
+//! Files in reading order: `url`, `clouds`, `aws_profile`, `external_account`, `current_client`,
+//! `bucket`, `http_client`.
 
+mod aws_profile;
 mod bucket;
 mod clouds;
+mod current_client;
+mod external_account;
 mod http_client;
+#[cfg(test)]
+mod tests;
 mod url;
 
 use std::sync::Arc;
@@ -30,8 +36,8 @@ pub fn open(
         }
         TargetUrl::Bucket(bucket) => bucket,
     };
-    let opened = clouds::connect(bucket, variables);
-    let opened = opened.and_then(|store| bucket::Bucket::new(store, &bucket.path));
+    let opened =
+        current_client::CurrentClient::new(bucket, variables).and_then(bucket::Bucket::new);
     Ok(Arc::new(opened.map_err(|problem| format!("{url}: {problem}"))?))
 }
 

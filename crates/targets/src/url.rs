@@ -35,6 +35,12 @@ pub struct BucketUrl {
     pub(crate) cacert: Option<String>,
     /// Whether the machine's metadata address may be asked for credentials.
     pub(crate) allows_instance: bool,
+    /// Whether the bucket of S3 is in the host name, and not in the path.
+    pub(crate) is_virtual: bool,
+    /// Whether uploads to S3 have the header `x-amz-checksum-sha256`.
+    pub(crate) sends_checksums: bool,
+    /// The key with which S3 encrypts the objects.
+    pub(crate) kms_key: Option<String>,
 }
 
 impl TargetUrl {
@@ -73,13 +79,34 @@ impl TargetUrl {
             Self::Bucket(url) => url,
         };
         let mut text = format!("{}://{}/{}?", url.cloud.scheme(), url.bucket, encode(&url.path));
-        let instance = url.allows_instance.then(|| "instance".to_owned());
-        let names = ["endpoint", "region", "cacert", "credentials"];
-        for (name, value) in names.iter().zip([&url.endpoint, &url.region, &url.cacert, &instance])
-        {
-            text.extend(value.as_ref().map(|value| format!("{name}={}&", encode(value))));
+        for (name, value) in [
+            ("endpoint", url.endpoint.as_deref()),
+            ("region", url.region.as_deref()),
+            ("cacert", url.cacert.as_deref()),
+            ("credentials", url.allows_instance.then_some("instance")),
+            ("addressing", url.is_virtual.then_some("virtual")),
+            ("checksums", (!url.sends_checksums).then_some("false")),
+            ("kms-key", url.kms_key.as_deref()),
+        ] {
+            text.extend(value.map(|value| format!("{name}={}&", encode(value))));
         }
         text
+    }
+
+    /// Returns the names of the rights to write, list, read and delete objects there.
+    pub fn needed_rights(&self) -> [String; 4] {
+        let (start, ends) = match self {
+            Self::Directory(_) => ("this user the right to ", ["write", "read", "read", "write"]),
+            Self::Bucket(url) => match url.cloud {
+                Cloud::S3 => ("s3:", ["PutObject", "ListBucket", "GetObject", "DeleteObject"]),
+                Cloud::Azure => (
+                    "Microsoft.Storage/storageAccounts/blobServices/containers/blobs/",
+                    ["write", "read", "read", "delete"],
+                ),
+                Cloud::Google => ("storage.objects.", ["create", "list", "get", "delete"]),
+            },
+        };
+        ends.map(|end| format!("{start}{end}"))
     }
 
     /// Returns a text that is equal for all URLs of the same place.
@@ -117,18 +144,39 @@ impl BucketUrl {
         }
         let decode = |text: &str| String::from_utf8_lossy(&unescape_valid(text)).into_owned();
         let (bucket, path) = (bucket.to_owned(), decode(path).trim_matches('/').to_owned());
-        let (endpoint, region, cacert) = (None, None, None);
-        let mut url =
-            Self { cloud, bucket, path, endpoint, region, cacert, allows_instance: false };
+        let mut url = Self {
+            cloud,
+            bucket,
+            path,
+            endpoint: None,
+            region: None,
+            cacert: None,
+            allows_instance: false,
+            is_virtual: false,
+            sends_checksums: true,
+            kms_key: None,
+        };
+        let is_s3 = cloud == Cloud::S3;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            match pair.split_once('=').map(|(name, value)| (name, decode(value))) {
-                Some(("endpoint", value)) => url.endpoint = Some(parse_endpoint(&value)?),
-                Some(("region", value)) if cloud == Cloud::S3 => url.region = Some(value),
-                Some(("cacert", value)) => url.cacert = Some(value),
-                Some(("credentials", value)) if value == "instance" => url.allows_instance = true,
+            let pair = pair.split_once('=').map(|(name, value)| (name, decode(value)));
+            match pair.as_ref().map(|(name, value)| (*name, value.as_str())) {
+                Some(("endpoint", value)) => url.endpoint = Some(parse_endpoint(value)?),
+                Some(("cacert", value)) => url.cacert = Some(value.to_owned()),
+                Some(("credentials", "instance")) => url.allows_instance = true,
+                Some(("region", value)) if is_s3 => url.region = Some(value.to_owned()),
+                Some(("addressing", value @ ("virtual" | "path"))) if is_s3 => {
+                    url.is_virtual = value == "virtual";
+                }
+                Some(("checksums", value @ ("true" | "false"))) if is_s3 => {
+                    url.sends_checksums = value == "true";
+                }
+                Some(("kms-key", value)) if is_s3 && !value.is_empty() => {
+                    url.kms_key = Some(value.to_owned());
+                }
                 _ => {
                     return Err("its parameters can be endpoint=URL, cacert=FILE, \
-                                credentials=instance and, for s3, region=NAME"
+                                credentials=instance and, for s3, region=NAME, \
+                                addressing=virtual, checksums=false and kms-key=ID"
                         .into());
                 }
             }
@@ -171,6 +219,7 @@ mod tests {
             (" /var/b ", "file:///var/b"),
             ("file:///var/my%20backups", "file:///var/my backups"),
             ("S3://b/a/c/?endpoint=http://127.0.0.1:9000/&region=eu", "s3://b/a/c"),
+            ("s3://b?addressing=virtual&checksums=false&kms-key=arn:aws:kms:eu:1:key/2", "s3://b"),
             ("az://container", "az://container"),
             ("gs://b/?credentials=instance&", "gs://b"),
         ] {
@@ -190,6 +239,7 @@ mod tests {
             ("s3://host:9000/bucket", "?endpoint="),
             ("s3://b?endpoint=host:9000", "the endpoint must be"),
             ("s3://b?endpoint=http://key:secret@host", "the endpoint must be"),
+            ("az://b?addressing=virtual", "its parameters can be"),
             ("az://b?sig=secret", "its parameters can be"),
         ] {
             let error = TargetUrl::parse(text).unwrap_err();

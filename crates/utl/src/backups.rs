@@ -1,10 +1,11 @@
 //! The work on continuous backups: listing, verifying, restoring, and reading old keys.
 //!
-//! Files in reading order: this one, `time_text`, `listing`, `restore`, `old_keys`.
+//! Files in reading order: this one, `time_text`, `listing`, `restore`, `old_keys`, `rights`.
 
 mod listing;
 mod old_keys;
 mod restore;
+mod rights;
 mod time_text;
 
 use std::path::{Path, PathBuf};
@@ -17,7 +18,9 @@ use targets::TargetUrl;
 
 use crate::Error;
 pub(crate) use listing::{list, verify};
+pub use old_keys::OldKeys;
 pub(crate) use restore::{Destination, NewMember, RestoreRequest, restore};
+pub(crate) use rights::check;
 pub(crate) use time_text::parse_time;
 
 /// A target, with the objects that it had when it was opened.
@@ -37,16 +40,24 @@ struct ScratchDir<'a> {
 impl Backup {
     /// Lists the target at a URL. An empty path stands for no key file.
     pub fn open(disk: Arc<dyn Disk>, url: &str, key_file: &Path) -> Result<Self, Error> {
-        let url = TargetUrl::parse(url).map_err(|it| Error::BadBackup(format!("bad URL: {it}")))?;
-        let keys = Keys::read(key_file).map_err(Error::BadBackup)?;
-        let target = targets::open(&url, &disk, &targets::process_variable);
-        let store = Store::new(target.map_err(Error::BadBackup)?, keys);
+        let (store, url) = open_store(&disk, url, key_file)?;
         let catalog = Catalog::read(&store)?;
         if catalog.runs.is_empty() {
             return Err(Error::BadBackup(format!("there is no backup at {url}: check the URL")));
         }
         Ok(Self { store, catalog, disk })
     }
+}
+
+fn open_store(
+    disk: &Arc<dyn Disk>,
+    url: &str,
+    key_file: &Path,
+) -> Result<(Store, TargetUrl), Error> {
+    let url = TargetUrl::parse(url).map_err(|it| Error::BadBackup(format!("bad URL: {it}")))?;
+    let keys = Keys::read(key_file).map_err(Error::BadBackup)?;
+    let target = targets::open(&url, disk, &targets::process_variable);
+    Ok((Store::new(target.map_err(Error::BadBackup)?, keys), url))
 }
 
 impl<'a> ScratchDir<'a> {

@@ -34,6 +34,8 @@ pub(super) struct BaseUpload {
     spool: Option<Spool>,
     /// `None` once the spool was tried.
     spool_at: Option<Duration>,
+    /// The time of its start, or of its last upload.
+    progress_at: Duration,
     /// The number of uploaded objects. The last one is the manifest.
     uploaded: u64,
     unsent: Option<Sealed>,
@@ -64,8 +66,8 @@ impl BaseUpload {
             v2_history_len: state.v2_history_len,
         };
         let (source, spool) = (Some(Source { image, snapshot }), options.spool.clone());
-        let spool_at = Some(now + MAX_HOLD_TIME);
-        Self { name, manifest, source, spool, spool_at, uploaded: 0, unsent: None }
+        let (spool_at, progress_at) = (Some(now + MAX_HOLD_TIME), now);
+        Self { name, manifest, source, spool, spool_at, progress_at, uploaded: 0, unsent: None }
     }
 
     pub(super) fn db_bytes(&self) -> u64 {
@@ -81,6 +83,16 @@ impl BaseUpload {
         store.put(self.unsent.insert(sealed))?;
         (self.uploaded, self.unsent) = (self.uploaded + 1, None);
         Ok(self.uploaded > self.manifest.parts())
+    }
+
+    /// Notes that the target has taken one of its objects.
+    pub(super) fn note_progress(&mut self, now: Duration) {
+        self.progress_at = now;
+    }
+
+    /// Returns whether it still holds pages of the db file, and the target has long taken nothing.
+    pub(super) fn is_stuck(&self, now: Duration) -> bool {
+        self.source.is_some() && now >= self.progress_at + MAX_HOLD_TIME
     }
 
     /// Moves the remaining parts to the spool if the upload takes long, and there is room.

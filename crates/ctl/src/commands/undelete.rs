@@ -20,7 +20,7 @@ use proto::etcdserverpb::{
 };
 use proto::key_range;
 use proto::mvccpb::{Event, KeyValue};
-use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
+use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
 
 use super::history::{FROM_BACKUP, call_by_call, read_changes, with_backup};
 use super::{Command, KEY_VALUE};
@@ -33,21 +33,27 @@ const BATCH_KEYS: usize = 32;
 const BATCH_BYTES: usize = 512 << 10;
 /// The gRPC status code of a revision that is compacted, or in the future.
 const OUT_OF_RANGE: u32 = 11;
+/// The codes with which a server refuses a key that is too large, or that the user may not write.
+const REFUSALS: [u32; 3] = [3, 7, 8];
 
 /// `undelete`.
 pub(super) const COMMAND: Command = Command {
     usage: "undelete [options] <key>",
     short: "Puts deleted keys again, with their values at an earlier revision",
-    long: "Puts deleted keys again, with their values and leases at the revision --rev.\n\
-           Keys that exist are not changed. Without --rev, it lists the last deletions.",
+    long: "Puts the keys again that were deleted right after the revision --rev, with their values \
+           and leases.\nIf none was, or with --all or --to-time, it puts all keys again that \
+           existed then.\nKeys that exist are not changed. Without --rev, it lists the last \
+           deletions.",
     group: KEY_VALUE,
     flags: &[
+        flag("all", FlagKind::Bool, "", "also put the keys of later deletions again"),
         BACKUP_KEY_FLAG,
-        flag("dry-run", FlagKind::Bool, "", "only count the keys"),
+        flag("dry-run", FlagKind::Bool, "", "only list the keys"),
         FROM_BACKUP,
         flag("prefix", FlagKind::Bool, "", "every key that begins with <key>"),
         flag("rev", FlagKind::Uint(63), "0", "revision at which the keys still existed"),
         BACKUP_RUN_FLAG,
+        flag("to-time", FlagKind::Text, "", "time in the backup at which the keys still existed"),
     ],
     run: Some(|context| Box::pin(run(context))),
     is_newer: true,
@@ -56,33 +62,71 @@ pub(super) const COMMAND: Command = Command {
 
 async fn run(context: &mut Context) -> Result<(), Error> {
     let range = range(context)?;
-    let mut result =
-        Undeleted { is_dry_run: context.flags().bool("dry-run"), ..Default::default() };
+    let is_dry_run = context.flags().bool("dry-run");
     let client = call_by_call(context).await?;
-    if range.revision == 0 {
+    if range.revision == 0 && context.flags().text("to-time").is_empty() {
         let deletions = find_deletions(&client, range).await?;
         return context.print(&deletions).await;
     }
+    let mut result = Undeleted { is_dry_run, ..Undeleted::default() };
     // A format without this output must fail before anything is written.
     context.style().await?.print(&result)?;
-    let keys = match context.flags().text("from-backup") {
-        "" => read_keys(&client, range.clone()).await?,
-        _ => {
-            let range = range.clone();
-            with_backup(context, move |backup, run| backup.read_keys(&range, run)).await?
-        }
+    let old = read_old_keys(context, &client, range).await?;
+    let (deleted, others) = split_by_next_deletion(old);
+    let mut of_others = Undeleted { is_dry_run: true, ..Undeleted::default() };
+    restore_all(&client, &others, &mut of_others).await?;
+    (result.deleted_later, result.existing) = (of_others.restored, of_others.existing);
+    restore_all(&client, &deleted, &mut result).await?;
+    context.print(&result).await?;
+    match result.failed.len() {
+        0 => Ok(()),
+        count => Err(Error::failed(format!("{count} keys could not be restored"))),
+    }
+}
+
+async fn read_old_keys(
+    context: &mut Context,
+    client: &ClusterClient,
+    range: RangeRequest,
+) -> Result<OldKeys, Error> {
+    let time = context.flags().text("to-time").to_owned();
+    let wants_next = !context.flags().bool("all");
+    let mut point = format!("revision {}", range.revision);
+    let old = if context.flags().text("from-backup").is_empty() {
+        let keys = read_keys(client, range.clone()).await.map_err(|error| match error {
+            client::Error::Status { code: OUT_OF_RANGE, message } => {
+                Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
+            }
+            other => other.into(),
+        })?;
+        let probe = RangeRequest { count_only: true, revision: 0, ..range.clone() };
+        let current = client.read(&probe).await?.header.unwrap_or_default().revision;
+        let revision = current.min(range.revision.saturating_add(1));
+        let next = RangeRequest { revision, keys_only: true, ..range };
+        let next_keys = if wants_next { Some(read_keys(client, next).await?) } else { None };
+        OldKeys { keys, next_keys }
+    } else if time.is_empty() {
+        with_backup(context, move |backup, run| backup.read_keys(&range, wants_next, run)).await?
+    } else {
+        let read = with_backup(context, move |it, run| it.read_keys_at_time(&range, &time, run));
+        let (old, meaning) = read.await?;
+        context.write_error_line(format_args!("{meaning}"))?;
+        point = "that time".to_owned();
+        old
     };
-    if keys.is_empty() {
-        return Err(Error::failed(format!("there was no such key at revision {}", range.revision)));
+    match old.keys.is_empty() {
+        true => Err(Error::failed(format!("there was no such key at {point}"))),
+        false => Ok(old),
     }
-    let (progress, mut leases) =
-        (Progress::new("Restoring keys", Unit::Items, Some(keys.len() as u64)), HashMap::new());
-    for batch in batches(&keys) {
-        restore(&client, batch, &mut leases, &mut result).await?;
-        progress.add(batch.len() as u64);
-    }
-    drop(progress);
-    context.print(&result).await
+}
+
+/// Returns the keys that the next revision has deleted, and the others. If it has deleted none, the
+/// user means no particular deletion, and all keys count as deleted.
+fn split_by_next_deletion(OldKeys { keys, next_keys }: OldKeys) -> (Vec<KeyValue>, Vec<KeyValue>) {
+    let next_keys = next_keys.unwrap_or_default();
+    let is_deleted = |kv: &KeyValue| next_keys.binary_search_by(|it| it.key.cmp(&kv.key)).is_err();
+    let (deleted, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(is_deleted);
+    if deleted.is_empty() { (others, deleted) } else { (deleted, others) }
 }
 
 fn range(context: &Context) -> Result<RangeRequest, Error> {
@@ -92,10 +136,17 @@ fn range(context: &Context) -> Result<RangeRequest, Error> {
     let (key, range_end) =
         if flags.bool("prefix") { key_range::with_prefix(key) } else { (key, Bytes::new()) };
     let revision = flags.uint("rev") as i64;
-    if revision == 0 && !flags.text("from-backup").is_empty() {
+    let (has_time, has_backup) =
+        (!flags.text("to-time").is_empty(), !flags.text("from-backup").is_empty());
+    if has_time && (revision > 0 || !has_backup) {
         return Err(Error::bad_arguments(
-            "--from-backup needs --rev: take the revision before the DELETE that `history KEY \
-             --from-backup URL` shows for one of the keys",
+            "--to-time needs --from-backup, since a cluster knows no times, and excludes --rev",
+        ));
+    }
+    if revision == 0 && has_backup && !has_time {
+        return Err(Error::bad_arguments(
+            "--from-backup needs --rev or --to-time: take the revision before the DELETE that \
+             `history KEY --from-backup URL` shows for one of the keys",
         ));
     }
     Ok(RangeRequest { key, range_end, revision, ..RangeRequest::default() })
@@ -124,15 +175,13 @@ async fn find_deletions(client: &ClusterClient, range: RangeRequest) -> Result<D
     }
 }
 
-async fn read_keys(client: &ClusterClient, range: RangeRequest) -> Result<Vec<KeyValue>, Error> {
+async fn read_keys(
+    client: &ClusterClient,
+    range: RangeRequest,
+) -> Result<Vec<KeyValue>, client::Error> {
     let (mut page, mut keys) = (RangeRequest { limit: PAGE_KEYS, ..range }, Vec::new());
     loop {
-        let reply = client.read(&page).await.map_err(|error| match error {
-            client::Error::Status { code: OUT_OF_RANGE, message } => {
-                Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
-            }
-            other => other.into(),
-        })?;
+        let reply = client.read(&page).await?;
         keys.extend(reply.kvs);
         let Some(KeyValue { key, .. }) = keys.last().filter(|_| reply.more) else {
             return Ok(keys);
@@ -153,13 +202,38 @@ fn batches(mut keys: &[KeyValue]) -> impl Iterator<Item = &[KeyValue]> {
     })
 }
 
+/// Restores keys in batches. A batch that the server refuses is tried again key by key.
+async fn restore_all(
+    client: &ClusterClient,
+    keys: &[KeyValue],
+    result: &mut Undeleted,
+) -> Result<(), Error> {
+    let label = if result.is_dry_run { "Looking for keys" } else { "Restoring keys" };
+    let progress = Progress::new(label, Unit::Items, Some(keys.len() as u64));
+    let (mut batches, mut leases) = (VecDeque::from_iter(batches(keys)), HashMap::new());
+    while let Some(batch) = batches.pop_front() {
+        match (restore(client, batch, &mut leases, result).await, batch) {
+            (Err(client::Error::Status { code, message }), [kv]) if REFUSALS.contains(&code) => {
+                result.failed.push((kv.key.to_vec(), message));
+            }
+            (Err(client::Error::Status { code, .. }), _) if REFUSALS.contains(&code) => {
+                batch.chunks(1).rev().for_each(|single| batches.push_front(single));
+                continue;
+            }
+            (restored, _) => restored?,
+        }
+        progress.add(batch.len() as u64);
+    }
+    Ok(())
+}
+
 /// Puts those keys that do not exist and whose lease does. `leases` has what is known of these.
 async fn restore(
     client: &ClusterClient,
     batch: &[KeyValue],
     leases: &mut HashMap<i64, bool>,
     result: &mut Undeleted,
-) -> Result<(), Error> {
+) -> Result<(), client::Error> {
     let mut failure: Option<(usize, client::Error)> = None;
     loop {
         for id in batch.iter().map(|kv| kv.lease).filter(|id| *id != 0) {
@@ -168,21 +242,24 @@ async fn restore(
                 leases.insert(id, reply.ttl >= 0);
             }
         }
-        let wanted = batch.iter().filter(|kv| kv.lease == 0 || leases[&kv.lease]);
-        let success: Vec<_> = wanted.map(|kv| put_if_missing(kv, result.is_dry_run)).collect();
+        let wanted: Vec<_> = batch.iter().filter(|kv| kv.lease == 0 || leases[&kv.lease]).collect();
+        let success: Vec<_> =
+            wanted.iter().map(|kv| put_if_missing(kv, result.is_dry_run)).collect();
         let count = success.len();
         // An attempt is repeated only if a lease has ended meanwhile.
         if let Some((_, error)) = failure.take().filter(|(before, _)| *before == count) {
-            return Err(error.into());
+            return Err(error);
         }
         match client.write(&TxnRequest { success, ..TxnRequest::default() }).await {
             Ok(reply) => {
-                let responses = reply.responses.iter().filter_map(|op| op.response.as_ref());
-                let is_put =
-                    |it: &&Response| matches!(it, Response::ResponseTxn(txn) if txn.succeeded);
-                let restored = responses.filter(is_put).count();
-                result.restored += restored as u64;
-                result.existing += (count - restored) as u64;
+                for (kv, op) in wanted.iter().zip(reply.responses) {
+                    match op.response {
+                        Some(Response::ResponseTxn(txn)) if txn.succeeded => {
+                            result.restored.push(kv.key.to_vec());
+                        }
+                        _ => result.existing += 1,
+                    }
+                }
                 result.without_lease += (batch.len() - count) as u64;
                 return Ok(());
             }

@@ -4,6 +4,8 @@ mod bad_proxy;
 mod buckets;
 mod directory;
 mod guide;
+mod restores;
+mod undelete;
 
 use std::path::Path;
 use std::process::Command;

@@ -144,6 +144,12 @@ impl Authorities {
         Ok(Authorities { certs })
     }
 
+    /// Returns these CAs together with those of the system.
+    pub(super) fn with_system(&self) -> Authorities {
+        let own = self.certs.iter().flat_map(|cert| Certificate::parse(&cert.der));
+        Authorities { certs: own.chain(Self::system().certs).collect() }
+    }
+
     /// Returns the CAs that the system trusts, from the places where Go looks. Malformed
     /// certificates are ignored. Unlike in Go, `SSL_CERT_FILE` also replaces the directories.
     pub(super) fn system() -> Authorities {

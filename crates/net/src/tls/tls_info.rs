@@ -22,6 +22,8 @@ pub struct TlsInfo {
     pub client_key_file: OsString,
     /// Trusted CAs; those of the system if empty.
     pub trusted_ca_file: OsString,
+    /// Trust the CAs of the system in addition to `trusted_ca_file`.
+    pub adds_system_cas: bool,
     /// Require client certificates. They are also required if `trusted_ca_file` is set.
     pub client_cert_auth: bool,
     /// Revoked certificates.

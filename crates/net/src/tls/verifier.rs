@@ -48,7 +48,11 @@ impl Verifier {
         let fits = subjects.clone().map(|name| name.len() + 2).sum::<usize>() <= MAX_HINT_BYTES;
         Verifier {
             hints: subjects.filter(|_| fits).map(|name| name.clone().into()).collect(),
-            authorities: authorities.cloned().unwrap_or_else(|| Arc::new(Authorities::system())),
+            authorities: match authorities {
+                Some(own) if info.adds_system_cas => Arc::new(own.with_system()),
+                Some(own) => Arc::clone(own),
+                None => Arc::new(Authorities::system()),
+            },
             info: info.clone(),
         }
     }

@@ -59,13 +59,18 @@ impl Context {
     pub(crate) fn report(&self, views: &Views) -> PeerReport {
         let (status, transport) = (&self.member_status, self.peers.get());
         let ids = views.members.list().into_iter().map(|member| member.id.0);
+        let supervisor = self.supervisor();
+        let (backups, restorable_indexes) =
+            (supervisor.backup_roles(), supervisor.restorable_indexes());
+        drop(supervisor);
         PeerReport {
             priority: self.leader_priority,
             declines: status.declines_leadership(self.now()),
             has_slow_disk: Some(status.disk_state() != DiskState::Healthy),
             sync_duration: Some(status.sync_duration()),
             reaches: transport.map(|it| ids.filter(|id| it.active_for(*id).is_some()).collect()),
-            backups: self.supervisor().backup_roles(),
+            backups,
+            restorable_indexes,
         }
     }
 }

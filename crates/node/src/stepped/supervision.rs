@@ -61,6 +61,11 @@ impl Stepped {
         self.context.supervisor().note_backup_event(target, event);
     }
 
+    /// Returns the highest index that a restore from a target is known to reach.
+    pub fn restorable_index(&self, target: BackupTargetId) -> Option<u64> {
+        self.context.supervisor().restorable_index(target)
+    }
+
     /// Returns whether this member is to upload to a target.
     pub fn uploads(&self, target: BackupTargetId) -> bool {
         self.context.supervisor().uploads(target)

@@ -34,6 +34,8 @@ pub enum BackupEvent {
     UploadsFail,
     /// Uploads work again.
     UploadsWork,
+    /// The uploads of this member allow a restore up to this index.
+    Restorable(u64),
     /// A base is complete.
     NewBase,
     /// A restore was rehearsed with success.
@@ -54,6 +56,9 @@ pub(super) struct BackupTarget {
     /// The last time at which another member was seen to upload, the leader changed, or this member
     /// started.
     last_seen: Duration,
+    /// The highest index that a restore reaches, by the uploads of this member and the reports of
+    /// those that share the target.
+    restorable_index: Option<u64>,
     is_failing: bool,
     is_prune_due: bool,
     has_failed_rehearsal: bool,
@@ -73,6 +78,7 @@ impl Supervisor {
             role: BackupRole::Unable,
             uploads_since: None,
             last_seen: now,
+            restorable_index: None,
             is_failing: false,
             is_prune_due: false,
             has_failed_rehearsal: false,
@@ -86,6 +92,7 @@ impl Supervisor {
         match event {
             BackupEvent::UploadsFail => (target.is_failing, target.is_prune_due) = (true, true),
             BackupEvent::UploadsWork => target.is_failing = false,
+            BackupEvent::Restorable(index) => target.note_restorable(Some(index)),
             BackupEvent::NewBase => target.is_prune_due = true,
             BackupEvent::RehearsalPassed => target.has_failed_rehearsal = false,
             BackupEvent::RehearsalFailed => {
@@ -97,6 +104,17 @@ impl Supervisor {
     /// Returns whether this member is to upload to a target.
     pub(crate) fn uploads(&self, target: BackupTargetId) -> bool {
         self.backups[target.0].uploads_since.is_some()
+    }
+
+    /// Returns the highest index that a restore from a target is known to reach.
+    pub(crate) fn restorable_index(&self, target: BackupTargetId) -> Option<u64> {
+        self.backups[target.0].restorable_index
+    }
+
+    /// Returns that index for each place.
+    pub(crate) fn restorable_indexes(&self) -> BTreeMap<String, u64> {
+        let known = |target: &BackupTarget| Some((target.place.clone(), target.restorable_index?));
+        self.backups.iter().filter_map(known).collect()
     }
 
     /// Returns whether this member is to begin a new run. Each order is returned once.
@@ -132,9 +150,14 @@ impl Supervisor {
         for target in &mut self.backups {
             let others = ids().filter_map(|id| {
                 let (time, report) = self.peers.recent_report_with_time(id, now)?;
-                Some(OtherRole { id, time: *time, role: *report.backups.get(&target.place)? })
+                let role = *report.backups.get(&target.place)?;
+                let restorable_index = report.restorable_indexes.get(&target.place).copied();
+                Some(OtherRole { id, time: *time, role, restorable_index })
             });
             let others: Vec<_> = others.collect();
+            if target.is_shared {
+                target.note_restorable(others.iter().filter_map(|it| it.restorable_index).max());
+            }
             target.update_role(seen);
             if !target.is_shared
                 || (seen.is_listed && seen.others.is_empty())
@@ -160,9 +183,14 @@ struct OtherRole {
     id: u64,
     time: Duration,
     role: BackupRole,
+    restorable_index: Option<u64>,
 }
 
 impl BackupTarget {
+    fn note_restorable(&mut self, index: Option<u64>) {
+        self.restorable_index = self.restorable_index.max(index);
+    }
+
     fn update_role(&mut self, seen: &Observations<'_>) {
         let is_able = seen.is_listed
             && seen.has_leader
@@ -210,13 +238,21 @@ mod tests {
         seconds: u64,
         disk: DiskState,
         is_listed: bool,
+        reported_index: u64,
     }
 
     impl Case {
         fn new() -> Self {
             let mut supervisor = Supervisor::new(Settings::of_test(2));
             let target = supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true);
-            Self { supervisor, target, seconds: 0, disk: DiskState::Healthy, is_listed: true }
+            Self {
+                supervisor,
+                target,
+                seconds: 0,
+                disk: DiskState::Healthy,
+                is_listed: true,
+                reported_index: 0,
+            }
         }
 
         /// Runs some seconds in which the others report these roles. Returns whether it uploads.
@@ -227,7 +263,10 @@ mod tests {
                 let now = Duration::from_secs(self.seconds);
                 for id in [1, 3] {
                     let report = roles.iter().find(|it| it.0 == id).map(|(_, role)| PeerReport {
-                        backups: [("place".to_owned(), *role)].into(),
+                        backups: ["place", "own"].map(|it| (it.to_owned(), *role)).into(),
+                        restorable_indexes: ["place", "own"]
+                            .map(|it| (it.to_owned(), self.reported_index))
+                            .into(),
                         ..PeerReport::default()
                     });
                     self.supervisor.note_report(now, id, report);
@@ -297,6 +336,19 @@ mod tests {
         assert!(!works((3, Shipping(2999))) && !works((1, Shipping(3000))));
         let fails = |other| goes_on(BackupEvent::UploadsFail, other);
         assert!(!fails((3, Shipping(9000))) && fails((1, Standby)));
+    }
+
+    #[test]
+    fn the_restorable_index_is_the_highest_of_those_that_share_the_target() {
+        let mut case = Case::new();
+        let own = case.supervisor.add_backup_target(Duration::ZERO, "own".to_owned(), false);
+        case.note(BackupEvent::Restorable(5));
+        for (reported, known) in [(3, 5), (9, 9), (7, 9)] {
+            case.reported_index = reported;
+            case.run(1, &[(1, Unable)]);
+            assert_eq!(case.supervisor.restorable_index(case.target), Some(known));
+        }
+        assert_eq!(case.supervisor.restorable_index(own), None);
     }
 
     #[test]

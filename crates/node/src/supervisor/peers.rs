@@ -22,6 +22,8 @@ pub struct PeerReport {
     pub reaches: Option<Vec<u64>>,
     /// Its role for each target of backups, by the place of the target.
     pub backups: BTreeMap<String, BackupRole>,
+    /// The highest index that it knows a restore to reach, by the place of the target.
+    pub restorable_indexes: BTreeMap<String, u64>,
 }
 
 /// A member as this one sees it, without asking it.

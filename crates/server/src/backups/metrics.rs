@@ -11,10 +11,11 @@ const GAUGES: [(&str, &str); 6] = [
     ("pending_bytes", "The size of the applied entries that this member has yet to upload."),
     ("verified_timestamp_seconds", "The Unix time of the last rehearsal without a problem."),
 ];
-const COUNTERS: [(&str, &str); 3] = [
+const COUNTERS: [(&str, &str); 4] = [
     ("failures_total", "The number of uploads and prunes that have failed."),
     ("gaps_total", "The number of times that entries were missed, so that a new run began."),
     ("verify_failures_total", "The number of rehearsals that have failed."),
+    ("verify_skips_total", "The number of rehearsals that this member has had to skip."),
 ];
 
 /// The metrics of all targets.
@@ -34,6 +35,7 @@ pub(super) struct TargetMetrics {
     pub(super) failures: IntCounter,
     pub(super) gaps: IntCounter,
     pub(super) verify_failures: IntCounter,
+    pub(super) verify_skips: IntCounter,
 }
 
 impl Families {
@@ -49,7 +51,7 @@ impl Families {
         let labels = [url.to_string()];
         let [shipping, failing, last_timestamp, last_revision, pending_bytes, verified_timestamp] =
             self.gauges.each_ref().map(|family| family.with_label_values(&labels));
-        let [failures, gaps, verify_failures] =
+        let [failures, gaps, verify_failures, verify_skips] =
             self.counters.each_ref().map(|family| family.with_label_values(&labels));
         TargetMetrics {
             shipping,
@@ -61,6 +63,7 @@ impl Families {
             failures,
             gaps,
             verify_failures,
+            verify_skips,
         }
     }
 }

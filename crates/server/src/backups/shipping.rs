@@ -43,6 +43,9 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
         if supervisor.take_new_run(target.id) {
             turn.take().iter_mut().for_each(|turn| turn.flush(&clock));
         }
+        if let Some(index) = supervisor.restorable_index(target.id).filter(|_| turn.is_none()) {
+            target.buffer.note_uploaded(index);
+        }
         let uploads = supervisor.uploads(target.id);
         turn = uploads.then(|| turn.take().unwrap_or_else(|| Turn::begin(target, runtime)));
         pause = turn.as_mut().map_or(POLL_INTERVAL, |turn| turn.step(clock.now()));
@@ -136,14 +139,19 @@ impl<'a> Turn<'a> {
         if let Some(run) = status.run.filter(|run| before.run != Some(*run)) {
             let line = logger.info("began a backup run").text("target", url.to_string());
             line.text("run", run.to_string()).send();
+            self.target.signal(|it| it.last_base = None);
         }
         if status.bases > before.bases {
             let line = logger.info("uploaded a full backup").text("target", url.to_string());
             line.text("db-size", cli::human_bytes(status.db_bytes)).send();
-            self.target.signal(|it| it.db_bytes = Some(status.db_bytes));
+            let base = status.run.map(|run| (run, status.db_bytes));
+            self.target.signal(|it| it.last_base = base);
             self.target.note(BackupEvent::NewBase);
         }
         metrics.pending_bytes.set(status.pending_bytes as f64);
+        if let Some(index) = status.logged_index.filter(|it| Some(*it) != before.logged_index) {
+            self.target.note(BackupEvent::Restorable(index));
+        }
         if let Some(shipped) = status.shipped {
             metrics.last_timestamp.set(shipped.time.0 as f64 / 1000.0);
             metrics.last_revision.set(shipped.revision as f64);
@@ -153,6 +161,7 @@ impl<'a> Turn<'a> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
+        self.target.signal(|it| it.last_base = None);
         let metrics = &self.target.metrics;
         for gauge in [&metrics.shipping, &metrics.failing, &metrics.pending_bytes] {
             gauge.set(0.0);

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use backup::{Catalog, Error, Retention, Routes};
+use backup::{Catalog, Error, Retention, Routes, RunId};
 use env::{Clock as _, Disk as _, RealClock, RealDisk};
 use node::BackupEvent;
 use targets::TargetUrl;
@@ -47,10 +47,10 @@ pub(super) fn run(target: &Target, program: Option<&Path>) {
                 .send();
         }
         let interval = options.verify_interval.filter(|_| supervisor.uploads(target.id));
-        let Some((interval, db_bytes)) = interval.zip(signals.db_bytes) else { continue };
+        let Some((interval, base)) = interval.zip(signals.last_base) else { continue };
         if clock.now() >= *rehearsal_due.get_or_insert(clock.now() + interval.min(FIRST_REHEARSAL))
         {
-            rehearse(target, program, db_bytes);
+            rehearse(target, program, base);
             rehearsal_due = Some(clock.now().saturating_add(interval));
         }
     }
@@ -79,7 +79,7 @@ fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<()
     Ok(())
 }
 
-fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) {
+fn rehearse(target: &Target, program: Option<&Path>, (run, db_bytes): (RunId, u64)) {
     let Target { logger, metrics, node, url, .. } = target;
     let dir = target.scratch_dir.join("rehearsal");
     let program =
@@ -87,12 +87,13 @@ fn rehearse(target: &Target, program: Option<&Path>, db_bytes: u64) {
     let program = match program.and_then(|program| check_room(&dir, db_bytes).map(|()| program)) {
         Ok(program) => program,
         Err(reason) => {
+            metrics.verify_skips.inc();
             let line = logger.warn("skipped the rehearsal of a restore");
             line.text("target", url.to_string()).text("reason", reason).send();
             return;
         }
     };
-    let outcome = run_verification(target, program, &dir);
+    let outcome = run_verification(target, program, run, &dir);
     // The next rehearsal or start tries again.
     let _ = fs::remove_dir_all(&dir);
     match &outcome {
@@ -132,12 +133,20 @@ fn resident_bytes() -> Option<u64> {
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
-/// Verifies the newest two bases in a child process. Returns false if the member stops first.
-fn run_verification(target: &Target, program: &Path, dir: &Path) -> anyhow::Result<bool> {
+/// Verifies the newest two bases of a run in a child process. Returns false if the member stops
+/// first. In a directory that all members share, the newest two of all would be of different runs,
+/// and none would be compared with the log before it.
+fn run_verification(
+    target: &Target,
+    program: &Path,
+    run: RunId,
+    dir: &Path,
+) -> anyhow::Result<bool> {
     RealDisk.create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
     let output = File::create(dir.join("output")).context("create the file for its output")?;
     let mut command = Command::new(program);
     command.args(["utl", "backup", "verify", "--newest=2", &target.url.with_parameters()]);
+    command.arg(format!("--run={run}"));
     command.arg("--backup-key-file").arg(&target.options.key_file).arg("--scratch-dir").arg(dir);
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
     let mut child = command.spawn().with_context(|| format!("start {}", program.display()))?;

@@ -132,6 +132,11 @@ impl Backups {
 
     /// Begins or ends the uploads of a member, as its supervisor has decided.
     fn follow_supervisor(&mut self, process: &mut Process, member: &Stepped) {
+        if let Some(index) = member.restorable_index(process.target)
+            && process.shipper.is_none()
+        {
+            process.buffer.note_uploaded(index);
+        }
         if !member.uploads(process.target) {
             (process.shipper, process.image) = (None, None);
         } else if process.shipper.is_none() {
@@ -160,6 +165,9 @@ impl Backups {
         self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));
         let event = if pause.is_ok() { BackupEvent::UploadsWork } else { BackupEvent::UploadsFail };
         stepped.note_backup_event(process.target, event);
+        if let Some(index) = status.logged_index {
+            stepped.note_backup_event(process.target, BackupEvent::Restorable(index));
+        }
         process.next_step = now + pause.unwrap_or(Duration::from_millis(300));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use backup::{Position, Range, Routes};
+use backup::{Position, Range, Routes, RunId};
 use print::backup::{Listing, Report};
 use print::finding::{Finding, Findings};
 use print::progress::{Progress, Unit};
@@ -13,7 +13,8 @@ use crate::Error;
 
 /// Returns the ranges that can be restored, and what lies between them.
 pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
-    let ranges = Routes::find(&backup.store, &backup.catalog)?.ranges();
+    let routes = Routes::find(&backup.store, &backup.catalog)?;
+    let ranges = routes.ranges();
     let gaps = find_gaps(&ranges);
     let mut findings: Vec<_> = gaps.iter().map(|(from, to)| describe_gap(*from, *to)).collect();
     for run in &backup.catalog.runs {
@@ -30,6 +31,9 @@ pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
             findings.push(Finding::warning(text, remedy));
         }
     }
+    let doubt = "the backup may have fewer gaps than these";
+    let unread = backup.catalog.runs.iter().find_map(|run| routes.unread_reason(run.id));
+    findings.extend(unread.map(|it| Finding::warning(it, doubt)));
     findings.extend(describe_unknown(backup));
     let ranges = ranges.iter().map(|Range { runs, start, end, bases }| print::backup::Range {
         runs: runs.iter().map(ToString::to_string).collect(),
@@ -41,13 +45,22 @@ pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
     Ok(Listing { ranges: ranges.collect(), gaps, findings: Findings::new(findings) })
 }
 
-/// Restores the `newest` bases with their logs below `scratch_dir`, and compares them.
-pub(crate) fn verify(backup: &Backup, newest: usize, scratch_dir: &Path) -> Result<Report, Error> {
+/// Restores the `newest` bases, of one run or of all, with their logs below `scratch_dir`, and
+/// compares them.
+pub(crate) fn verify(
+    backup: &Backup,
+    newest: usize,
+    run: Option<RunId>,
+    scratch_dir: &Path,
+) -> Result<Report, Error> {
     let routes = Routes::find(&backup.store, &backup.catalog)?;
     let scratch = ScratchDir::new(&backup.disk, scratch_dir)?;
     let bar =
         Progress::new("Verifying bases", Unit::Items, Some(newest.min(routes.all.len()) as u64));
-    let result = backup::verify(&routes, newest, scratch.db(), &|done, _| bar.set(done))?;
+    let result = backup::verify(&routes, newest, run, scratch.db(), &|done, total| {
+        bar.set_total(total);
+        bar.set(done);
+    })?;
     let remedy = "restore a point before it, or from the next base on";
     let problems = result.problems.iter();
     let problems =

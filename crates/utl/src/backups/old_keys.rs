@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use backup::{Point, Replay, Routes, RunId};
+use backup::{Plan, Point, Replay, Routes, RunId};
 use print::key_history::KeyVersion;
 use print::progress::{Progress, Unit};
 use proto::Message as _;
@@ -10,21 +10,66 @@ use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 use state::State;
 
-use super::{Backup, ScratchDir};
+use super::{Backup, ScratchDir, parse_time};
 use crate::Error;
 
+/// The keys of a range at an earlier point.
+#[derive(Debug, Default)]
+pub struct OldKeys {
+    /// The keys, in their order.
+    pub keys: Vec<KeyValue>,
+    /// The keys of the range at the next revision, without values, if they were asked for.
+    pub next_keys: Option<Vec<KeyValue>>,
+}
+
 impl Backup {
-    /// Returns the keys of a range at its revision. `run` is empty, or names a run.
-    pub fn read_keys(&self, range: &RangeRequest, run: &str) -> Result<Vec<KeyValue>, Error> {
+    /// Returns the keys of a range at its revision, and optionally at the next one. `run` is empty,
+    /// or names a run.
+    pub fn read_keys(
+        &self,
+        range: &RangeRequest,
+        wants_next: bool,
+        run: &str,
+    ) -> Result<OldKeys, Error> {
+        let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
+        let plan = routes.plan(Point::Revision(range.revision), run)?;
+        if !wants_next {
+            return Ok(OldKeys { keys: read(&self.replay(&plan)?, range)?, next_keys: None });
+        }
+        let revision = range.revision.saturating_add(1);
+        let next_plan = routes.plan(Point::Revision(revision), run).map_err(|error| {
+            Error::BadBackup(format!(
+                "cannot tell which keys the next revision has deleted ({error}): use --all to put \
+                 back all that existed"
+            ))
+        })?;
+        let state = self.replay(&next_plan)?;
+        let next_keys = read(&state, &RangeRequest { revision, keys_only: true, ..range.clone() })?;
+        // A base at the next revision may be compacted, and lack the one before.
+        let has_both = next_plan.base.position.revision < revision;
+        let state = if has_both { state } else { self.replay(&plan)? };
+        Ok(OldKeys { keys: read(&state, range)?, next_keys: Some(next_keys) })
+    }
+
+    /// Returns the keys of a range at a time as `--to-time` takes it, and how that was understood.
+    pub fn read_keys_at_time(
+        &self,
+        range: &RangeRequest,
+        time: &str,
+        run: &str,
+    ) -> Result<(OldKeys, String), Error> {
+        let (time, meaning) = parse_time(time, &jiff::Zoned::now()).map_err(Error::BadBackup)?;
         let routes = Routes::find(&self.store, &self.catalog)?;
-        let plan = routes.plan(Point::Revision(range.revision), self.find_run(run)?)?;
+        let plan = routes.plan(Point::Time(time), self.find_run(run)?)?;
+        Ok((OldKeys { keys: read(&self.replay(&plan)?, range)?, next_keys: None }, meaning))
+    }
+
+    /// Returns the state at the end of a plan, in a db file that is already deleted.
+    fn replay(&self, plan: &Plan) -> Result<State, Error> {
         let scratch = ScratchDir::new(&self.disk, Path::new(""))?;
         let bar = Progress::new("Reading the backup", Unit::Items, None);
         let progress = |done, _| bar.set(done);
-        let state =
-            Replay::begin(&self.store, &plan, scratch.db(), &progress)?.finish(|_, _| Ok(()))?;
-        let rows = state.views().reader.range(&state::to_mvcc_range(range))?.kvs;
-        Ok(rows.into_iter().map(decode).collect::<Result<_, _>>()?)
+        Ok(Replay::begin(&self.store, plan, scratch.db(), &progress)?.finish(|_, _| Ok(()))?)
     }
 
     /// Returns the versions of a key at all points that can be restored, the oldest first. Of the
@@ -62,6 +107,10 @@ impl Backup {
         let run = (!text.is_empty()).then(|| self.catalog.find_run(text));
         Ok(run.transpose()?.map(|run| run.id))
     }
+}
+
+fn read(state: &State, range: &RangeRequest) -> Result<Vec<KeyValue>, mvcc::Error> {
+    state.views().reader.range(&state::to_mvcc_range(range))?.kvs.into_iter().map(decode).collect()
 }
 
 fn newest(state: &State, key: &[u8]) -> Result<Option<KeyValue>, mvcc::Error> {

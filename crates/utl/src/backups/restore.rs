@@ -5,7 +5,7 @@
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
-use backup::{DbFile, Plan, Point, Replay, Routes, RunId};
+use backup::{Catalog, DbFile, Plan, Point, Position, Replay, Routes, RunId};
 use env::{Access, Random};
 use mvcc::Bucket;
 use net::InitialCluster;
@@ -41,7 +41,7 @@ pub(crate) enum Destination {
     Snapshot(PathBuf),
 }
 
-/// The only member of the new cluster.
+/// A member of the new cluster.
 #[derive(Debug)]
 pub(crate) struct NewMember {
     pub(crate) data_dir: PathBuf,
@@ -49,43 +49,76 @@ pub(crate) struct NewMember {
     pub(crate) name: String,
     /// Separated by commas.
     pub(crate) peer_urls: String,
+    /// All members, as in `--initial-cluster`; empty if this is the only one.
+    pub(crate) initial_cluster: String,
+    pub(crate) cluster_token: String,
 }
 
-/// Restores a point. A damaged base is left out if the one before it also leads there.
+/// Restores a point. An object that is damaged, unreadable or pruned in the meantime is left out if
+/// other ones also lead there.
 pub(crate) fn restore(
     backup: &mut Backup,
     request: &RestoreRequest,
     mut findings: Vec<Finding>,
 ) -> Result<Report, Error> {
-    let (mut wanted, mut damage) = (None, None);
+    let mut left_out = Vec::new();
+    // The end of the first plan, and the reason for which that has failed.
+    let mut first: Option<(Position, backup::Error)> = None;
     loop {
         let routes = Routes::find(&backup.store, &backup.catalog)?;
-        let plan = match (routes.plan(request.point, request.run), damage.take()) {
-            // Without the base, an older state could pass for the newest one.
-            (Ok(plan), Some(_)) if Some((plan.end.index, plan.end.revision)) == wanted => plan,
-            (_, Some(damage)) => return Err(Error::Backup(damage)),
-            (plan, None) => plan?,
+        let planned = routes.plan(request.point, request.run);
+        let is_useless = |(wanted, _): &mut (Position, _)| {
+            !planned.as_ref().is_ok_and(|plan| reaches(request.point, plan.end, *wanted))
         };
+        if let Some((_, error)) = first.take_if(is_useless) {
+            return Err(error.into());
+        }
+        let plan = planned?;
         let revision = match request.keeps_revision {
             true => plan.end.revision,
-            false => routes.highest_revision().saturating_add_unsigned(SAFE_BUMP),
+            false => raise(routes.highest_revision(), &request.destination),
         };
         // The log lines of a replay and of `snapshot restore` would only confuse.
         let write =
             || with_default(NoSubscriber::new(), || write(backup, request, &plan, revision));
-        match routes.check_base(&plan.base).map_err(Error::from).and_then(|()| write()) {
+        let error = match routes.check_base(&plan.base).map_err(Error::from).and_then(|()| write())
+        {
             Ok(notes) => {
                 findings.extend(notes.into_iter().chain(describe_loss(backup, request, &plan)));
                 return Ok(report(request, &plan, revision, findings));
             }
-            Err(Error::Backup(error))
-                if error.bad_object().is_some_and(|it| backup.catalog.forget_base_of(it)) =>
-            {
-                findings.push(Finding::warning(format!("{error}, so an older base is used"), ""));
-                (wanted, damage) = (Some((plan.end.index, plan.end.revision)), Some(error));
-            }
+            Err(Error::Backup(error)) => error,
             Err(error) => return Err(error),
+        };
+        let Some(object) = error.unreadable_object() else { return Err(error.into()) };
+        left_out.push(object.to_owned());
+        if matches!(error, backup::Error::Missing(_)) {
+            backup.catalog = Catalog::read(&backup.store)?;
         }
+        left_out.iter().for_each(|object| backup.catalog.forget(object));
+        findings.push(Finding::warning(format!("{error}, so other objects are used"), ""));
+        first.get_or_insert((plan.end, error));
+    }
+}
+
+/// Returns the revision of the new cluster. For several members it is rounded up, so that they get
+/// the same one although the old cluster still uploads.
+fn raise(highest: i64, destination: &Destination) -> i64 {
+    let (raised, step) = (highest.saturating_add_unsigned(SAFE_BUMP), SAFE_BUMP as i64);
+    match destination {
+        Destination::Member(member) if !member.initial_cluster.is_empty() => {
+            (raised / step + 1).saturating_mul(step)
+        }
+        _ => raised,
+    }
+}
+
+/// Returns whether another plan for a point is as good as the first one. With objects left out, an
+/// older state could pass for the newest one.
+fn reaches(point: Point, end: Position, wanted: Position) -> bool {
+    match point {
+        Point::Newest => end.index >= wanted.index && end.revision >= wanted.revision,
+        _ => (end.index, end.revision) == (wanted.index, wanted.revision),
     }
 }
 
@@ -115,7 +148,7 @@ fn write(
             };
         }
     };
-    let options = member.restore_options(revision.abs_diff(plan.end.revision))?;
+    let options = member.restore_options(plan, revision)?;
     if request.is_dry_run {
         check_destination(&*backup.disk, &options)?;
         return Ok(Vec::new());
@@ -202,22 +235,35 @@ fn append_checksum(file: &dyn env::File, len: u64) -> std::io::Result<()> {
 }
 
 impl NewMember {
-    fn restore_options(&self, bump_revision: u64) -> Result<RestoreOptions, Error> {
-        let bad = |error: &dyn std::fmt::Display| {
-            Error::BadBackup(format!("bad --name or --initial-advertise-peer-urls: {error}"))
+    fn restore_options(&self, plan: &Plan, revision: i64) -> Result<RestoreOptions, Error> {
+        let bad = |flags: &str, error: &dyn std::fmt::Display| {
+            Error::BadBackup(format!("bad {flags}: {error}"))
         };
-        let peer_urls = net::parse_urls(&self.peer_urls).map_err(|error| bad(&error))?;
-        let entries: Vec<_> = peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect();
+        let own_flags = "--name or --initial-advertise-peer-urls";
+        let peer_urls = net::parse_urls(&self.peer_urls).map_err(|it| bad(own_flags, &it))?;
+        let (initial_cluster, cluster_token) = if self.initial_cluster.is_empty() {
+            let own: Vec<_> = peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect();
+            let cluster =
+                InitialCluster::parse(&own.join(",")).map_err(|it| bad(own_flags, &it))?;
+            (cluster, format!("restored-{:016x}", Random::from_os().next_u64()))
+        } else {
+            let cluster = InitialCluster::parse(&self.initial_cluster);
+            // Members that have restored different points get different ids, and refuse each other.
+            let (former_id, end) = (plan.base.run.cluster_id, plan.end);
+            let point = format!("{former_id:x}-{}-{}-{revision}", end.index, end.revision);
+            let token = format!("{}-restored-{point}", self.cluster_token);
+            (cluster.map_err(|it| bad("--initial-cluster", &it))?, token)
+        };
         Ok(RestoreOptions {
             snapshot: PathBuf::new(),
             data_dir: self.data_dir.clone(),
             wal_dir: self.wal_dir.clone(),
             name: self.name.clone(),
-            initial_cluster: InitialCluster::parse(&entries.join(",")).map_err(|it| bad(&it))?,
-            cluster_token: format!("restored-{:016x}", Random::from_os().next_u64()),
+            initial_cluster,
+            cluster_token,
             peer_urls,
             skip_hash_check: true,
-            bump_revision,
+            bump_revision: revision.abs_diff(plan.end.revision),
         })
     }
 }
@@ -253,4 +299,32 @@ fn report(
         ("dry_run", request.is_dry_run.to_string()),
     ];
     Report { fields, findings: Findings::new(findings) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_base_that_is_pruned_after_the_listing_gives_way_to_a_newer_one() {
+        let dir = testkit::unpack_fixture("backup-v1.tar.gz", &[]);
+        let url = dir.join("target").display().to_string();
+        let mut backup = Backup::open(Arc::new(env::RealDisk), &url, &dir.join("key")).unwrap();
+        let newest = *backup.catalog.runs[1].bases.last().unwrap();
+        // The later ones were not there yet.
+        backup.catalog.runs.truncate(1);
+        let pruned = *backup.catalog.runs[0].bases.last().unwrap();
+        std::fs::remove_dir_all(dir.join("target").join(pruned.directory())).unwrap();
+        let request = RestoreRequest {
+            point: Point::Newest,
+            run: None,
+            destination: Destination::Snapshot(dir.join("restored.db")),
+            keeps_revision: true,
+            is_dry_run: false,
+        };
+        let report = restore(&mut backup, &request, Vec::new()).unwrap();
+        assert!(report.fields.contains(&("base", printed(newest.position).json())));
+    }
 }

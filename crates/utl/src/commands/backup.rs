@@ -23,7 +23,14 @@ const DRY_RUN: Flag = flag("dry-run", FlagKind::Bool, "", "only show what would 
 pub(super) const COMMAND: Command = Command {
     usage: "backup <subcommand>",
     short: "Works with the continuous backups of --backup-url",
-    commands: &[LIST, PRUNE, RESTORE, VERIFY],
+    commands: &[CHECK, LIST, PRUNE, RESTORE, VERIFY],
+    ..Command::EMPTY
+};
+
+const CHECK: Command = Command {
+    usage: "check <url>",
+    short: "Tries to write, list, read and delete an object, and names the rights that are missing",
+    run: Some(check),
     ..Command::EMPTY
 };
 
@@ -41,6 +48,7 @@ const VERIFY: Command = Command {
     flags: &[
         BACKUP_KEY_FLAG,
         flag("newest", FlagKind::Uint(32), "0", "verify only this many bases; 0 is all"),
+        BACKUP_RUN_FLAG,
         flag("scratch-dir", FlagKind::Path, "", "directory for one db file; $TMPDIR if empty"),
     ],
     run: Some(verify),
@@ -52,7 +60,7 @@ const RESTORE: Command = Command {
     short: "Restores the newest state, a revision or a time",
     flags: &[
         BACKUP_KEY_FLAG,
-        flag("data-dir", FlagKind::Path, "", "directory for the only member of a new cluster"),
+        flag("data-dir", FlagKind::Path, "", "directory for a member of a new cluster"),
         DRY_RUN,
         flag(
             "initial-advertise-peer-urls",
@@ -60,6 +68,8 @@ const RESTORE: Command = Command {
             "http://localhost:2380",
             "peer URLs of the new member",
         ),
+        flag("initial-cluster", FlagKind::Text, "", "all new members; only this one if empty"),
+        flag("initial-cluster-token", FlagKind::Text, "etcd-cluster", "token of these members"),
         flag(
             "keep-revision",
             FlagKind::Bool,
@@ -83,6 +93,12 @@ const PRUNE: Command = Command {
     flags: &[
         BACKUP_KEY_FLAG,
         DRY_RUN,
+        flag(
+            "force",
+            FlagKind::Bool,
+            "",
+            "delete the run even if it has the newest or largest backup",
+        ),
         flag("keep-daily", FlagKind::Uint(32), "30", "number of days that keep one base"),
         flag("retention", FlagKind::Duration, "0s", "keep each point of this time, such as 168h"),
         BACKUP_RUN_FLAG,
@@ -91,8 +107,8 @@ const PRUNE: Command = Command {
     ..Command::EMPTY
 };
 
-/// Opens the backup of the only argument. A format that has no report fails before any work.
-fn open(context: &Context<'_>) -> Result<(Backup, Style), Failure> {
+/// Returns the only argument. A format that has no report fails before any work.
+fn url_and_style(context: &Context<'_>) -> Result<(String, Style), Failure> {
     let (arguments, style) = (&context.arguments, context.style()?);
     let Some(url) = arguments.text(0).filter(|_| arguments.words.len() == 1) else {
         return Err(Failure::bad_arguments(
@@ -102,8 +118,23 @@ fn open(context: &Context<'_>) -> Result<(Backup, Style), Failure> {
     if style.format != print::Format::Table {
         style.print(&Report { fields: Vec::new(), findings: Findings::new(Vec::new()) })?;
     }
-    let key_file = Path::new(arguments.flags.path("backup-key-file"));
+    Ok((url.into(), style))
+}
+
+fn open(context: &Context<'_>) -> Result<(Backup, Style), Failure> {
+    let (url, style) = url_and_style(context)?;
+    let key_file = Path::new(context.arguments.flags.path("backup-key-file"));
     Ok((Backup::open(Arc::clone(&context.opener.disk), &url, key_file)?, style))
+}
+
+fn check(context: &mut Context<'_>) -> Result<(), Failure> {
+    let (url, style) = url_and_style(context)?;
+    let report = backups::check(&context.opener.disk, &url)?;
+    context.print(style, &report)?;
+    match report.findings.has_errors() {
+        true => Err(Failure::failed("the target does not allow all that backups need")),
+        false => Ok(()),
+    }
 }
 
 fn list(context: &mut Context<'_>) -> Result<(), Failure> {
@@ -114,8 +145,9 @@ fn list(context: &mut Context<'_>) -> Result<(), Failure> {
 fn verify(context: &mut Context<'_>) -> Result<(), Failure> {
     let ((backup, style), flags) = (open(context)?, &context.arguments.flags);
     let newest = Some(flags.uint("newest") as usize).filter(|count| *count > 0);
-    let scratch_dir = Path::new(flags.path("scratch-dir"));
-    let report = backups::verify(&backup, newest.unwrap_or(usize::MAX), scratch_dir)?;
+    let (scratch_dir, run) =
+        (Path::new(flags.path("scratch-dir")), backup.find_run(flags.text("run"))?);
+    let report = backups::verify(&backup, newest.unwrap_or(usize::MAX), run, scratch_dir)?;
     context.print(style, &report)?;
     if report.findings.has_errors() {
         Err(Failure::failed("the backup is damaged"))
@@ -161,6 +193,8 @@ fn destination(flags: &Flags) -> Result<Destination, Failure> {
             wal_dir: path("wal-dir"),
             name: flags.text("name").to_owned(),
             peer_urls: flags.text("initial-advertise-peer-urls").to_owned(),
+            initial_cluster: flags.text("initial-cluster").to_owned(),
+            cluster_token: flags.text("initial-cluster-token").to_owned(),
         })),
         (None, Some(file)) => Ok(Destination::Snapshot(file)),
         _ => Err(Failure::bad_arguments("restore needs either --data-dir or --output-snapshot")),
@@ -174,15 +208,29 @@ fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
         return Err(Failure::bad_arguments("prune needs either --retention above 0, or --run"));
     }
     let (Backup { store, catalog, .. }, style) = open(context)?;
+    let routes = Routes::find(&store, &catalog).map_err(Failure::failed)?;
+    let mut findings = Vec::new();
     let groups = match flags.text("run") {
         "" => {
-            let routes = Routes::find(&store, &catalog).map_err(Failure::failed)?;
             let newest = routes.all.last().ok_or(backup::Error::Empty).map_err(Failure::failed)?;
             let retention = Retention { time, daily_bases: flags.uint("keep-daily") as usize };
             backup::find_expired(&routes, newest.base.run.cluster_id, retention)
                 .map_err(Failure::failed)?
         }
-        run => backup::find_objects_of_run(catalog.find_run(run).map_err(Failure::failed)?),
+        run => {
+            let run = catalog.find_run(run).map_err(Failure::failed)?;
+            if routes.has_newest_point(run.id) && !flags.bool("force") {
+                let (text, remedy) = (
+                    format!("the run {} has the newest or the largest backup", run.id),
+                    "add --force to delete it nevertheless",
+                );
+                if !is_dry_run {
+                    return Err(Failure::failed(format!("{text}: {remedy}")));
+                }
+                findings.push(Finding::warning(text, remedy));
+            }
+            backup::find_objects_of_run(run)
+        }
     };
     let (bases, objects) = (groups.first().map_or(0, Vec::len), groups.concat());
     if !is_dry_run {
@@ -190,8 +238,8 @@ fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
         store.delete(&groups, &|count| bar.add(count)).map_err(Failure::failed)?;
     }
     let verb = if is_dry_run { "would delete" } else { "deleted" };
-    let summary = Finding::info(format!("{verb} {} objects, with {bases} bases", objects.len()));
+    findings.push(Finding::info(format!("{verb} {} objects, with {bases} bases", objects.len())));
     let names = json::array(objects.iter().map(|name| json::string(name)));
     let fields = vec![("objects", names), ("dry_run", is_dry_run.to_string())];
-    context.print(style, &Report { fields, findings: Findings::new(vec![summary]) })
+    context.print(style, &Report { fields, findings: Findings::new(findings) })
 }

@@ -186,6 +186,12 @@ groups:
         annotations:
           summary: 'a restore from {{ $labels.target }} has failed'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      - alert: EtcdBackupRehearsalSkipped
+        expr: increase(pintle_backup_verify_skips_total{job=~".*(etcd|pintle).*"}[1d]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'no restore from {{ $labels.target }} could be rehearsed'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
       # 30 days before, or a fifth of the lifetime: short ones are renewed at a third.
       - alert: EtcdCertificateExpires
         expr: |-

@@ -157,6 +157,8 @@ fn an_outage_is_reported_and_leaves_no_gap_in_1000_objects() {
     wait_for(&member, "failures_total", 1);
     write_keys(&member, "a");
     assert_fails(&wrong.utl("list", &[]), "403");
+    assert_fails(&wrong.utl("check", &[]), "grant s3:ListBucket");
+    backup(s3_url(store.port), SECRET).json("check", &[]);
     let (log, metrics) = (member.log(), member.get("/metrics").unwrap().1);
     assert!(log.contains("cannot write the backup") && !(log + &metrics).contains("d3Jvbmcg"));
     drop(member);

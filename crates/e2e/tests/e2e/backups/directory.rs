@@ -71,7 +71,8 @@ fn a_rehearsal_finds_damage_and_begins_a_new_run_and_verify_names_it() {
     wait_for(&member, "last_revision", before.0);
     let whole = segments(&backup).len();
     wait_for(&member, "last_revision", write_keys(&member, "b").0);
-    let after = write_keys(&member, "c");
+    // The next run begins with a copy of the last 16 entries.
+    let [.., after] = ["c", "d", "e"].map(|prefix| write_keys(&member, prefix));
     wait_for(&member, "last_revision", after.0);
     let damaged = segments(&backup).swap_remove(whole);
     fs::write(&damaged, &fs::read(&damaged).unwrap()[..50]).unwrap();

@@ -35,6 +35,7 @@ fn without_revisions(keys: &[KeyValue]) -> Vec<(&[u8], &[u8], i64)> {
 fn the_commands_of_the_page_work() {
     let (guide, backup) = (Guide::read_page("operate/backup.md"), Backup::in_directory());
     run(&backup, ("", 0), guide.block("key"));
+    assert!(run(&backup, ("", 0), guide.block("check")).contains("may delete objects"));
     assert_eq!(guide.block("start"), "pintle --backup-url \"$URL\" --backup-key-file backup.key\n");
     let key_file = format!("--backup-key-file={}", backup.dir.join("backup.key").display());
     let mut member = backup.start_member(&[&key_file]);

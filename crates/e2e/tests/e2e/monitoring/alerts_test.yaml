@@ -213,6 +213,15 @@ tests:
       - <<: *firing
         exp_samples:
           - { labels: '{alertname="EtcdBackupRehearsalFailed"}', value: 1 }
+  - name: a rehearsal is skipped
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'pintle_backup_verify_skips_total{job="etcd",instance="m1",target="s3://b"}', values: '0x9 1x50' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdBackupRehearsalSkipped"}', value: 1 }
   - name: a certificate of a year has 20 days left
     interval: 1m
     input_series:

@@ -52,7 +52,7 @@ impl Backups {
             })?;
         }
         self.restore_points(cluster, &pruned)?;
-        let verified = backup::verify(&pruned, usize::MAX, scratch(&disk), &|_, _| {});
+        let verified = backup::verify(&pruned, usize::MAX, None, scratch(&disk), &|_, _| {});
         let verified = verified.map_err(failure)?;
         self.report.compared_bases += verified.compared_bases as u64;
         ensure(verified.problems.is_empty(), Checker::Backup, || format!("{verified:?}"))

@@ -1,0 +1,81 @@
+//! The client of a bucket, which is made anew whenever a file with its credentials changes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use object_store::ObjectStore;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+
+use crate::clouds::{self, CREDENTIAL_FILES, Variables};
+use crate::url::BucketUrl;
+
+/// The contents of the files with credentials; `None` for one that cannot be read.
+type Contents = Vec<Option<Vec<u8>>>;
+
+pub(crate) struct CurrentClient {
+    url: BucketUrl,
+    /// The variables that the first client has used.
+    variables: BTreeMap<String, String>,
+    current: Mutex<(Contents, Arc<dyn ObjectStore>)>,
+    last_error: Mutex<String>,
+}
+
+impl CurrentClient {
+    /// Checks the options and credentials, and sends nothing.
+    pub(crate) fn new(url: &BucketUrl, variables: Variables<'_>) -> Result<Self, String> {
+        let used = RefCell::new(BTreeMap::new());
+        let record = |name: &str| {
+            // Values from files often end with a line break.
+            let value = Some(variables(name)?.trim().to_owned()).filter(|it| !it.is_empty())?;
+            used.borrow_mut().insert(name.to_owned(), value.clone());
+            Some(value)
+        };
+        let current = Mutex::new((read_files(&record), connect(url, &record)?));
+        Ok(Self {
+            url: url.clone(),
+            variables: used.into_inner(),
+            current,
+            last_error: Mutex::default(),
+        })
+    }
+
+    /// Returns the client. The previous one stays while a file is missing or half written.
+    pub(crate) fn get(&self) -> Arc<dyn ObjectStore> {
+        let variables = |name: &str| self.variables.get(name).cloned();
+        let contents = read_files(&variables);
+        let (known, client) = &mut *self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if contents != *known {
+            match connect(&self.url, &variables) {
+                Ok(new) => (*known, *client) = (contents, new),
+                Err(error) if self.is_new_error(&error) => {
+                    tracing::warn!(%error, "changed credentials cannot be used");
+                }
+                Err(_) => {}
+            }
+        }
+        Arc::clone(client)
+    }
+
+    fn is_new_error(&self, error: &str) -> bool {
+        let mut last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *last, error.to_owned()) != error
+    }
+}
+
+impl std::fmt::Debug for CurrentClient {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("CurrentClient").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+fn read_files(variables: Variables<'_>) -> Contents {
+    let paths = CREDENTIAL_FILES.into_iter().filter_map(variables);
+    paths.map(|path| std::fs::read(path).ok()).collect()
+}
+
+fn connect(url: &BucketUrl, variables: Variables<'_>) -> Result<Arc<dyn ObjectStore>, String> {
+    let path = Path::parse(&url.path).map_err(|error| error.to_string())?;
+    Ok(Arc::new(PrefixStore::new(clouds::connect(url, variables)?, path)))
+}
