@@ -170,8 +170,9 @@ impl Round<'_> {
     ) -> Decision {
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
-            // It has never voted, and cannot be replaced. Most likely the stop came a moment early.
+            // The id has never voted, so no vote is forgotten. Without `--auto-rejoin` it is kept.
             Some(own) if own.is_learner && !self.local.may_replace => {
+                self.check_no_obstacle(quorum)?;
                 Ok(self.start_as(own, &quorum.list))
             }
             _ => {

@@ -265,6 +265,11 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
             (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
             let options = Options { auto_rejoin, ..Case::options() };
             let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
+            if is_learner {
+                case.corrupt = vec![MemberId(0)];
+                assert_says(&case.act(&mut rejoin), "Wait", "CORRUPT alarm");
+                case.corrupt.clear();
+            }
             assert_says(&case.act(&mut rejoin), action, "");
         }
     }
