@@ -131,7 +131,11 @@ impl Healer {
 
     /// Remembers the peer URLs of the members, to ask them after this one has stopped.
     pub(crate) fn remember_members(&mut self, node: &Node) {
-        self.seen_urls = own_list(node).members.into_iter().flat_map(|it| it.peer_urls).collect();
+        let members = own_list(node).members;
+        // Until a new member has caught up, its list is empty or outdated.
+        if self.seen_urls.is_empty() || members.iter().any(|it| it.id.0 == node.member_id()) {
+            self.seen_urls = peer_urls(&members);
+        }
     }
 
     /// Waits until the member has a place in a cluster. `cluster` is `None` with `--join`.
@@ -163,6 +167,9 @@ impl Healer {
             let reason = match action {
                 Action::Start(bootstrap) => {
                     log_start(logger, &bootstrap, &answers);
+                    if let Bootstrap::Join { members, .. } = &bootstrap {
+                        self.seen_urls = peer_urls(members);
+                    }
                     self.waiting_room = Some(room.keep_client_urls());
                     match (&bootstrap, snapshot) {
                         (Bootstrap::New { .. }, Some(snapshot)) => {
@@ -310,6 +317,10 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
 
 fn own_peer_urls(config: &MemberConfig) -> Vec<String> {
     url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect()
+}
+
+fn peer_urls(members: &[node::Member]) -> Vec<String> {
+    members.iter().flat_map(|member| member.peer_urls.clone()).collect()
 }
 
 fn own_list(node: &Node) -> MemberList {

@@ -40,7 +40,7 @@ mod tests;
 
 use std::time::Duration;
 
-use state::{Member, MemberId};
+use state::{Member, MemberId, State};
 
 pub use answers::{Answer, Answers, DataState, MemberList, PeerStatus, Quorum, StreamRequest};
 pub use decision::{Action, Policy, check_replaceable};
@@ -81,6 +81,9 @@ impl Rejoin {
     pub fn open(environment: &Environment, options: Options) -> Result<Self, Fatal> {
         let files = Files::new(environment, &options);
         let marker = files.read_current_marker(options.force_new_cluster)?;
+        let is_unserved = marker.as_ref().is_some_and(|marker| marker.is_unserved);
+        let waits_if_removed = is_unserved && options.rejoin_delay_at_start;
+        let watched_ids = waits_if_removed.then(|| files.ids_in_log()).flatten();
         Ok(Self {
             environment: environment.clone(),
             options,
@@ -89,7 +92,7 @@ impl Rejoin {
             marker,
             updated: None,
             was_member: false,
-            watched: Vec::new(),
+            watched: Vec::from_iter(watched_ids.map(|(_, id)| MemberId(id))),
             has_seen_all_voters: false,
             delayed_until: Duration::ZERO,
         })
@@ -108,6 +111,9 @@ impl Rejoin {
             return Ok(false);
         }
         if self.files.has_log()? {
+            if self.is_unserved() && self.has_applied_own_urls() {
+                self.mark_as_served()?;
+            }
             return Ok(!self.is_unserved());
         }
         match check_db_is_unused(&self.environment, &self.options) {
@@ -118,6 +124,15 @@ impl Rejoin {
 
     fn is_unserved(&self) -> bool {
         self.marker.as_ref().is_some_and(|marker| marker.is_unserved)
+    }
+
+    /// Returns whether the db file lists the id in the log with client URLs. The marker is outdated
+    /// then: the member has served under etcd, or without the options of healing.
+    fn has_applied_own_urls(&self) -> bool {
+        let Some((_, id)) = self.files.ids_in_log() else { return false };
+        let state = open_db(&self.environment, &self.options).ok().flatten();
+        let own = state.and_then(|state| state.views().members.member(MemberId(id)));
+        own.is_some_and(|own| !own.client_urls.is_empty())
     }
 
     /// Returns whether the member has begun to join or to replace itself, and has not finished. It
@@ -131,15 +146,16 @@ impl Rejoin {
         self.marker.as_ref().and_then(|marker| marker.cluster_id)
     }
 
-    /// Returns the id that the member had before it began to replace itself, if that is known.
-    pub fn old_id(&self) -> Option<u64> {
-        self.marker.as_ref()?.old_id
+    /// Returns the ids that the member has had since it began to replace itself, as far as they are
+    /// known.
+    pub fn old_ids(&self) -> Vec<u64> {
+        self.marker.iter().flat_map(Marker::old_ids).collect()
     }
 
     /// Returns the ids of the cluster and of the member in its files, if it needs to know whether
     /// that member was removed.
     pub fn ids_to_ask_about(&self) -> Option<(u64, u64)> {
-        let in_marker = || self.cluster_id().zip(self.old_id());
+        let in_marker = || self.cluster_id().zip(self.marker.as_ref()?.old_id);
         self.options.rejoin_if_removed.then(|| self.files.ids_in_log().or_else(in_marker))?
     }
 
@@ -208,6 +224,10 @@ impl Rejoin {
     /// and a removal from now on is a new one. This must come before its promotion.
     pub fn note_serving(&mut self) -> Result<(), Fatal> {
         self.was_member = true;
+        self.mark_as_served()
+    }
+
+    fn mark_as_served(&mut self) -> Result<(), Fatal> {
         // The raft loop may have replaced the marker.
         if let Some(marker) = self.files.read_current_marker(false)?.filter(|it| it.is_unserved) {
             let marker = Marker { is_unserved: false, ..marker };
@@ -257,9 +277,8 @@ impl Rejoin {
     }
 
     fn note_loss(&mut self, reason: String) {
-        let was_voter = self.was_voter();
         let marker = Marker::lost(self.files.ids_in_log(), self.unused_time(), reason);
-        self.marker = Some(Marker { was_voter, ..marker });
+        self.marker = Some(marker.after(self.marker.as_ref()));
     }
 
     fn was_voter(&self) -> bool {
@@ -275,7 +294,8 @@ impl Rejoin {
 
     /// Reads the marker again, which the raft loop writes when it finds its log rolled back.
     pub fn note_rollback(&mut self) -> Result<(), Fatal> {
-        self.marker = self.files.read_current_marker(false)?;
+        let marker = self.files.read_current_marker(false)?;
+        self.marker = marker.map(|marker| marker.after(self.marker.as_ref()));
         Ok(())
     }
 
@@ -325,6 +345,7 @@ impl Rejoin {
                     marker
                 }
             };
+            let marker = marker.after(self.marker.as_ref());
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);
         }
@@ -364,17 +385,18 @@ impl Rejoin {
     }
 }
 
+/// Returns the state in the db file of a member that does not run, if there is such a file.
+fn open_db(environment: &Environment, options: &Options) -> Result<Option<State>, Fatal> {
+    let path = datadir::MemberDir::of(&options.data_dir).db();
+    let exists = environment.disk.exists(&path).map_err(Fatal::io("look for", &path))?;
+    exists.then(|| StateOpener::new(environment, options).open_own(&path)).transpose()
+}
+
 /// Checks that a member without a log has no db file with data.
 fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<(), Fatal> {
-    let member_dir = datadir::MemberDir::of(&options.data_dir);
-    let (snap_dir, path) = (member_dir.snap_dir(), member_dir.db());
-    let exists = environment.disk.exists(&path);
-    if !exists.map_err(|source| Fatal::Io { what: "look for", path: path.clone(), source })? {
-        return Ok(());
-    }
-    match StateOpener::new(environment, options).open_own(&path)?.applied().index {
+    match open_db(environment, options)?.map_or(0, |state| state.applied().index) {
         0 => Ok(()),
-        _ => Err(Fatal::DbWithoutLog(snap_dir)),
+        _ => Err(Fatal::DbWithoutLog(datadir::MemberDir::of(&options.data_dir).snap_dir())),
     }
 }
 

@@ -36,7 +36,7 @@ impl Healer {
             node.status().set_wants_vote(false);
             self.admin.disconnect();
         }
-        if let Some(old_id) = self.rejoin.old_id() {
+        for old_id in self.rejoin.old_ids() {
             disarm_alarms(logger, node, old_id).await;
         }
         if self.rejoin.finish()? {

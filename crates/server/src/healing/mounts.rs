@@ -14,8 +14,7 @@ const MAX_LINKS: usize = 40;
 
 /// Fails if `/etc/fstab` has a volume for the data or the log that is not mounted.
 pub(super) fn check_mounted(config: &MemberConfig) -> Result<(), String> {
-    let (Ok(wanted), Ok(mounted)) = (std::fs::read("/etc/fstab"), std::fs::read("/proc/mounts"))
-    else {
+    let [Ok(wanted), Ok(mounted)] = ["/etc/fstab", "/proc/self/mountinfo"].map(std::fs::read) else {
         return Ok(());
     };
     let dirs = [config.member_dir(), config.wal_path()];
@@ -29,24 +28,55 @@ pub(super) fn check_mounted(config: &MemberConfig) -> Result<(), String> {
     }
 }
 
-/// Returns a mount point at or above a directory that one table has, and the other one lacks.
+/// A line of `/proc/self/mountinfo`.
+struct Mount<'a> {
+    id: &'a [u8],
+    parent_id: &'a [u8],
+    device: &'a [u8],
+    /// The directory of the file system that is mounted.
+    root: PathBuf,
+    point: PathBuf,
+}
+
+/// Returns a mount point at or above a directory that `/etc/fstab` has, and that is not mounted.
 fn find_missing_mount(dir: &Path, wanted: &[u8], mounted: &[u8]) -> Option<PathBuf> {
-    let (dir, mounted) = (resolve(dir), Vec::from_iter(mount_points(mounted)));
-    let mut wanted = mount_points(wanted).map(|point| resolve(&point));
-    // The table of a changed root directory need not have `/`.
-    wanted.find(|point| {
-        dir.starts_with(point) && point.parent().is_some() && !mounted.contains(point)
+    let (dir, mounts) = (resolve(dir), Vec::from_iter(rows(mounted).filter_map(Mount::parse)));
+    rows(wanted).find_map(|row| {
+        let [source, point, ref rest @ ..] = row[..] else { return None };
+        // A subvolume may be mounted at the place that it has anyway.
+        let may_be_onto_itself = source == point || rest.first().is_some_and(|it| it == b"btrfs");
+        let point = point.starts_with(b"/").then(|| resolve(&path_of(point)))?;
+        let mut at_point = mounts.iter().filter(|mount| mount.point == point);
+        let is_mounted = at_point.any(|it| may_be_onto_itself || !it.is_onto_itself(&mounts));
+        // The table of a changed root directory need not have `/`.
+        (dir.starts_with(&point) && point.parent().is_some() && !is_mounted).then_some(point)
     })
 }
 
-/// Returns the second column of a table in the format of `/etc/fstab`.
-fn mount_points(table: &[u8]) -> impl Iterator<Item = PathBuf> {
-    let points = table.split(|byte| *byte == b'\n').filter_map(|line| {
-        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
-        fields.next().filter(|device| !device.starts_with(b"#"))?;
-        fields.next().filter(|point| point.starts_with(b"/"))
-    });
-    points.map(|point| OsString::from_vec(unescape(point)).into())
+impl<'a> Mount<'a> {
+    fn parse(row: Vec<&'a [u8]>) -> Option<Self> {
+        let [id, parent_id, device, root, point, ..] = row[..] else { return None };
+        Some(Self { id, parent_id, device, root: path_of(root), point: path_of(point) })
+    }
+
+    /// Returns whether it shows the directory that is at its place anyway. systemd mounts the
+    /// writable directories of a service like that, also if they are empty mount points.
+    fn is_onto_itself(&self, all: &[Self]) -> bool {
+        let parent = all.iter().find(|it| it.id == self.parent_id && it.device == self.device);
+        let covered = parent.and_then(|it| Some(it.root.join(self.point.strip_prefix(&it.point).ok()?)));
+        covered.is_some_and(|covered| covered == self.root)
+    }
+}
+
+/// Returns the fields of each line of a table that is no comment.
+fn rows(table: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
+    let lines = table.split(|byte| *byte == b'\n');
+    let lines = lines.filter(|line| !line.trim_ascii_start().starts_with(b"#"));
+    lines.map(|line| line.split(u8::is_ascii_whitespace).filter(|it| !it.is_empty()).collect())
+}
+
+fn path_of(field: &[u8]) -> PathBuf {
+    OsString::from_vec(unescape(field)).into()
 }
 
 /// Replaces each backslash with three octal digits by that byte, as in `\040` for a space.
@@ -85,14 +115,18 @@ mod tests {
         let wanted = "# /dev/a /absent/commented ext4\r\nUUID=1 / ext4 defaults 0 1\r\n\r\n\
                       /dev/b none swap sw\n\t/dev/c\t/absent/my\\040disk/  xfs nofail\n/dev/d";
         let missing = |dir: &str, mounted: &str| {
-            let mounted = format!("/dev/root / ext4 rw 0 0\n{mounted}");
+            let mounted = format!("1 0 8:1 / / rw - ext4 /dev/root rw\n{mounted}");
             find_missing_mount(Path::new(dir), wanted.as_bytes(), mounted.as_bytes())
         };
         let data = "/absent/my disk/etcd/member";
         assert_eq!(missing(data, ""), Some("/absent/my disk".into()));
-        assert_eq!(missing(data, "/dev/c /absent/my\\040disk xfs rw 0 0"), None);
-        // systemd mounts the writable directories of a service onto themselves.
-        assert!(missing(data, "/dev/root /absent/my\\040disk/etcd ext4 rw 0 0").is_some());
+        let volume = "2 1 8:2 / /absent/my\\040disk rw - xfs /dev/c rw";
+        assert_eq!(missing(data, volume), None);
+        for path in ["/absent/my\\040disk", "/absent/my\\040disk/etcd"] {
+            assert!(missing(data, &format!("2 1 8:1 {path} {path} rw")).is_some(), "{path}");
+        }
+        assert_eq!(missing(data, &format!("{volume}\n3 2 8:2 / /absent/my\\040disk rw")), None);
+        assert_eq!(missing(data, "2 1 8:1 /elsewhere /absent/my\\040disk rw"), None);
         assert_eq!(missing("/absent/my disk2", ""), None);
         assert_eq!(missing("/absent/commented", ""), None);
     }
@@ -103,6 +137,6 @@ mod tests {
         std::fs::create_dir(dir.join("volume")).unwrap();
         std::os::unix::fs::symlink("volume/data", dir.join("link")).unwrap();
         let wanted = format!("/dev/b {} ext4", dir.join("volume").display());
-        assert!(find_missing_mount(&dir.join("link/etcd"), wanted.as_bytes(), b"a / b").is_some());
+        assert!(find_missing_mount(&dir.join("link/etcd"), wanted.as_bytes(), b"").is_some());
     }
 }

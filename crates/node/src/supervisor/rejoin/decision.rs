@@ -148,8 +148,8 @@ impl Round<'_> {
                 namesake.peer_urls.join(",")
             )));
         }
-        if let Some((marker, id)) = self.local.marker.zip(self.local.unserved_id) {
-            return self.resume(marker, id, entry, quorum);
+        if let Some(id) = self.local.unserved_id {
+            return self.resume(id, entry, quorum);
         }
         match (self.local.marker, entry) {
             (Some(marker), _) if marker.retires_id() => self.retire(marker, entry, quorum),
@@ -163,7 +163,6 @@ impl Round<'_> {
     /// If that id has served since, another disk may have its votes and acknowledgements.
     fn resume(
         &self,
-        marker: &Marker,
         id: u64,
         entry: Option<&Member>,
         quorum: &Quorum,
@@ -181,9 +180,8 @@ impl Round<'_> {
                      removed",
                     MemberId(id)
                 );
-                let lost =
-                    Marker::lost(Some((quorum.list.cluster_id, id)), self.local.time, reason);
-                Ok(Step::Record(Marker { was_voter: marker.was_voter, ..lost }))
+                let ids = Some((quorum.list.cluster_id, id));
+                Ok(Step::Record(Marker::lost(ids, self.local.time, reason)))
             }
         }
     }
@@ -243,15 +241,9 @@ impl Round<'_> {
     /// Begins to replace the entry of this member.
     fn replace(&self, entry: &Member, quorum: &Quorum, reason: &str) -> Decision {
         self.check_replacement(entry, quorum)?;
-        Ok(Step::Record(Marker {
-            phase: Phase::Removing,
-            cluster_id: Some(quorum.list.cluster_id),
-            old_id: Some(entry.id.0),
-            time: self.local.time,
-            reason: reason.to_owned(),
-            was_voter: !entry.is_learner || self.local.marker.is_some_and(|it| it.was_voter),
-            is_unserved: false,
-        }))
+        let ids = Some((quorum.list.cluster_id, entry.id.0));
+        let marker = Marker::lost(ids, self.local.time, reason.to_owned());
+        Ok(Step::Record(Marker { phase: Phase::Removing, was_voter: !entry.is_learner, ..marker }))
     }
 
     /// Checks that the entry is this member's, and that it could be added again afterwards.

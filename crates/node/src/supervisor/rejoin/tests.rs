@@ -130,6 +130,11 @@ impl Case {
         change(self.at_urls[at].status.as_mut().unwrap());
     }
 
+    fn write_marker(&self, text: &str) {
+        let marker = Marker::decode(&format!("pintle rejoin 1\n{text}\n")).unwrap();
+        marker.write(&self.disk, &datadir::MemberDir::of(Path::new("/data"))).unwrap();
+    }
+
     fn has(&self, path: &str) -> bool {
         self.disk.exists(Path::new(path)).unwrap()
     }
@@ -282,6 +287,51 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     let mut case = stopped_learner();
     case.list.members.remove(0);
     assert_says(&case.act(&mut case.open()), "Refuse", "lists no member");
+}
+
+#[test]
+fn a_marker_that_says_unserved_is_outdated_once_the_db_file_has_the_own_urls() {
+    for has_served in [false, true] {
+        let case = Case::new();
+        case.start(&Case::options()).unwrap().close().unwrap();
+        let own = if has_served { &case.list.members[0] } else { &case.list.members[1] };
+        let state = open_db(&case.environment(), &Case::options()).unwrap().unwrap();
+        let backend = &state.views().backend;
+        let (members, voters) = (std::slice::from_ref(own), Default::default());
+        state::replace_members(backend, members, &voters, state::EntryId::default()).unwrap();
+        backend.seal();
+        backend.commit_sealed().unwrap();
+        drop(state);
+        case.write_marker("joining - - 0\n\nit has not served yet");
+        assert_eq!(case.open().can_restart().unwrap(), has_served);
+    }
+}
+
+#[test]
+fn a_second_replacement_before_the_end_of_the_first_keeps_both_ids() {
+    let mut case = Case::new();
+    let first = case.list.members[0].id;
+    assert_eq!(case.act(&mut case.open()), Action::Remove(first));
+    (case.list.members[0].id, case.list.members[0].is_learner) = (MemberId(99), true);
+    assert_eq!(case.act(&mut case.open()), Action::Remove(MemberId(99)));
+    let rejoin = case.open();
+    assert_eq!((rejoin.old_ids(), rejoin.was_voter()), (vec![first.0, 99], true));
+    assert_eq!(rejoin.reason(), Some("it has no data"));
+}
+
+#[test]
+fn a_learner_that_was_removed_before_it_has_served_keeps_the_delay_at_its_start() {
+    for (rejoin_delay_at_start, action) in [(false, "AddLearner"), (true, "Wait")] {
+        let mut case = Case::new();
+        case.start(&Case::options()).unwrap().close().unwrap();
+        case.write_marker("joining - - 0\n\nit has not served yet");
+        case.list.members.remove(0);
+        case.at_urls[1].knows_removal = true;
+        let (rejoin_if_removed, rejoin_delay) = (true, Duration::from_secs(300));
+        let options =
+            Options { rejoin_if_removed, rejoin_delay, rejoin_delay_at_start, ..Case::options() };
+        assert_says(&case.act(&mut Rejoin::open(&case.environment(), options).unwrap()), action, "");
+    }
 }
 
 #[test]
