@@ -159,12 +159,7 @@ impl Bootstrapper<'_> {
             tracing::warn!(path = %path.display(), %error, "cannot read a snapshot file");
             first_error.get_or_insert(error);
         }
-        let error = first_error.map_or_else(String::new, |error| error.to_string());
-        Err(Fatal::Bootstrap(format!(
-            "{error}; this file has the keys of the v2 API: restore it from a backup, or, if all \
-             other members are healthy, replace this one and keep its files; without --enable-v2 \
-             the member starts, and these keys are lost"
-        )))
+        Err(Fatal::V2Snapshot(first_error.expect("the log has a snapshot")))
     }
 
     /// Creates a directory and syncs its parents, so that it survives a power failure: a synced log

@@ -220,6 +220,13 @@ pub enum Fatal {
         /// The index of the snapshot.
         snapshot_index: u64,
     },
+    /// No snapshot file of the log can be read, and the member has `--enable-v2`.
+    #[error(
+        "{0}; this file has the keys of the v2 API: restore it from a backup, or, if all other \
+         members are healthy, replace this one and keep its files; without --enable-v2 the member \
+         starts, and these keys are lost"
+    )]
+    V2Snapshot(wal::Error),
     /// There is a db file with data in this directory, but no log.
     #[error(
         "{} has a db file but no log: restore the log, or the member from a snapshot",
@@ -287,6 +294,13 @@ impl Fatal {
             | Self::State(state::Error::Record { .. }) => true,
             Self::Storage(error) | Self::State(state::Error::Storage(error)) => error.is_damage(),
             Self::Db(error) => error.is_damage(),
+            Self::V2Snapshot(wal::Error::Io { source, .. }) => {
+                source.kind() == std::io::ErrorKind::NotFound
+            }
+            Self::V2Snapshot(error) => matches!(
+                error,
+                wal::Error::EmptySnapshot | wal::Error::SnapshotCrc | wal::Error::SnapshotDecode(_)
+            ),
             Self::Wal(error) => matches!(
                 error,
                 wal::Error::Crc { .. }

@@ -48,9 +48,10 @@ impl Error {
     pub(crate) fn from_fatal(fatal: &Fatal) -> Self {
         let text = text_of(fatal);
         match fatal {
-            Fatal::Bootstrap(_) | Fatal::DbWithoutLog(_) | Fatal::LogBehindDb { .. } => {
-                Self::Bootstrap(text)
-            }
+            Fatal::Bootstrap(_)
+            | Fatal::DbWithoutLog(_)
+            | Fatal::LogBehindDb { .. }
+            | Fatal::V2Snapshot(_) => Self::Bootstrap(text),
             Fatal::AnotherHistory(_) => Self::AnotherHistory(text),
             Fatal::RaftStart(_)
             | Fatal::RaftFailed(_)

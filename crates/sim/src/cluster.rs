@@ -508,11 +508,12 @@ impl Cluster {
 
     /// Processes the results of a call to a member.
     fn process_results<T>(&mut self, host: HostIndex, done: Result<T, Fatal>) -> CheckResult {
+        // A step that fails may have committed entries, which no other member may ever report.
+        self.committed_state.update(&self.hosts[host])?;
         if let Err(failure) = done {
             self.deliver_results(host)?;
             return self.handle_failure(host, &failure);
         }
-        self.committed_state.update(&self.hosts[host])?;
         self.check_v2_keys(host)?;
         self.record_leader(host);
         self.record_expired_leases()?;
