@@ -240,7 +240,12 @@ fn with_the_v2_api_a_damaged_snapshot_file_is_an_error_or_replaced_by_the_one_be
         disk: Arc::new(member.disk.clone()),
         clock: Arc::new(member.clock.clone()),
     };
-    let refused = node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
-    let refused = refused.expect_err("keys would be lost").to_string();
-    assert!(refused.contains("v2 API"), "{refused}");
+    let is_refused_as_damage = || {
+        let refused = node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
+        let refused = refused.expect_err("keys would be lost");
+        assert!(refused.to_string().contains("v2 API") && refused.is_damage(), "{refused}");
+    };
+    is_refused_as_damage();
+    files().iter().for_each(|path| disk.remove_file(path).unwrap());
+    is_refused_as_damage();
 }

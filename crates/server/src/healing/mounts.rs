@@ -14,7 +14,8 @@ const MAX_LINKS: usize = 40;
 
 /// Fails if `/etc/fstab` has a volume for the data or the log that is not mounted.
 pub(super) fn check_mounted(config: &MemberConfig) -> Result<(), String> {
-    let [Ok(wanted), Ok(mounted)] = ["/etc/fstab", "/proc/self/mountinfo"].map(std::fs::read) else {
+    let [Ok(wanted), Ok(mounted)] = ["/etc/fstab", "/proc/self/mountinfo"].map(std::fs::read)
+    else {
         return Ok(());
     };
     let dirs = [config.member_dir(), config.wal_path()];
@@ -63,7 +64,8 @@ impl<'a> Mount<'a> {
     /// writable directories of a service like that, also if they are empty mount points.
     fn is_onto_itself(&self, all: &[Self]) -> bool {
         let parent = all.iter().find(|it| it.id == self.parent_id && it.device == self.device);
-        let covered = parent.and_then(|it| Some(it.root.join(self.point.strip_prefix(&it.point).ok()?)));
+        let covered =
+            parent.and_then(|it| Some(it.root.join(self.point.strip_prefix(&it.point).ok()?)));
         covered.is_some_and(|covered| covered == self.root)
     }
 }

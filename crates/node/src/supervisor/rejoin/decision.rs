@@ -161,12 +161,7 @@ impl Round<'_> {
 
     /// Returns the step of a learner that was stopped before it had served with the id in its log.
     /// If that id has served since, another disk may have its votes and acknowledgements.
-    fn resume(
-        &self,
-        id: u64,
-        entry: Option<&Member>,
-        quorum: &Quorum,
-    ) -> Decision {
+    fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
             // The id has never voted, so no vote is forgotten. Without `--auto-rejoin` it is kept.

@@ -330,7 +330,11 @@ fn a_learner_that_was_removed_before_it_has_served_keeps_the_delay_at_its_start(
         let (rejoin_if_removed, rejoin_delay) = (true, Duration::from_secs(300));
         let options =
             Options { rejoin_if_removed, rejoin_delay, rejoin_delay_at_start, ..Case::options() };
-        assert_says(&case.act(&mut Rejoin::open(&case.environment(), options).unwrap()), action, "");
+        assert_says(
+            &case.act(&mut Rejoin::open(&case.environment(), options).unwrap()),
+            action,
+            "",
+        );
     }
 }
 

@@ -108,6 +108,7 @@ impl Cluster {
         if healer.files_id.replace(id) != Some(id) && !self.ids.served.contains(&id) {
             // An id that has never served may start again on an empty disk.
             self.committed_state.raft.forget_votes(id);
+            self.ids.rolled_back.remove(&id);
         }
         let is_retired = self.ids.rolled_back.contains(&id) && !self.committed_state.is_removed(id);
         ensure(!is_retired, Checker::Healing, || format!("{id:x} starts again after a rollback"))
