@@ -191,15 +191,16 @@ fn learners(service: &str, method: &str) -> LearnerAccess {
     match (service, method) {
         ("etcdserverpb.KV", "Range") => LearnerAccess::Serializable,
         ("etcdserverpb.Maintenance", "Status" | "Snapshot") => LearnerAccess::Always,
-        ("pintlepb.Monitor", _) => LearnerAccess::Always,
+        ("pintlepb.Monitor" | "pintlepb.Backup", _) => LearnerAccess::Always,
         _ => LearnerAccess::Never,
     }
 }
 
 /// Returns whether the metrics of a service exist before its first call. etcd registers Lock and
-/// Election after it has initialized the metrics, and has no Monitor.
+/// Election after it has initialized the metrics, and has none of `pintlepb`.
 pub(crate) fn has_initial_metrics(service: &str) -> bool {
-    !matches!(service, "v3lockpb.Lock" | "v3electionpb.Election" | "pintlepb.Monitor")
+    !matches!(service, "v3lockpb.Lock" | "v3electionpb.Election")
+        && !service.starts_with("pintlepb.")
 }
 
 /// Service, method and handler of a call.

@@ -3,6 +3,7 @@
 //! `rpc_table` lists them, and `host` connects them to the server.
 
 mod auth;
+mod backup;
 mod checks;
 mod cluster;
 mod election;
@@ -19,7 +20,7 @@ mod reply_share;
 mod rpc_table;
 mod watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use node::Node;
@@ -35,6 +36,7 @@ use crate::pipeline::Pipeline;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
 use crate::watch_limits::WatchLimits;
+pub use backup::BackupHandler;
 
 /// The state that all calls of a member share.
 pub struct Services {
@@ -49,6 +51,7 @@ pub struct Services {
     client_metrics: ClientMetrics,
     watch_metrics: WatchMetrics,
     watch_limits: Arc<WatchLimits>,
+    backup_handler: OnceLock<BackupHandler>,
     /// The status that the gRPC health service reports.
     serving: Sender<bool>,
     /// Set when the member stops.

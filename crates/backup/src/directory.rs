@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Access, Disk};
 
-use crate::{ListedObject, Target};
+use crate::{ListedObject, Target, Visitor};
 
 /// The end of the name of a file that is being written.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
-/// The levels of directories and files below a listed directory: run, base or log, object.
+/// The levels of directories and files below the root: run, base or log, object.
 const DEPTH: usize = 3;
 
 /// A directory whose files are the objects.
@@ -47,19 +48,35 @@ impl Directory {
         Ok(())
     }
 
-    fn add_files(&self, name: String, depth: usize, all: &mut Vec<ListedObject>) -> io::Result<()> {
-        let listed =
-            if depth < DEPTH { Some(self.disk.list(&self.path.join(&name))) } else { None };
-        match listed {
-            Some(Ok(children)) => {
-                let mut names = children.iter().map(|child| format!("{name}/{child}"));
-                return names.try_for_each(|name| self.add_files(name, depth + 1, all));
-            }
-            Some(Err(error)) if error.kind() == ErrorKind::NotFound => {}
+    fn visit_files(
+        &self,
+        name: String,
+        start: &str,
+        visit: Visitor<'_>,
+    ) -> io::Result<ControlFlow<()>> {
+        let may_be_directory = name.matches('/').count() < DEPTH;
+        let children = match may_be_directory.then(|| self.read_dir(&name)) {
+            Some(Ok(children)) => children,
+            Some(Err(error)) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
             Some(Err(error)) if error.kind() != ErrorKind::NotADirectory => return Err(error),
-            _ => all.push(ListedObject { name, time: None }),
+            _ => return Ok(visit(ListedObject { name, time: None })),
+        };
+        let names = children.iter().map(|child| format!("{name}/{child}"));
+        for name in names.filter(|name| name.as_str() > start || start.starts_with(name)) {
+            if self.visit_files(name, start, visit)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
         }
-        Ok(())
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Reads a directory twice. One reading may miss both a merged segment that is being added and
+    /// the segments that it replaces.
+    fn read_dir(&self, name: &str) -> io::Result<BTreeSet<String>> {
+        let path = self.path.join(name);
+        let mut names = BTreeSet::from_iter(self.disk.list(&path)?);
+        names.extend(self.disk.list(&path)?);
+        Ok(names)
     }
 }
 
@@ -86,10 +103,8 @@ impl Target for Directory {
         Ok(bytes.into())
     }
 
-    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>> {
-        let mut all = Vec::new();
-        self.add_files(directory.to_owned(), 0, &mut all)?;
-        Ok(all)
+    fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        self.visit_files(directory.to_owned(), start, visit).map(drop)
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {

@@ -39,6 +39,18 @@ pub enum Error {
     /// No run has this id.
     #[error("there is no run {0:?}: `backup list` shows the runs")]
     UnknownRun(String),
+    /// No base has this name.
+    #[error("there is no backup with the name {0:?}: `backup list` shows the names")]
+    UnknownLabel(String),
+    /// Several bases have this name.
+    #[error("these runs have the name {label:?}; choose one with --run: {}", join(runs))]
+    AmbiguousLabel { label: String, runs: Vec<String> },
+    /// The target shows data that is newer than the newest point that can be restored.
+    #[error(
+        "the newest state cannot be restored, because the run {incomplete} has newer data and lacks \
+         objects. For {nearest}, use --run {run}"
+    )]
+    NewerData { incomplete: RunId, run: RunId, nearest: Position },
     /// No base and log lead to the point.
     #[error("{point} cannot be restored; the nearest points are: {}", join(nearest))]
     NotRestorable { point: Point, nearest: Vec<Position> },

@@ -16,21 +16,24 @@
 //! - Apply only adds to a bounded buffer; it never waits for a target.
 //! - A name has one content: a retry sends the same bytes.
 //! - The log of a run has no holes. A member that misses an entry begins a new run.
+//! - Runs are ordered by their origin and by indexes. Clocks decide only where an origin is missing.
 //! - Cluster id, term and index do not identify an entry: after a wipe or a restore they repeat. So
 //!   a replay goes from one run to another only where they have the same request.
 //!
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
-//! `manifest`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `replay`,
+//! `manifest`, `origin`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `detours`, `replay`,
 //! `verify`, `prune`.
 
 mod buffer;
 mod catalog;
+mod detours;
 mod directory;
 mod error;
 mod keys;
 mod manifest;
 mod names;
 mod object;
+mod origin;
 mod plan;
 mod prune;
 mod replay;
@@ -46,15 +49,17 @@ mod verify;
 
 pub use buffer::{Buffer, tap};
 pub use catalog::{Catalog, Run};
+pub use detours::Detours;
 pub use directory::Directory;
 pub use error::Error;
 pub use keys::Keys;
-pub use names::{BaseName, Position, RunId, SegmentName, UnixMillis};
+pub use names::{BaseName, Position, RunId, SegmentName, UnixMillis, check_label};
+pub use origin::Origin;
 pub use plan::{Plan, Point};
 pub use prune::{Retention, find_expired, find_objects_of_run};
 pub use replay::{DbFile, Progress, Replay};
 pub use routes::{Range, Route, Routes};
 pub use shipper::{Member, Shipper, ShipperOptions, ShipperStatus, Spool};
 pub use store::Store;
-pub use target::{ListedObject, Target};
+pub use target::{ListedObject, Target, Visitor};
 pub use verify::{Verification, verify};

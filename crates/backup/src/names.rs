@@ -1,16 +1,27 @@
 //! The names of objects. They have all that is needed to choose objects without reading them.
 //!
 //! ```text
-//! v1/CLUSTER-TIME-RANDOM/INDEX/part-N                                a piece of a base
+//! v1/CLUSTER-TIME-RANDOM/origin-HISTORY-INDEX                        its place among the runs
+//!                       /NAME.name                                   keeps its base for ever
+//!                       /INDEX/part-N                                a piece of a base
 //!                       /INDEX/base-REVISION-TIME                    its manifest, written last
 //!                       /log/SEQUENCE-FIRSTINDEX-LASTINDEX-REVISION-TIME
+//!                       /log/SEQUENCE_COUNT-FIRSTINDEX-LASTINDEX-REVISION-TIME   merged segments
 //! ```
+//!
+//! A merged segment is sorted after those that it replaces. So a listing has one or the other, even
+//! if the merge happens between two of its pages.
 
 use std::fmt;
 use std::time::Duration;
 
-/// The directory with all objects of this format.
+use crate::Origin;
+
+/// The directory with the objects of both formats. A build that knows only the first one thus sees
+/// that there is newer data.
 pub(crate) const ROOT: &str = "v1";
+const NAME_SUFFIX: &str = ".name";
+const MAX_NAME_CHARS: usize = 100;
 
 /// A time by the clock of a member, or by that of an object store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +55,8 @@ pub struct BaseName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentName {
     pub run: RunId,
-    /// The number of earlier segments of the run.
+    /// The numbers of the first and the last segment in it, from 0 on. They differ after a merge.
+    pub first_sequence: u64,
     pub sequence: u64,
     pub first_index: u64,
     pub end: Position,
@@ -54,8 +66,26 @@ pub struct SegmentName {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Name {
     Base(BaseName),
-    Part { run: RunId, base_index: u64 },
+    Part {
+        run: RunId,
+        base_index: u64,
+    },
     Segment(SegmentName),
+    Origin(Origin),
+    /// The name that a user has given to the base of the run.
+    Label(String),
+}
+
+/// Checks the name that a user gives to a backup.
+pub fn check_label(label: &str) -> Result<(), String> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    match (1..=MAX_NAME_CHARS).contains(&label.len()) && label.chars().all(is_allowed) {
+        true => Ok(()),
+        false => Err(format!(
+            "the name of a backup has 1 to {MAX_NAME_CHARS} of the characters A-Z a-z 0-9 . _ -, \
+             and {label:?} is no such name"
+        )),
+    }
 }
 
 impl UnixMillis {
@@ -98,8 +128,12 @@ impl fmt::Display for BaseName {
 
 impl fmt::Display for SegmentName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { run, sequence, first_index, end: Position { index, revision, time } } = self;
-        write!(out, "{ROOT}/{run}/log/{sequence:010}-{first_index}-{index}-{revision}-{}", time.0)
+        let Self { run, first_sequence, sequence, first_index, end } = self;
+        write!(out, "{ROOT}/{run}/log/{sequence:010}")?;
+        if first_sequence < sequence {
+            write!(out, "_{}", sequence - first_sequence + 1)?;
+        }
+        write!(out, "-{first_index}-{}-{}-{}", end.index, end.revision, end.time.0)
     }
 }
 
@@ -118,9 +152,27 @@ impl SegmentName {
     pub(crate) fn has_entry(&self, index: u64) -> bool {
         (self.first_index..=self.end.index).contains(&index)
     }
+
+    pub(crate) fn has_sequence(&self, sequence: u64) -> bool {
+        (self.first_sequence..=self.sequence).contains(&sequence)
+    }
+
+    /// Returns whether it was merged from another segment and its neighbours.
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
+        let has_all = self.has_sequence(other.first_sequence) && self.has_sequence(other.sequence);
+        self.run == other.run && has_all && self != other
+    }
 }
 
 impl RunId {
+    pub(crate) fn origin_object(&self, Origin { history, index }: Origin) -> String {
+        format!("{ROOT}/{self}/origin-{history}-{index}")
+    }
+
+    pub(crate) fn label_object(&self, label: &str) -> String {
+        format!("{ROOT}/{self}/{label}{NAME_SUFFIX}")
+    }
+
     /// Returns the run in whose directory an object is.
     pub(crate) fn of_object(name: &str) -> Option<Self> {
         let (id, _) = name.strip_prefix(ROOT)?.strip_prefix('/')?.split_once('/')?;
@@ -136,7 +188,11 @@ impl Name {
     /// Returns `None` unless a member could have written exactly this name.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let run = RunId::of_object(name)?;
-        let [_, _, directory, file] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+        let (directory, file) = match name.split('/').collect::<Vec<_>>()[..] {
+            [_, _, directory, file] => (directory, file),
+            [_, _, file] => return Self::parse_note(run, name, file),
+            _ => return None,
+        };
         let position = |index: &str, revision: &str, time: &str| {
             let time = UnixMillis(time.parse().ok()?);
             let index = index.parse().ok().filter(|index| *index < u64::MAX)?;
@@ -144,9 +200,11 @@ impl Name {
         };
         if directory == "log" {
             let [sequence, first_index, index, revision, time] = fields(file)?;
-            let (sequence, first_index) = (sequence.parse().ok()?, first_index.parse().ok()?);
-            let end = position(index, revision, time)?;
-            let segment = SegmentName { run, sequence, first_index, end };
+            let (sequence, count) = sequence.split_once('_').unwrap_or((sequence, "1"));
+            let (sequence, count): (u64, u64) = (sequence.parse().ok()?, count.parse().ok()?);
+            let first_sequence = sequence.checked_sub(count.checked_sub(1)?)?;
+            let (first_index, end) = (first_index.parse().ok()?, position(index, revision, time)?);
+            let segment = SegmentName { run, first_sequence, sequence, first_index, end };
             let is_valid = (1..=end.index + 1).contains(&first_index) && sequence < u64::MAX;
             return (is_valid && segment.to_string() == name).then_some(Self::Segment(segment));
         }
@@ -157,6 +215,25 @@ impl Name {
         let [_, revision, time] = fields(file)?;
         let base = BaseName { run, position: position(directory, revision, time)? };
         (base.to_string() == name).then_some(Self::Base(base))
+    }
+
+    /// Parses the name of an object that describes a whole run.
+    fn parse_note(run: RunId, name: &str, file: &str) -> Option<Self> {
+        if let Some(label) = file.strip_suffix(NAME_SUFFIX) {
+            return check_label(label).ok().map(|()| Self::Label(label.to_owned()));
+        }
+        let [_, history, index] = fields(file)?;
+        let origin = Origin { history: history.parse().ok()?, index: index.parse().ok()? };
+        (run.origin_object(origin) == name).then_some(Self::Origin(origin))
+    }
+
+    /// Returns the first format that has this kind of object.
+    pub(crate) fn format(&self) -> u8 {
+        match self {
+            Self::Base(_) | Self::Part { .. } => 1,
+            Self::Segment(segment) if segment.first_sequence == segment.sequence => 1,
+            Self::Segment(_) | Self::Origin(_) | Self::Label(_) => 2,
+        }
     }
 }
 
@@ -173,12 +250,21 @@ mod tests {
         let run = RunId { start: UnixMillis(5), cluster_id: 0xab, random: 1 };
         let position = Position { index: 20, revision: 7, time: UnixMillis(9) };
         let (base, dir) = (BaseName { run, position }, format!("v1/{run}"));
-        let segment = SegmentName { run, sequence: 3, first_index: 21, end: position };
+        let segment =
+            SegmentName { run, first_sequence: 3, sequence: 3, first_index: 21, end: position };
         assert_eq!(dir, "v1/00000000000000ab-5-0000000000000001");
         let parse = |rest: &str| Name::parse(&format!("{dir}/{rest}"));
         assert_eq!(parse("20/base-7-9"), Some(Name::Base(base)));
         assert_eq!(Name::parse(&base.part(1)), Some(Name::Part { run, base_index: 20 }));
         assert_eq!(parse("log/0000000003-21-20-7-9"), Some(Name::Segment(segment)));
+        let merged = SegmentName { first_sequence: 1, ..segment };
+        assert_eq!(parse("log/0000000003_3-21-20-7-9"), Some(Name::Segment(merged)));
+        assert!(merged.replaces(&segment) && merged.to_string() > segment.to_string());
+        assert_eq!(parse("origin-2-5"), Some(Name::Origin(Origin { history: 2, index: 5 })));
+        assert_eq!(parse("v1.2-old.name"), Some(Name::Label("v1.2-old".to_owned())));
+        for other in ["log/0000000003_5-21-20-7-9", "a b.name", "a.name.tmp", "copy-2-5"] {
+            assert_eq!(parse(other), None, "{other}");
+        }
         for other in
             ["20/base-7-9.tmp", "20/copy-7-9", "log/3-21-20-7-9", "log/0000000003-22-20-7-9"]
         {

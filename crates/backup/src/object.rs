@@ -1,7 +1,7 @@
 //! The bytes of an object: its content, compressed, optionally encrypted, and tied to its name.
 //!
 //! ```text
-//! "PINTLEBK" | format | 0 |                 zstd frame           | SHA-256
+//! "PINTLEBK" | format | 0 |                 zstd frames          | SHA-256
 //! "PINTLEBK" | format | 1 | key id | salt | the same, by AES-GCM | SHA-256
 //! ```
 //!
@@ -12,10 +12,12 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::keys::ID_BYTES;
+use crate::names::Name;
 use crate::{Error, Keys};
 
 const MAGIC: &[u8] = b"PINTLEBK";
-const FORMAT: u8 = 1;
+/// The newest format. Each object has the oldest one that knows its kind.
+const FORMAT: u8 = 2;
 const PLAIN: u8 = 0;
 const ENCRYPTED: u8 = 1;
 const SALT_BYTES: usize = 32;
@@ -23,11 +25,16 @@ const DIGEST_BYTES: usize = 32;
 /// Higher levels save a few percent, for several times the CPU time.
 const COMPRESSION_LEVEL: i32 = 1;
 
-/// Returns the object with this name and content.
-pub(crate) fn seal(keys: &Keys, name: &str, content: &[u8]) -> Bytes {
+/// Returns a zstd frame. Several of them in a row stand for their contents in a row.
+pub(crate) fn compress(content: &[u8]) -> Vec<u8> {
     let compressed = zstd::bulk::compress(content, COMPRESSION_LEVEL);
-    let mut body = compressed.expect("the buffer has the size of the worst case");
-    let mut head = [MAGIC, &[FORMAT]].concat();
+    compressed.expect("the buffer has the size of the worst case")
+}
+
+/// Returns the object with this name and these frames.
+pub(crate) fn seal(keys: &Keys, name: &str, mut body: Vec<u8>) -> Bytes {
+    let format = Name::parse(name).map_or(FORMAT, |name| name.format());
+    let mut head = [MAGIC, &[format]].concat();
     match keys.first() {
         None => head.push(PLAIN),
         Some(key) => {
@@ -54,7 +61,7 @@ pub(crate) fn open(keys: &Keys, name: &str, object: &[u8]) -> Result<Bytes, Erro
     if digest(name, signed) != expected {
         return Err(damaged("it is cut off, changed or renamed"));
     }
-    if format != FORMAT || kind > ENCRYPTED {
+    if !(1..=FORMAT).contains(&format) || kind > ENCRYPTED {
         return Err(Error::NewerFormat { name: name.to_owned(), format });
     }
     let decompress = |frame: &[u8]| {
@@ -95,7 +102,7 @@ mod tests {
         let key = |digit: &str| Keys::parse(digit.repeat(64).as_bytes()).unwrap();
         let both = Keys::parse(format!("{}\n{}", "2".repeat(64), "1".repeat(64)).as_bytes());
         for keys in [Keys::default(), key("1")] {
-            let object = seal(&keys, "name", b"a secret");
+            let object = seal(&keys, "name", [compress(b"a "), compress(b"secret")].concat());
             assert_eq!(open(both.as_ref().unwrap(), "name", &object).unwrap(), &b"a secret"[..]);
             let is_readable = object.windows(6).any(|it| it == b"secret");
             assert_eq!(is_readable, keys.first().is_none());

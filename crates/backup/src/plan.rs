@@ -3,10 +3,9 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use crate::manifest::Manifest;
 use crate::routes::History;
 use crate::segment::{self, Record};
-use crate::{BaseName, Error, Position, Route, Routes, RunId, SegmentName, UnixMillis};
+use crate::{BaseName, Error, Position, Route, Routes, Run, RunId, SegmentName, UnixMillis};
 
 /// A state to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +33,20 @@ impl fmt::Display for Point {
             Self::Revision(revision) => write!(out, "revision {revision}"),
             Self::Time(time) => write!(out, "the state at {time}"),
         }
+    }
+}
+
+impl Plan {
+    /// Returns the run in which it ends.
+    pub fn last_run(&self) -> RunId {
+        self.segments.last().map_or(self.base.run, |segment| segment.run)
+    }
+
+    /// Returns the token for the members of a cluster that each restore this plan, with this new
+    /// revision. Members that have restored different points get different ids, and refuse each other.
+    pub fn cluster_token(&self, given: &str, revision: i64) -> String {
+        let (former_id, end) = (self.base.run.cluster_id, self.end);
+        format!("{given}-restored-{former_id:x}-{}-{}-{revision}", end.index, end.revision)
     }
 }
 
@@ -101,29 +114,69 @@ impl Routes<'_> {
         let ends = routes.iter().copied().filter(|route| route.next.is_none());
         for other in ends.clone() {
             // The member with the later clock may have been behind.
-            if other.end.index > best.end.index
-                && (other.last_run() == best.last_run() || self.is_same(best, other)?)
-            {
+            if other.end.index > best.end.index && self.leads_to(best, other)? {
                 best = other;
             }
         }
         let mut rivals = vec![best];
         for other in ends.filter(|other| other.last_run() != best.last_run()) {
             let is_at_same_time = other.end.time > best.last_run().start;
-            if other.has_more_than(best) || (is_at_same_time && self.differ(best, other)?) {
+            let origins = self.run(other.last_run()).origins(self.run(best.last_run()));
+            let is_later = origins.is_some_and(|(theirs, own)| theirs.history > own.history);
+            let is_rival = is_later || other.has_more_than(best);
+            if is_rival || (is_at_same_time && self.differ(best, other)?) {
                 rivals.push(other);
             }
         }
         if rivals.len() > 1 {
             return Err(ambiguous(Point::Newest, &rivals));
         }
-        let end = best.end;
-        let runs = self.catalog.runs.iter().filter(|run| only.is_none_or(|id| id == run.id));
-        let mut ends = runs.filter_map(|run| Some((run.id, run.end()?)));
-        let has_newer_objects = ends.any(|(id, last)| {
-            (id == best.last_run() && last.index > end.index) || last.revision > end.revision
+        let (run, nearest, plan) = (best.last_run(), best.end, best.whole());
+        if self.run(run).segments.last().is_some_and(|last| last.end.index > nearest.index) {
+            return Ok(None);
+        }
+        let incomplete = self.runs_with_newer_data(&plan).find(|id| only.is_none() && *id != run);
+        match incomplete {
+            Some(incomplete) => Err(Error::NewerData { incomplete, run, nearest }),
+            None => Ok(Some(plan)),
+        }
+    }
+
+    /// Returns the run with the data that a cluster had lost before the end of a plan, and the time
+    /// at which it came back without it.
+    pub fn find_loss(&self, plan: &Plan) -> Option<(RunId, UnixMillis)> {
+        let undone = self.catalog.undone_runs(plan.base.run.cluster_id).into_iter();
+        undone
+            .map(|(run, base)| (run, base.position.time))
+            .rfind(|(_, time)| *time <= plan.end.time)
+    }
+
+    /// Returns the runs whose objects show data that is newer than the end of a plan. Only the
+    /// index counts all changes: those of v2 keys, users and leases have no revision.
+    pub fn runs_with_newer_data(&self, plan: &Plan) -> impl Iterator<Item = RunId> {
+        let (own, end) = (self.run(plan.last_run()), plan.end);
+        let is_newer = move |run: &&Run| {
+            let has_more = match run.origins(own) {
+                Some((theirs, own)) if theirs.history != own.history => {
+                    theirs.history > own.history
+                }
+                _ if run.id.cluster_id == own.id.cluster_id => run.highest_index() > end.index,
+                _ => run.id.start > end.time,
+            };
+            has_more || run.end().is_some_and(|last| last.revision > end.revision)
+        };
+        self.catalog.runs.iter().filter(is_newer).map(|run| run.id)
+    }
+
+    /// Returns whether the end of one route is in the past of another one with a higher index.
+    fn leads_to(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+        let (ours, theirs) = (self.run(one.last_run()), self.run(other.last_run()));
+        // The base of `backup now` has no log by which it could be compared.
+        let lacks_log = ours.segments.is_empty() || theirs.segments.is_empty();
+        let follows_by_origin = ours.origins(theirs).is_some_and(|(own, later)| {
+            own.history == later.history && (later.index >= one.end.index || lacks_log)
         });
-        Ok((!has_newer_objects).then(|| best.whole()))
+        Ok(ours.id == theirs.id || follows_by_origin || self.is_same(one, other)?)
     }
 
     fn plan_revision(&self, routes: &[&Route], revision: i64) -> Result<Option<Plan>, Error> {
@@ -195,13 +248,14 @@ impl Routes<'_> {
         for run in self.catalog.runs.iter().filter(|run| run.id.cluster_id == own.id.cluster_id) {
             let known = match self.last_point(&run.segments, time) {
                 Err(error) if error.bad_object().is_some() => None,
-                known => known?.filter(|known| known.index > end.index),
+                // A later entry from before the start of the own run has a wrong time.
+                known => known?.filter(|it| it.index > end.index && it.time >= own.id.start),
             };
             let Some(known) = known else { continue };
             let index = known.index.min(own.end().map_or(0, |end| end.index));
             if run.id == own.id || matches!(self.compare(own, run, index)?, History::Same(_)) {
                 (end, witness) = (known, run);
-            } else if known.time >= own.id.start && self.unread_reason(run.id).is_some() {
+            } else if self.unread_reason(run.id).is_some() {
                 return Err(Error::Behind { time, nearest: route.end });
             }
         }
@@ -244,10 +298,7 @@ impl Routes<'_> {
 
     /// Checks that the manifest of a base can be read, and that all its parts are listed.
     pub fn check_base(&self, base: &BaseName) -> Result<(), Error> {
-        let listed = self.run(base.run).parts.get(&base.position.index);
-        let mut parts = (0..Manifest::read(self.store, base)?.parts()).map(|it| base.part(it));
-        let missing = parts.find(|part| listed.is_none_or(|listed| !listed.contains(part)));
-        missing.map_or(Ok(()), |part| Err(Error::Missing(part)))
+        self.run(base.run).check_base(self.store, base)
     }
 
     fn history(&self, one: &Route, other: &Route) -> Result<History, Error> {

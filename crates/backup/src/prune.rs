@@ -1,27 +1,22 @@
 //! Chooses the objects to delete.
 //!
 //! The guarantee: whichever of them are deleted so far, these can still be restored: each point
-//! within the retention, the newest two bases with their logs, all runs of other clusters, and the
-//! end of each run after which the cluster came back with less data, or that no other one
-//! continues.
-//!
-//! The retention counts only the time in which a run has kept uploading. A member that starts with
-//! a wrong clock, or whose clock jumps far ahead, therefore ages the other objects only by the
-//! time for which it runs.
+//! within the retention, the newest two bases with their logs, bases with a name, all runs of other
+//! clusters, and the end of each run after which the cluster came back with less data, or that no
+//! other one continues.
 
-use std::cmp::Reverse;
+mod age;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
 use crate::manifest::Manifest;
 use crate::routes::History;
-use crate::shipper::MAX_LOG_INTERVAL;
+use crate::store::read_each;
 use crate::{BaseName, Catalog, Error, Route, Routes, Run, RunId, Store, UnixMillis};
+use age::Cutoff;
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
-/// The least age at which objects that belong to no base are deleted. Its upload may still go on.
-const UPLOAD_TIME: Duration = Duration::from_millis(DAY_MILLIS);
 
 /// The backups to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,14 +43,12 @@ pub fn find_expired(
         return Ok(Vec::new());
     }
     let runs = || catalog.runs.iter().filter(|run| run.id.cluster_id == cluster_id);
-    let mut periods: Vec<_> = runs().flat_map(|run| periods_of_uploads(catalog, run)).collect();
-    periods.sort_by_key(|period| Reverse(period.end));
-    let cutoff = count_back(&periods, retention.time);
-    let upload_cutoff = cutoff.minus(UPLOAD_TIME.saturating_sub(retention.time));
+    let cutoff = Cutoff::new(catalog, &Vec::from_iter(runs()), retention.time);
     let (undone, mut kept) = (catalog.undone_runs(cluster_id), Vec::new());
     let mut oldest_needed = None;
     for (at, (time, route)) in own.iter().enumerate() {
-        if *time >= cutoff || at + 2 >= own.len() {
+        let is_old = cutoff.is_old(routes.run(route.last_run()), route.end.index, *time);
+        if !is_old || at + 2 >= own.len() {
             routes.check_base(&route.base)?;
             oldest_needed.get_or_insert(route.base);
         } else if route.next.is_some() || is_continued(routes, route, &undone)? {
@@ -72,29 +65,10 @@ pub fn find_expired(
     let needed: BTreeSet<_> = needed.map(|segment| (segment.run, segment.sequence)).collect();
     let (mut manifests, mut rest) = (Vec::new(), Vec::new());
     for run in runs() {
-        let expired: Vec<_> = run.bases.iter().filter(|base| !bases.contains(base)).collect();
+        let is_expired = |base: &&BaseName| run.label.is_none() && !bases.contains(base);
+        let expired: Vec<_> = run.bases.iter().filter(is_expired).collect();
         manifests.extend(expired.iter().map(ToString::to_string));
-        let last_upload = run.segments.last().map(|it| catalog.upload_time(it, it.end.time));
-        let is_over = last_upload.unwrap_or(run.id.start) < upload_cutoff;
-        for (index, parts) in &run.parts {
-            let has_index = |base: &BaseName| base.position.index == *index;
-            // A run uploads one base at a time.
-            let is_superseded = run.parts.keys().next_back() > Some(index)
-                || run.bases.last().is_some_and(|last| last.position.index > *index);
-            let is_left_over = !run.bases.iter().any(has_index) && (is_over || is_superseded);
-            if is_left_over || expired.iter().copied().any(has_index) {
-                rest.extend_from_slice(parts);
-            }
-        }
-        rest.extend(run.temporary.iter().filter(|_| is_over).cloned());
-        // Without a base, the run may still get one. Its log stays free of holes.
-        let cutoff =
-            if run.bases.is_empty() && !run.parts.is_empty() { upload_cutoff } else { cutoff };
-        let segments = run.segments.iter().take_while(|it| {
-            !needed.contains(&(it.run, it.sequence))
-                && catalog.upload_time(it, it.end.time) < cutoff
-        });
-        rest.extend(segments.map(ToString::to_string));
+        rest.extend(find_unused(catalog, run, &expired, &needed, &cutoff));
     }
     if let Some(base) = oldest_needed.filter(|_| !manifests.is_empty()) {
         read_parts(routes.store, &base)?;
@@ -102,41 +76,67 @@ pub fn find_expired(
     Ok(vec![manifests, rest])
 }
 
-/// Returns the periods in which a run has uploaded without a pause or a jump of its clock.
-fn periods_of_uploads(catalog: &Catalog, run: &Run) -> Vec<Range<UnixMillis>> {
-    let bases = run.bases.iter().map(|base| catalog.upload_time(base, base.position.time));
-    let log = run.segments.iter().map(|segment| catalog.upload_time(segment, segment.end.time));
-    let mut times: Vec<_> = bases.chain(log).collect();
-    times.sort_unstable();
-    let periods = times.chunk_by(|one, next| next.minus(2 * MAX_LOG_INTERVAL) <= *one);
-    periods.map(|times| times[0]..times[times.len() - 1]).collect()
+/// Returns the objects of a run that are of no use without the manifests of the expired bases.
+/// `needed` has the numbers of the segments that are kept.
+fn find_unused(
+    catalog: &Catalog,
+    run: &Run,
+    expired: &[&BaseName],
+    needed: &BTreeSet<(RunId, u64)>,
+    cutoff: &Cutoff,
+) -> Vec<String> {
+    let last_upload = run.segments.last().map(|it| catalog.upload_time(it, it.end.time));
+    let is_abandoned = |index, time| cutoff.is_abandoned(run, index, time);
+    let is_over = is_abandoned(run.highest_index(), last_upload.unwrap_or(run.id.start));
+    let mut unused: Vec<_> = run.replaced.iter().map(ToString::to_string).collect();
+    let mut keeps_parts = false;
+    for (index, parts) in &run.parts {
+        let has_index = |base: &BaseName| base.position.index == *index;
+        // A run uploads one base at a time.
+        let is_superseded = run.parts.keys().next_back() > Some(index)
+            || run.bases.last().is_some_and(|last| last.position.index > *index);
+        let is_left_over = !run.bases.iter().any(has_index) && (is_over || is_superseded);
+        match is_left_over || expired.iter().copied().any(has_index) {
+            true => unused.extend_from_slice(parts),
+            false => keeps_parts = true,
+        }
+    }
+    unused.extend(run.temporary.iter().filter(|_| is_over).cloned());
+    // Without a base, the run may still get one. Its log stays free of holes.
+    let awaits_base = run.bases.is_empty() && !run.parts.is_empty();
+    let segments = run.segments.iter().take_while(|it| {
+        let (index, time) = (it.end.index, catalog.upload_time(it, it.end.time));
+        let is_old =
+            if awaits_base { is_abandoned(index, time) } else { cutoff.is_old(run, index, time) };
+        is_old && !needed.contains(&(it.run, it.sequence))
+    });
+    let segments: Vec<_> = segments.map(ToString::to_string).collect();
+    let has_data = !run.bases.is_empty() || !run.segments.is_empty();
+    let is_emptied = !keeps_parts && segments.len() == run.segments.len();
+    unused.extend(segments);
+    if is_emptied && expired.len() == run.bases.len() && (has_data || is_over) {
+        unused.extend(notes(run));
+    }
+    unused
 }
 
-/// Returns the moment after which the periods cover this much time, or zero if they cover less.
-/// They may overlap, and the one that ends last comes first.
-fn count_back(periods: &[Range<UnixMillis>], time: Duration) -> UnixMillis {
-    let (mut rest, mut reached) = (UnixMillis::new(time).0, u64::MAX);
-    for period in periods {
-        let end = period.end.0.min(reached);
-        let length = end.saturating_sub(period.start.0);
-        if length >= rest {
-            return UnixMillis(end - rest);
-        }
-        (rest, reached) = (rest - length, reached.min(period.start.0));
-    }
-    UnixMillis(0)
+/// Returns the objects that describe a whole run.
+fn notes(run: &Run) -> impl Iterator<Item = String> {
+    let origin = run.origin.map(|origin| run.id.origin_object(origin));
+    origin.into_iter().chain(run.label.as_ref().map(|label| run.id.label_object(label)))
 }
 
 /// Reads all parts of a base, which checks their digests.
 fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
     let count = Manifest::read(store, base)?.parts();
     let names: Vec<_> = (0..count).map(|number| base.part(number)).collect();
-    store.read_each(&names, |_, _| Ok(()))
+    read_each(&names, |name| store.read(name), |_, _| Ok(()))
 }
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.
 pub fn find_objects_of_run(run: &Run) -> Vec<Vec<String>> {
-    let segments = run.segments.iter().map(ToString::to_string);
+    let segments = run.replaced.iter().chain(&run.segments).map(ToString::to_string);
+    let segments = segments.chain(notes(run));
     let others = run.parts.values().flatten().chain(&run.temporary).cloned();
     vec![run.bases.iter().map(ToString::to_string).collect(), others.chain(segments).collect()]
 }

@@ -1,16 +1,19 @@
 //! Makes a state from a base and entries, with the code by which a member applies them.
 
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
 use env::{Access, BulkWriter, Disk};
+use mvcc::Bucket;
 use mvcc::{Backend, CompactJob, CompactionProgress};
 use proto::Message as _;
 use proto::raftpb::Snapshot;
 use state::{ReplayedState, State};
 
 use crate::manifest::Manifest;
-use crate::{BaseName, Error, Plan, Position, Store, segment};
+use crate::store::read_each;
+use crate::{BaseName, Error, Plan, Position, SegmentName, Store, segment};
 
 /// The size of the changes after which they are committed, which limits the memory.
 const COMMIT_BYTES: usize = 32 << 20;
@@ -85,14 +88,14 @@ impl<'a> Replay<'a> {
         mut after_entry: impl FnMut(&State, Position) -> Result<(), Error>,
     ) -> Result<State, Error> {
         let (Plan { segments, end, .. }, store) = (self.plan, self.store);
-        let names: Vec<_> = segments.iter().map(ToString::to_string).collect();
-        let (parts, total) = (self.manifest.parts(), self.manifest.parts() + names.len() as u64);
+        let (parts, total) = (self.manifest.parts(), self.manifest.parts() + segments.len() as u64);
         if let Some(job) = self.state.take_resumed_compaction() {
             self.compact(job)?;
         }
-        store.read_each(&names, |position, content| {
+        let read = |name: &SegmentName| segment::read(store, name);
+        read_each(segments, read, |position, records| {
             let wanted = self.state.applied().index + 1..=end.index;
-            for record in segment::decode(&segments[position], content)? {
+            for record in records {
                 if wanted.contains(&record.entry.index()) {
                     self.apply(&record)?;
                     after_entry(&self.state, record.position())?;
@@ -103,6 +106,16 @@ impl<'a> Replay<'a> {
         })?;
         self.commit()?;
         Ok(self.state)
+    }
+
+    /// Like [`Replay::finish`], but removes the alarms, which name members of the former cluster.
+    pub fn finish_without_alarms(self) -> Result<State, Error> {
+        let state = self.finish(|_, _| Ok(()))?;
+        let (backend, all) = (&state.views().backend, Bound::Unbounded);
+        for (alarm, _) in backend.range(Bucket::Alarm, all, all, usize::MAX)? {
+            backend.delete(Bucket::Alarm, alarm);
+        }
+        Ok(state)
     }
 
     fn apply(&mut self, record: &segment::Record) -> Result<(), Error> {
@@ -153,7 +166,8 @@ fn download(
     file.set_len(0).and_then(|()| file.allocate(manifest.db_bytes)).map_err(Error::file(path))?;
     let (mut db, mut snapshot) = (BulkWriter::new(file), Vec::new());
     let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
-    store.read_each(&names, |number, part| {
+    let read = |name: &String| store.read(name);
+    read_each(&names, read, |number, part| {
         match (number as u64) < manifest.db_parts() {
             true => db.write_all(&part).map_err(Error::file(path))?,
             false => snapshot.extend_from_slice(&part),

@@ -3,12 +3,18 @@
 //! Each is, in big-endian numbers: time (8 bytes), revision after it (8), index (8), term (8), type
 //! (4), the length of its data (4), and the data.
 
+use std::sync::PoisonError;
+
 use bytes::{Buf as _, BufMut as _, Bytes};
 use proto::raftpb::{Entry, EntryType};
 
-use crate::{Error, Position, SegmentName, Store, UnixMillis};
+use crate::names::{Name, ROOT};
+use crate::{Error, Position, RunId, SegmentName, Store, UnixMillis};
 
 const HEAD_BYTES: usize = 40;
+
+/// A segment that has replaced several others, with its entries.
+pub(crate) type MergedSegment = (SegmentName, Vec<Record>);
 
 /// An applied entry.
 #[derive(Debug, Clone, PartialEq)]
@@ -50,7 +56,7 @@ pub(crate) fn encode(records: &[Record]) -> Vec<u8> {
 }
 
 /// Decodes the content of a segment, which must have the entries that its name says.
-pub(crate) fn decode(name: &SegmentName, mut content: Bytes) -> Result<Vec<Record>, Error> {
+fn decode(name: &SegmentName, mut content: Bytes) -> Result<Vec<Record>, Error> {
     let records: Vec<_> = std::iter::from_fn(|| decode_record(&mut content)).collect();
     let indexes = records.iter().map(|record| record.entry.index());
     match content.is_empty() && indexes.eq(name.first_index..=name.end.index) {
@@ -59,8 +65,41 @@ pub(crate) fn decode(name: &SegmentName, mut content: Bytes) -> Result<Vec<Recor
     }
 }
 
+/// Returns the entries of a segment, also if it has been merged with others since it was listed.
 pub(crate) fn read(store: &Store, name: &SegmentName) -> Result<Vec<Record>, Error> {
+    match read_object(store, name) {
+        Err(missing @ Error::Missing(_)) => match read_from_merged(store, name) {
+            Err(error) if error.unreadable_object().is_none() => Err(error),
+            records => records.ok().flatten().ok_or(missing),
+        },
+        records => records,
+    }
+}
+
+fn read_object(store: &Store, name: &SegmentName) -> Result<Vec<Record>, Error> {
     decode(name, store.read(&name.to_string())?)
+}
+
+fn read_from_merged(store: &Store, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
+    let mut last = store.last_merged.lock().unwrap_or_else(PoisonError::into_inner);
+    if !last.as_ref().is_some_and(|(merged, _)| merged.replaces(name)) {
+        let listed = list(store, name.run, name.sequence)?;
+        let Some(merged) = listed.into_iter().find(|it| it.replaces(name)) else { return Ok(None) };
+        *last = Some((merged, read_object(store, &merged)?));
+    }
+    let records = last.iter().flat_map(|(_, records)| records);
+    Ok(Some(records.filter(|it| name.has_entry(it.entry.index())).cloned().collect()))
+}
+
+/// Returns the segments of a run from the one with this number on.
+pub(crate) fn list(store: &Store, run: RunId, sequence: u64) -> Result<Vec<SegmentName>, Error> {
+    let directory = format!("{ROOT}/{run}/log");
+    let names = store.names(&directory, &format!("{directory}/{sequence:010}"))?;
+    let segments = names.iter().filter_map(|name| match Name::parse(name)? {
+        Name::Segment(segment) if segment.sequence >= sequence => Some(segment),
+        _ => None,
+    });
+    Ok(segments.collect())
 }
 
 fn decode_record(content: &mut Bytes) -> Option<Record> {

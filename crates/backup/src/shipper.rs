@@ -4,6 +4,8 @@
 //! time at which the member was not known to be up to date or to apply an entry.
 
 mod base_upload;
+mod inventory;
+mod merge;
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -12,16 +14,19 @@ use env::Random;
 use state::Image;
 
 use crate::store::Sealed;
-use crate::{BaseName, Buffer, Error, Position, RunId, SegmentName, Store, UnixMillis, segment};
+use crate::{
+    BaseName, Buffer, Error, Origin, Position, RunId, SegmentName, Store, UnixMillis, object,
+    segment,
+};
 use base_upload::BaseUpload;
 pub use base_upload::Spool;
+use inventory::Inventory;
+use merge::{Frame, Merger};
 
 /// The interval in which an idle run records that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest interval between the uploads of a run that works. Pruning relies on it.
 pub(crate) const MAX_LOG_INTERVAL: Duration = Duration::from_secs(3600);
-/// The interval in which a run checks that the target still has its newest base.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// A run that has a gap within this time was too slow for the load. If that happens again, the next
 /// one begins after a pause, which doubles up to this time: each run costs a base.
 const SHORT_RUN: Duration = Duration::from_secs(60);
@@ -51,7 +56,11 @@ pub struct ShipperOptions {
     pub max_log_bytes: u64,
     /// The size of parts, and about the largest one of segments.
     pub object_bytes: NonZeroU64,
+    /// The most segments that are merged into one. Below 2, none is merged or deleted.
+    pub merged_segments: usize,
     pub spool: Option<Spool>,
+    /// The name that keeps the bases from being pruned.
+    pub label: Option<String>,
 }
 
 /// The progress of a shipper.
@@ -59,19 +68,28 @@ pub struct ShipperOptions {
 pub struct ShipperStatus {
     /// The current run.
     pub run: Option<RunId>,
-    /// The newest point that its uploads allow to restore.
+    /// The newest point that its uploads allow to restore. Like the next field, it is `None` from
+    /// the loss of an object until the next base.
     pub shipped: Option<Position>,
     /// The index up to which the target has both a base and all entries of its log.
     pub logged_index: Option<u64>,
     /// The size of the entries that are not uploaded yet.
     pub pending_bytes: usize,
-    /// The number of runs that have ended because they missed an entry or lost their base, or that
+    /// The number of runs that have ended because they missed an entry or lost an object, or that
     /// have begun too late to continue the run of another member.
     pub gaps: u64,
-    /// The number of complete bases.
+    /// The number of uploaded objects of bases, and of complete bases.
+    pub parts: u64,
     pub bases: u64,
     /// The size of the db file in the newest of them.
     pub db_bytes: u64,
+}
+
+impl ShipperStatus {
+    /// Returns whether the target has taken or lost something that a restore needs.
+    pub fn has_progress_since(&self, before: &Self) -> bool {
+        (self.logged_index, self.parts) != (before.logged_index, before.parts)
+    }
 }
 
 /// The uploads of a member. They end when this is dropped, and the buffer goes on as a standby's.
@@ -82,17 +100,29 @@ pub struct Shipper {
     options: ShipperOptions,
     random: Random,
     status: ShipperStatus,
-    /// A time since the last run at which the member was up to date.
-    confirmed_at: Option<UnixMillis>,
+    preparation: Preparation,
     run: Option<Run>,
     /// The earliest time of the next run, and the pause after it if it is short.
     run_due: Duration,
     pause_after_short_run: Duration,
 }
 
+/// The steps before the next run, in their order.
+#[derive(Debug, Clone, Copy)]
+enum Preparation {
+    List,
+    /// The newest data in the target, if that is known.
+    CatchUp(Option<Origin>),
+    /// The origin of the run, and a time at which the member was up to date.
+    TakeImage(Option<Origin>, UnixMillis),
+}
+
 #[derive(Debug)]
 struct Run {
     id: RunId,
+    /// The objects that describe the run, until they are uploaded.
+    notes: Vec<Sealed>,
+    first_index: u64,
     next_sequence: u64,
     next_index: u64,
     /// The end of the uploaded log.
@@ -100,14 +130,15 @@ struct Run {
     /// The times at which the log is next looked at, and next gets an empty segment.
     log_due: Duration,
     idle_due: Duration,
-    unsent: Option<(SegmentName, Sealed)>,
+    unsent: Option<(Frame, Sealed)>,
+    merger: Merger,
+    inventory: Inventory,
     has_ended: bool,
     base: Option<BaseUpload>,
     /// The newest base that was begun, and the first and the newest complete one.
     begun: Position,
     complete: Option<(Position, Position)>,
     base_due: Duration,
-    check_due: Duration,
     log_bytes_since_base: u64,
 }
 
@@ -119,7 +150,7 @@ impl Shipper {
             options,
             random,
             status: ShipperStatus::default(),
-            confirmed_at: None,
+            preparation: Preparation::List,
             run: None,
             run_due: Duration::ZERO,
             pause_after_short_run: Duration::ZERO,
@@ -135,13 +166,19 @@ impl Shipper {
     /// Uploads at most one segment and one part of a base. Returns the time until the next step.
     /// After an error, the next step repeats the upload.
     pub fn step(&mut self, member: &mut dyn Member) -> Result<Duration, Error> {
-        let Some(mut run) = self.run.take().or_else(|| self.begin_run(member)) else {
-            return Ok(POLL_INTERVAL);
-        };
+        let begun = if self.run.is_none() { self.begin_run(member)? } else { self.run.take() };
+        let Some(mut run) = begun else { return Ok(POLL_INTERVAL) };
         let stepped = self.step_run(&mut run, member);
         self.status.shipped = run.newest_point().or(self.status.shipped);
-        let log_end = run.complete.and(run.log_end);
-        self.status.logged_index = log_end.map(|end| end.index).or(self.status.logged_index);
+        let logged_index = run.log_end.map_or(run.first_index - 1, |end| end.index);
+        self.status.logged_index = run.complete.map(|_| logged_index).or(self.status.logged_index);
+        if stepped.is_ok()
+            && let Some(error) = run.inventory.find_loss(&self.store, self.buffer.now())
+        {
+            tracing::warn!(%error, "the target has lost a part of the backup");
+            (self.status.shipped, self.status.logged_index) = (None, None);
+            (run.has_ended, run.base) = (true, None);
+        }
         if run.has_ended && run.unsent.is_none() && run.base.is_none() {
             self.end_run();
             return stepped.map(|_| Duration::ZERO);
@@ -171,15 +208,43 @@ impl Shipper {
         self.pause_after_short_run = (2 * pause).clamp(Duration::from_secs(1), SHORT_RUN);
     }
 
-    fn begin_run(&mut self, member: &mut dyn Member) -> Option<Run> {
-        if self.buffer.now() < self.run_due {
-            return None;
+    /// Takes the steps before a run as far as it can. Returns its origin, and a time at which the
+    /// member was up to date.
+    fn prepare_run(
+        &mut self,
+        member: &mut dyn Member,
+    ) -> Result<Option<(Option<Origin>, UnixMillis)>, Error> {
+        loop {
+            self.preparation = match self.preparation {
+                Preparation::List => match Origin::find(&self.store, self.options.cluster_id) {
+                    Ok(newest) => Preparation::CatchUp(newest),
+                    // Uploads must not depend on the right to list.
+                    Err(error) if error.unreadable_object().is_some() => Preparation::CatchUp(None),
+                    Err(error) => {
+                        self.preparation = Preparation::CatchUp(None);
+                        return Err(error);
+                    }
+                },
+                Preparation::CatchUp(newest) => {
+                    let asked_at = self.buffer.stamp();
+                    if !member.is_up_to_date() {
+                        return Ok(None);
+                    }
+                    let origin = newest.map(|newest| newest.for_member(member.applied()));
+                    Preparation::TakeImage(origin, asked_at)
+                }
+                Preparation::TakeImage(origin, time) => return Ok(Some((origin, time))),
+            }
         }
-        let asked_at = self.buffer.stamp();
-        self.confirmed_at =
-            self.confirmed_at.or_else(|| member.is_up_to_date().then_some(asked_at));
-        let (confirmed_at, image) = (self.confirmed_at?, member.poll_image()?);
-        self.confirmed_at = None;
+    }
+
+    fn begin_run(&mut self, member: &mut dyn Member) -> Result<Option<Run>, Error> {
+        if self.buffer.now() < self.run_due {
+            return Ok(None);
+        }
+        let Some((origin, confirmed_at)) = self.prepare_run(member)? else { return Ok(None) };
+        let Some(image) = member.poll_image() else { return Ok(None) };
+        self.preparation = Preparation::List;
         let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
@@ -188,31 +253,39 @@ impl Shipper {
         // that another member has applied meanwhile would make the run look like a rollback.
         let start = confirmed_at.min(time);
         let (cluster_id, random) = (self.options.cluster_id, self.random.next_u64());
+        let id = RunId { start, cluster_id, random };
+        let label = self.options.label.as_ref().map(|label| id.label_object(label));
+        let notes = label.into_iter().chain(origin.map(|origin| id.origin_object(origin)));
+        let object_bytes = self.options.object_bytes.get() as usize;
         let mut run = Run {
-            id: RunId { start, cluster_id, random },
+            id,
+            notes: notes.map(|name| self.store.seal(name, b"")).collect(),
+            first_index: next_index,
             next_sequence: 0,
             next_index,
             log_end: None,
             log_due: now,
             idle_due: now + IDLE_INTERVAL,
             unsent: None,
+            merger: Merger::new(self.options.merged_segments, object_bytes),
+            inventory: Inventory::default(),
             has_ended: false,
             base: None,
             begun: Position::default(),
             complete: None,
             base_due: now,
-            check_due: now + CHECK_INTERVAL,
             log_bytes_since_base: 0,
         };
         self.begin_base(&mut run, image, time);
-        Some(run)
+        Ok(Some(run))
     }
 
     fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
         assert!(run.base.is_none(), "a run uploads one base at a time");
         run.begun = Position { index: image.applied().index, revision: image.revision(), time };
         let (name, now) = (BaseName { run: run.id, position: run.begun }, self.buffer.now());
-        run.base = Some(BaseUpload::new(name, image, &self.options, now));
+        let base = run.base.insert(BaseUpload::new(name, image, &self.options, now));
+        run.inventory.note_begun(name, base.parts());
         run.base_due = now.saturating_add(self.options.full_interval);
         run.log_bytes_since_base = 0;
     }
@@ -228,16 +301,17 @@ impl Shipper {
             // The spool has no room, so the disk may have none for a db file that keeps growing.
             run.base_due = now;
         }
-        if let Some((name, sealed)) = &run.unsent {
-            self.store.put(sealed)?;
-            self.buffer.note_segment_uploaded();
-            (run.log_end, run.unsent) = (Some(name.end), None);
-            self.check_base(run, now);
+        while let Some(note) = run.notes.last() {
+            self.store.put(note)?;
+            run.notes.pop();
         }
+        self.upload_segment(run)?;
         if let Some(base) = &mut run.base {
             let is_complete = base.upload_next(&self.store)?;
             base.note_progress(self.buffer.now());
+            self.status.parts += 1;
             if is_complete {
+                run.inventory.note_complete(self.buffer.now());
                 (self.status.bases, self.status.db_bytes) =
                     (self.status.bases + 1, base.db_bytes());
                 let first = run.complete.map_or(run.begun, |(first, _)| first);
@@ -257,13 +331,18 @@ impl Shipper {
         Ok(run.log_due.saturating_sub(self.buffer.now()).min(POLL_INTERVAL))
     }
 
-    /// Ends a run whose log is useless, because the target was emptied or unmounted.
-    fn check_base(&self, run: &mut Run, now: Duration) {
-        if let Some((_, position)) = run.complete.filter(|_| now >= run.check_due) {
-            let read = self.store.read(&BaseName { run: run.id, position }.to_string());
-            run.has_ended |= read.is_err_and(|error| error.bad_object().is_some());
-            run.check_due = now + CHECK_INTERVAL;
+    fn upload_segment(&self, run: &mut Run) -> Result<(), Error> {
+        run.unsent.iter().try_for_each(|(_, sealed)| self.store.put(sealed))?;
+        if let Some((frame, _)) = run.unsent.take() {
+            self.buffer.note_segment_uploaded();
+            let name = frame.name;
+            run.log_end = Some(name.end);
+            for uploaded in run.merger.add(&self.store, frame).into_iter().chain([name]) {
+                run.inventory.note_segment(uploaded, self.buffer.now());
+            }
         }
+        run.merger.delete_some(&self.store);
+        Ok(())
     }
 
     /// Makes a segment of the waiting entries, or an empty one if that is due.
@@ -293,8 +372,11 @@ impl Shipper {
             }
         };
         let (sequence, first_index) = (run.next_sequence, run.next_index);
-        let name = SegmentName { run: run.id, sequence, first_index, end };
-        run.unsent = Some((name, self.store.seal(name.to_string(), &content)));
+        let name =
+            SegmentName { run: run.id, first_sequence: sequence, sequence, first_index, end };
+        let frame = Frame { name, bytes: object::compress(&content), content_bytes: content.len() };
+        let sealed = self.store.seal_frames(name.to_string(), frame.bytes.clone());
+        run.unsent = Some((frame, sealed));
         (run.next_sequence, run.next_index) = (sequence + 1, end.index + 1);
         run.idle_due = now + IDLE_INTERVAL;
         run.log_bytes_since_base += content.len() as u64;

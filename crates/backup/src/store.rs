@@ -1,11 +1,12 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use crate::names::ROOT;
-use crate::{Error, Keys, ListedObject, Target, object};
+use crate::segment::MergedSegment;
+use crate::{Error, Keys, ListedObject, Target, Visitor, object};
 
 /// The number of objects that are downloaded at the same time. Most are small, so the time of a
 /// restore is that of their round trips.
@@ -18,6 +19,8 @@ const DELETE_BATCH: usize = 250;
 pub struct Store {
     target: Arc<dyn Target>,
     keys: Keys,
+    /// The last segment that was read in the place of one that it has replaced.
+    pub(crate) last_merged: Arc<Mutex<Option<MergedSegment>>>,
 }
 
 /// An object that is ready for its upload. A retry sends the same bytes.
@@ -29,7 +32,7 @@ pub(crate) struct Sealed {
 
 impl Store {
     pub fn new(target: Arc<dyn Target>, keys: Keys) -> Self {
-        Self { target, keys }
+        Self { target, keys, last_merged: Arc::default() }
     }
 
     /// Ends the calls of all threads, as far as the target can.
@@ -38,7 +41,11 @@ impl Store {
     }
 
     pub(crate) fn seal(&self, name: String, content: &[u8]) -> Sealed {
-        Sealed { bytes: object::seal(&self.keys, &name, content), name }
+        self.seal_frames(name, object::compress(content))
+    }
+
+    pub(crate) fn seal_frames(&self, name: String, frames: Vec<u8>) -> Sealed {
+        Sealed { bytes: object::seal(&self.keys, &name, frames), name }
     }
 
     pub(crate) fn put(&self, Sealed { name, bytes }: &Sealed) -> Result<(), Error> {
@@ -54,26 +61,18 @@ impl Store {
         }
     }
 
-    /// Passes the contents of objects to `take` in their order, with their positions in `names`.
-    /// The next few are read in the meantime. Ends at the first error.
-    pub(crate) fn read_each(
+    pub(crate) fn list(
         &self,
-        names: &[String],
-        mut take: impl FnMut(usize, Bytes) -> Result<(), Error>,
+        directory: &str,
+        start: &str,
+        visit: Visitor<'_>,
     ) -> Result<(), Error> {
-        std::thread::scope(|scope| {
-            let mut reads = names.iter().map(|name| scope.spawn(|| self.read(name))).enumerate();
-            let mut running: VecDeque<_> = reads.by_ref().take(PARALLEL_READS).collect();
-            while let Some((position, read)) = running.pop_front() {
-                take(position, read.join().expect("no read panics")?)?;
-                running.extend(reads.next());
-            }
-            Ok(())
-        })
+        self.target.list(directory, start, visit).map_err(failure("list", directory))
     }
 
-    pub(crate) fn list(&self) -> Result<Vec<ListedObject>, Error> {
-        self.target.list(ROOT).map_err(failure("list", ROOT))
+    /// Like [`Store::list`], but returns all names.
+    pub(crate) fn names(&self, directory: &str, start: &str) -> Result<Vec<String>, Error> {
+        list_names(&*self.target, directory, start).map_err(failure("list", directory))
     }
 
     /// Tries all that backups need of the target, with an object that no run and no listing of a
@@ -87,9 +86,8 @@ impl Store {
             true => Ok(()),
             false => Err(io::Error::other(problem)),
         };
-        let listed = target.list(&directory).and_then(|objects| {
-            expect(objects.iter().any(|it| it.name == name), "the new object is not listed")
-        });
+        let listed = list_names(&**target, &directory, "")
+            .and_then(|names| expect(names.contains(&name), "the new object is not listed"));
         let read = match target.get(&name) {
             Err(error) if error.kind() == ErrorKind::NotFound => expect(false, "it is not there"),
             read => read.and_then(|bytes| expect(bytes == content, "it has other bytes")),
@@ -105,6 +103,33 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Passes the results of `read` to `take` in the order of the names, with their positions. The next
+/// few are read in the meantime. Ends at the first error.
+pub(crate) fn read_each<Name: Sync, Content: Send>(
+    names: &[Name],
+    read: impl Fn(&Name) -> Result<Content, Error> + Sync,
+    mut take: impl FnMut(usize, Content) -> Result<(), Error>,
+) -> Result<(), Error> {
+    std::thread::scope(|scope| {
+        let mut reads = names.iter().map(|name| scope.spawn(|| read(name))).enumerate();
+        let mut running: VecDeque<_> = reads.by_ref().take(PARALLEL_READS).collect();
+        while let Some((position, read)) = running.pop_front() {
+            take(position, read.join().expect("no read panics")?)?;
+            running.extend(reads.next());
+        }
+        Ok(())
+    })
+}
+
+fn list_names(target: &dyn Target, directory: &str, start: &str) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    target.list(directory, start, &mut |ListedObject { name, .. }| {
+        names.push(name);
+        ControlFlow::Continue(())
+    })?;
+    Ok(names)
 }
 
 fn failure(action: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {

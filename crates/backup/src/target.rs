@@ -1,4 +1,5 @@
 use std::io;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
@@ -11,13 +12,17 @@ pub trait Target: Send + Sync + std::fmt::Debug {
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()>;
     /// Returns an object. Fails with `NotFound` if there is none of this name.
     fn get(&self, name: &str) -> io::Result<Bytes>;
-    /// Returns all objects below a directory, in any order.
-    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>>;
+    /// Passes the objects below a directory to `visit`, about in the order of their names, until
+    /// that breaks. It may leave out names that are not after `start`.
+    fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()>;
     /// Deletes objects, about in their order. Missing ones are no error.
     fn delete(&self, names: &[String]) -> io::Result<()>;
     /// Makes the calls of all threads fail soon, now and from now on, if the target can.
     fn cancel(&self) {}
 }
+
+/// The receiver of a listing, which may be too large for the memory.
+pub type Visitor<'a> = &'a mut dyn FnMut(ListedObject) -> ControlFlow<()>;
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]

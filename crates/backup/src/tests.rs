@@ -19,6 +19,8 @@ use state::{Image, SnapshotInfo, State};
 use super::*;
 
 mod bad_days;
+mod merges;
+mod origins;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -96,6 +98,8 @@ impl Place {
             full_interval: 6 * HOUR,
             max_log_bytes: u64::MAX,
             object_bytes: NonZeroU64::new(16 << 10).unwrap(),
+            merged_segments: 10,
+            label: None,
             spool: Some(Spool { disk: Arc::new(SimDisk::new(2)), path: "/spool".into() }),
         }
     }
@@ -475,8 +479,8 @@ fn no_object_has_a_token_or_a_plain_password() {
         cluster.apply(request);
     }
     cluster.work(1);
-    for object in place.store.list().unwrap() {
-        assert!(!place.store.read(&object.name).unwrap().windows(6).any(|it| it == b"secret"));
+    for name in place.store.names("v1", "").unwrap() {
+        assert!(!place.store.read(&name).unwrap().windows(6).any(|it| it == b"secret"));
     }
     let restored = place.restore(Point::Newest, None).unwrap();
     let users =

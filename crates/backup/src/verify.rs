@@ -90,7 +90,7 @@ fn is_pruned(current: &Catalog, problem: &Error) -> bool {
     };
     let is_before_log = |id, sequence| {
         find(id).is_none_or(|run| {
-            let begins_later = |first: &SegmentName| first.sequence > sequence;
+            let begins_later = |first: &SegmentName| first.first_sequence > sequence;
             run.segments.first().map_or(run.bases.is_empty(), begins_later) && !lacks_start(run)
         })
     };
@@ -100,7 +100,7 @@ fn is_pruned(current: &Catalog, problem: &Error) -> bool {
             Some(Name::Base(base)) => !has_base(base.run, base.position.index),
             Some(Name::Part { run, base_index }) => !has_base(run, base_index),
             Some(Name::Segment(segment)) => is_before_log(segment.run, segment.sequence),
-            None => false,
+            _ => false,
         },
         _ => false,
     }
@@ -159,10 +159,12 @@ fn replay(
 /// Returns the segments that are missing between others, or after the newest base.
 fn find_holes(run: &Run) -> Vec<Error> {
     let missing = |first, next: u64| Error::MissingSegments { run: run.id, first, last: next - 1 };
-    let pairs = run.segments.windows(2).filter(|pair| pair[0].sequence + 1 < pair[1].sequence);
-    let mut holes: Vec<_> = pairs.map(|it| missing(it[0].sequence + 1, it[1].sequence)).collect();
+    let pairs =
+        run.segments.windows(2).filter(|pair| pair[0].sequence + 1 < pair[1].first_sequence);
+    let mut holes: Vec<_> =
+        pairs.map(|it| missing(it[0].sequence + 1, it[1].first_sequence)).collect();
     if lacks_start(run) {
-        holes.insert(0, missing(0, run.segments[0].sequence));
+        holes.insert(0, missing(0, run.segments[0].first_sequence));
     }
     holes
 }
@@ -170,7 +172,7 @@ fn find_holes(run: &Run) -> Vec<Error> {
 /// Returns whether the segments are missing that follow the newest base of a run.
 fn lacks_start(run: &Run) -> bool {
     let (Some(first), Some(base)) = (run.segments.first(), run.bases.last()) else { return false };
-    first.first_index > base.position.index + 1 && first.sequence > 0
+    first.first_index > base.position.index + 1 && first.first_sequence > 0
 }
 
 fn digests(state: &State) -> Result<Digests, Error> {

@@ -87,7 +87,7 @@ impl Sources {
 
 fn loggable<'a>(variable: &str, value: &'a str) -> &'a str {
     match variable {
-        "ETCD_BACKUP_URL" => member::loggable_backup_urls(value),
+        "ETCD_BACKUP_URL" | "ETCD_INITIAL_BACKUP" => member::loggable_backup_urls(value),
         "ETCD_DISCOVERY_PROXY" => net::loggable_proxy_url(value),
         "ETCD_DISCOVERY_PASSWORD" => "***",
         _ => value,

@@ -26,7 +26,7 @@ export interface Status {
   quota_bytes: number | null;
   keys: number | null;
   problems: string[];
-  backup: { age: number | null; is_failing: boolean } | null;
+  backup: { age: number | null; is_failing: boolean; is_behind: boolean } | null;
   counters: Record<string, number>;
 }
 

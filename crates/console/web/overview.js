@@ -64,7 +64,8 @@ function newestBackup(statuses) {
   const age = Math.min(...backups.map((backup) => backup.age ?? Infinity));
   if (backups.length === 0) return html`not set up <small>see <code>--backup-url</code></small>`;
   const failing = backups.some((backup) => backup.is_failing) && badge('error', 'failing');
-  return html`${age < Infinity ? `${formatSeconds(age)} ago` : 'none yet'} ${failing}`;
+  const behind = backups.some((backup) => backup.is_behind) && badge('error', 'behind');
+  return html`${age < Infinity ? `${formatSeconds(age)} ago` : 'none yet'} ${failing || behind}`;
 }
 
 /** @param {Member[]} members @param {[tone: string, text: string]} verdict */

@@ -8,6 +8,8 @@ use crate::Cluster;
 
 /// An idle member uploads once a minute.
 const MAX_AGE_SECONDS: f64 = 180.0;
+/// A member that does not upload learns of the uploads of another one within two seconds.
+pub const MAX_BACKUP_OVERDUE_SECONDS: f64 = 5.0;
 
 /// Returns the findings about each target that a member has.
 pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
@@ -25,7 +27,11 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         let age = |name| {
             Some(highest(name)).filter(|at| *at > 0.0).map(|at| (cluster.now as f64 - at).max(0.0))
         };
-        let newest = match age("last_timestamp_seconds") {
+        // Older members do not have this metric.
+        let has_index = samples("restorable_index").len() == samples("shipping").len();
+        let is_restorable = !has_index || highest("restorable_index") > 0.0;
+        let newest_age = age("last_timestamp_seconds").filter(|_| is_restorable);
+        let newest = match newest_age {
             Some(age) => format!("has revision {}, {age:.0} s old", highest("last_revision")),
             None => "has nothing from the running members yet".to_owned(),
         };
@@ -36,7 +42,10 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         let (subject, remedy) = (format!("the backup {target}"), "see the logs of the members");
         findings.push(if highest("failing") > 0.0 {
             Finding::warning(format!("{subject} cannot be written, and {newest}"), remedy)
-        } else if age("last_timestamp_seconds").is_none_or(|age| age > MAX_AGE_SECONDS) {
+        } else if highest("overdue_seconds") > MAX_BACKUP_OVERDUE_SECONDS {
+            let lag = format!("is {:.0} s behind the cluster", highest("overdue_seconds"));
+            Finding::warning(format!("{subject} {lag}, and {newest}"), remedy)
+        } else if newest_age.is_none_or(|age| age > MAX_AGE_SECONDS) {
             Finding::warning(format!("{subject} {newest}"), remedy)
         } else {
             Finding::info(format!("{subject} {newest}; {rehearsal}"))

@@ -34,6 +34,7 @@ use print::key_usage::KeyUsage;
 use proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
 use access::Access;
+pub use backups::MAX_BACKUP_OVERDUE_SECONDS;
 pub use metrics::Metrics;
 pub use probe::{Checks, EndpointState, Error, examine};
 

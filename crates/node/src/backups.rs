@@ -1,13 +1,15 @@
 //! The access of backups to a member: its applied entries, images of its state, and the decisions
 //! of its supervisor.
 
+use std::time::Duration;
+
 use state::{Image, Views};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::driver::Driver;
 use crate::raft_loop::Tap;
 use crate::raft_loop::queue::Command;
-use crate::{BackupEvent, BackupTargetId};
+use crate::{BackupEvent, BackupHealth, BackupTargetId};
 
 /// The handle for backups.
 #[derive(Clone, Copy)]
@@ -43,9 +45,15 @@ impl<'a> Backups<'a> {
 
     /// Adds a target that all members know by the name `place`. If it is shared, one of them
     /// uploads for all.
-    pub fn add_target(self, place: String, is_shared: bool) -> BackupTargetId {
+    pub fn add_target(
+        self,
+        place: String,
+        is_shared: bool,
+        log_interval: Duration,
+    ) -> BackupTargetId {
         let context = &self.driver.context;
-        let target = context.supervisor().add_backup_target(context.now(), place, is_shared);
+        let target =
+            context.supervisor().add_backup_target(context.now(), place, is_shared, log_interval);
         // A member that is stopped at once makes a backup, too.
         context.supervise(|| self.driver.views());
         target
@@ -61,9 +69,9 @@ impl<'a> Backups<'a> {
         self.driver.context.supervisor().uploads(target)
     }
 
-    /// Returns the highest index that a restore from a target is known to reach.
-    pub fn restorable_index(self, target: BackupTargetId) -> Option<u64> {
-        self.driver.context.supervisor().restorable_index(target)
+    /// Returns how far a restore from a target is known to get.
+    pub fn health(self, target: BackupTargetId) -> BackupHealth {
+        self.driver.context.supervisor().backup_health(target)
     }
 
     /// Returns whether this member is to begin a new run. Each order is returned once.

@@ -80,7 +80,9 @@ pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;
 pub use storage::snapshot::SnapshotMessage;
-pub use supervisor::{BackupEvent, BackupRole, BackupTargetId, PeerReport, Question, rejoin};
+pub use supervisor::{
+    BackupEvent, BackupHealth, BackupRole, BackupTargetId, PeerReport, Question, rejoin,
+};
 pub use transport::append_stats::{AppendRate, AppendStats, FollowerStats, Latency};
 pub use transport::{
     LeaseTimeToLive, Peer, PeerError, PeerHash, PeerHealth, PeerResponse, PeerTransport,

@@ -25,7 +25,7 @@ mod successor;
 use std::time::Duration;
 
 use backups::BackupTarget;
-pub use backups::{BackupEvent, BackupRole, BackupTargetId};
+pub use backups::{BackupEvent, BackupHealth, BackupRole, BackupTargetId};
 use clients::ClientMoves;
 pub(crate) use leadership::{LeaderAction, LeaderObservations, Reason};
 pub(crate) use peers::KnownMember;
@@ -68,6 +68,7 @@ pub(crate) struct Observations<'a> {
     /// Whether it has begun to serve clients.
     pub(crate) serves: bool,
     pub(crate) has_leader: bool,
+    pub(crate) commit_index: u64,
     pub(crate) disk: DiskState,
     /// Whether the cluster has a `CORRUPT` alarm.
     pub(crate) has_corrupt_alarm: bool,

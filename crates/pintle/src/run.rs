@@ -97,7 +97,7 @@ fn run_with_logger(logger: &Logger, invocation: &Invocation) -> ExitCode {
 #[track_caller]
 pub(crate) fn log_command_line(logger: &Logger, arguments: &[OsString]) {
     let loggable = |flag: &str, value: &str| match flag.trim_start_matches('-') {
-        "backup-url" => Some(config::loggable_backup_urls(value).to_owned()),
+        "backup-url" | "initial-backup" => Some(config::loggable_backup_urls(value).to_owned()),
         "discovery-proxy" => Some(net::loggable_proxy_url(value).to_owned()),
         "discovery-password" => Some("***".to_owned()),
         _ => None,

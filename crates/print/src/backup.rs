@@ -28,6 +28,17 @@ pub struct Range {
     pub bases: usize,
 }
 
+/// A backup to which a user has given a name.
+#[derive(Debug, Clone)]
+pub struct NamedBackup {
+    /// The name.
+    pub name: String,
+    /// The run that has it.
+    pub run: String,
+    /// Its state.
+    pub point: Point,
+}
+
 /// The content of a target.
 #[derive(Debug, Clone)]
 pub struct Listing {
@@ -35,6 +46,8 @@ pub struct Listing {
     pub ranges: Vec<Range>,
     /// The points before and after each time that cannot be restored.
     pub gaps: Vec<(Point, Point)>,
+    /// The oldest first.
+    pub names: Vec<NamedBackup>,
     /// The gaps as texts, and objects that belong to no range.
     pub findings: Findings,
 }
@@ -64,7 +77,14 @@ impl Printable for Listing {
             vec![start.time.clone(), end.time.clone(), revisions, bases.to_string(), run]
         });
         let header = ["from", "to", "revisions", "bases", "last run"];
-        table::render(&header, &rows.collect::<Vec<_>>()) + &self.findings.lines()
+        let mut text = table::render(&header, &rows.collect::<Vec<_>>());
+        let rows = self.names.iter().map(|NamedBackup { name, run, point }| {
+            vec![name.clone(), point.time.clone(), point.revision.to_string(), run.clone()]
+        });
+        if !self.names.is_empty() {
+            text += &table::render(&["name", "time", "revision", "run"], &rows.collect::<Vec<_>>());
+        }
+        text + &self.findings.lines()
     }
 
     fn fields(&self, _hex: bool) -> Option<String> {
@@ -82,7 +102,14 @@ impl Printable for Listing {
         let gaps = self.gaps.iter().map(|(start, end)| between(start, end).finish());
         let object =
             Object::new().raw("ranges", &json::array(ranges)).raw("gaps", &json::array(gaps));
-        object.raw("findings", &self.findings.json_array()).line()
+        let names = self.names.iter().map(|NamedBackup { name, run, point }| {
+            Object::new()
+                .string("name", name)
+                .string("run", run)
+                .raw("point", &point.json())
+                .finish()
+        });
+        object.raw("names", &json::array(names)).raw("findings", &self.findings.json_array()).line()
     }
 
     fn protobuf(&self) -> Option<Vec<u8>> {

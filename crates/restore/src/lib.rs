@@ -1,4 +1,4 @@
-//! Writes the data directory of a new member, for `utl` and for `--initial-snapshot`.
+//! Writes the data directory of a new member, for `utl`, `--initial-snapshot` and `--initial-backup`.
 //!
 //! Invariants: after an error or a crash there is a complete member or none; an existing member is
 //! never changed; a db file that does not match its checksums is never copied by a restore.
@@ -30,5 +30,6 @@ pub use first_log::FirstLog;
 pub use prepared_member::write_member;
 pub use restore::{
     RestoreOptions, SAFE_BUMP, Steps, check_destination, copy_db, restore, restore_with_db,
+    shared_revision,
 };
 pub use snapshot_copy::{OnCopied, copy_snapshot};

@@ -1,12 +1,14 @@
 //! Continuous backups: two threads for each target. One uploads, the other prunes and rehearses.
-//! The supervisor of the member decides when they upload and prune.
+//! The supervisor of the member decides when they upload and prune. One more thread uploads the
+//! backups that users ask for.
 //!
 //! The guarantee: a target that is slow, full or unreachable never stops or slows the member, and
 //! delays its stop by at most [`FLUSH_TIME`] and a second.
 //!
-//! Files in reading order: this one, `shipping`, `upkeep`, `metrics`.
+//! Files in reading order: this one, `shipping`, `upkeep`, `requests`, `metrics`.
 
 mod metrics;
+mod requests;
 mod shipping;
 mod upkeep;
 
@@ -15,6 +17,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use api::Services;
 use backup::{Buffer, Keys, RunId, Store};
 use config::MemberConfig;
 use datadir::{MemberDir, OwnFile};
@@ -82,6 +85,7 @@ impl Backups {
         config: &MemberConfig,
         logger: &Logger,
         node: &Node,
+        services: &Services,
         program: Option<&PathBuf>,
     ) -> anyhow::Result<Option<Self>> {
         let scratch_dir = MemberDir::of(&config.data_dir).own_file(OwnFile::BackupScratch);
@@ -97,7 +101,11 @@ impl Backups {
         let families = Families::new(node.metrics_registry());
         let targets = (0..).zip(&config.backups.urls).zip(stores).map(|((number, url), store)| {
             Arc::new(Target {
-                id: node.backups().add_target(hash_of_place(url), url.is_bucket()),
+                id: node.backups().add_target(
+                    hash_of_place(url),
+                    url.is_bucket(),
+                    config.backups.log_interval,
+                ),
                 url: url.clone(),
                 store,
                 buffer: Buffer::new(Arc::new(RealClock::new()), config.backups.buffer_bytes),
@@ -115,12 +123,17 @@ impl Backups {
         let buffers = backups.targets.iter().map(|target| target.buffer.clone()).collect();
         node.backups().set_tap(|views| Box::new(backup::tap(buffers, views)));
         for target in &backups.targets {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let runtime = new_runtime()?;
             let (own, program) = (Arc::clone(target), program.cloned());
             spawn("backup", running.clone(), move || shipping::run(&own, &runtime))?;
             let own = Arc::clone(target);
             spawn("backup-upkeep", running.clone(), move || upkeep::run(&own, program.as_deref()))?;
         }
+        metrics::show_health(node.metrics_registry(), &backups.targets);
+        let (handler, queue) = requests::queue();
+        let (targets, runtime) = (backups.targets.clone(), new_runtime()?);
+        spawn("backup-requests", running, move || requests::run(&targets, &queue, &runtime))?;
+        services.serve_backups(handler);
         Ok(Some(backups))
     }
 }
@@ -138,6 +151,10 @@ impl Drop for Backups {
 /// Returns the name of a target among the members. Their status is public, so it is no URL.
 fn hash_of_place(url: &TargetUrl) -> String {
     Sha256::digest(url.place())[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 fn spawn(

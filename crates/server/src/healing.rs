@@ -2,11 +2,13 @@
 //! other members, and changes the member list through their client API, which etcd has too.
 //!
 //! Files in reading order: this one, `questions`, `admin`, `directories`, `waiting_room`,
-//! `initial_snapshot`, `mounts`, `final_role`, `readiness`.
+//! `initial_data`, `initial_snapshot`, `initial_backup`, `mounts`, `final_role`, `readiness`.
 
 mod admin;
 mod directories;
 mod final_role;
+mod initial_backup;
+mod initial_data;
 mod initial_snapshot;
 mod mounts;
 mod questions;
@@ -18,7 +20,7 @@ use std::time::Duration;
 use anyhow::bail;
 use config::{ClusterState, MemberConfig};
 use logging::Logger;
-use node::rejoin::{Action, Answers, DataState, MemberList, PeerStatus, Policy, Rejoin};
+use node::rejoin::{Action, Answers, MemberList, PeerStatus, Policy, Rejoin};
 use node::{Bootstrap, Environment, Fatal, Node};
 use peer::Dialer;
 use tokio::time::{Instant, sleep};
@@ -28,7 +30,7 @@ use crate::listeners::url_strings;
 use crate::part_options::node_options;
 use crate::start::BoundMember;
 use admin::Admin;
-use initial_snapshot::InitialSnapshot;
+use initial_data::InitialData;
 use questions::{Questions, member_list};
 use readiness::HealingMetrics;
 use waiting_room::WaitingRoom;
@@ -149,8 +151,9 @@ impl Healer {
         if config.healing.auto_rejoin {
             mounts::check_mounted(config).map_err(anyhow::Error::msg)?;
         }
-        let snapshot = InitialSnapshot::of(config, cluster);
-        let policy = policy(member, cluster, snapshot.as_ref(), self.is_joining()).await?;
+        let mut data = InitialData::of(config, cluster);
+        let mut token = data.as_ref().map(InitialData::token);
+        let mut policy = policy(member, cluster, token.as_ref(), self.is_joining()).await?;
         let questions = self.questions(config, cluster, dialer)?;
         if let Some(reason) = self.rejoin.reason() {
             let message = "this member has lost data or its id, and replaces itself";
@@ -162,7 +165,23 @@ impl Healer {
         loop {
             let answers = questions.ask_all(&mut self.admin, self.rejoin.cluster_id()).await;
             let answers = room.add_requests(answers);
-            let action = self.rejoin.next_action(&policy, &answers)?;
+            let may_form = !self.is_joining() && policy.initial_members.is_some();
+            let mut obstacle = None;
+            if let Some(InitialData::Backup(backup)) = &mut data
+                && may_form
+                && answers.quorum.is_err()
+            {
+                backup.refresh();
+                obstacle = backup.obstacle().map(str::to_owned);
+                if token.replace(backup.token()) != token {
+                    policy = self::policy(member, cluster, token.as_ref(), false).await?;
+                }
+            }
+            let action = match (self.rejoin.next_action(&policy, &answers)?, obstacle) {
+                (Action::Start(Bootstrap::New { .. }), Some(obstacle)) => Action::Wait(obstacle),
+                (Action::Wait(reason), Some(it)) => Action::Wait(format!("{it}; {reason}")),
+                (action, _) => action,
+            };
             room.set_status(self.status(config, &policy));
             let reason = match action {
                 Action::Start(bootstrap) => {
@@ -171,16 +190,9 @@ impl Healer {
                         self.seen_urls = peer_urls(members);
                     }
                     self.waiting_room = Some(room.keep_client_urls());
-                    match (&bootstrap, snapshot) {
-                        (Bootstrap::New { .. }, Some(snapshot)) => {
-                            snapshot.restore(config, logger)?
-                        }
-                        (_, Some(_)) => {
-                            logger
-                                .warn("--initial-snapshot is not used: there is a cluster")
-                                .send();
-                        }
-                        (_, None) => {}
+                    if let Some(data) = data {
+                        let forms_cluster = matches!(bootstrap, Bootstrap::New { .. });
+                        data.restore_if(forms_cluster, config, logger).await?;
                     }
                     return Ok(bootstrap);
                 }
@@ -191,8 +203,6 @@ impl Healer {
                     Err(reason) => reason,
                 },
             };
-            let is_empty = self.rejoin.data_state() == DataState::Empty;
-            let may_form = is_empty && policy.initial_members.is_some();
             room.set_reason(&reason, may_form && questions.is_unformed(&answers).await);
             log.pause(reason).await;
         }
@@ -268,17 +278,21 @@ impl Healer {
 pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
     let admin = Admin::new(config, &config.tls.peer).map_err(|error| format!("{error:#}"));
     let credentials = admin.and_then(|admin| admin.read_user());
-    // A member that has data ignores the snapshot.
+    // A member that has data ignores the snapshot and the backup.
     let is_new = !config.member_dir().exists();
     let snapshot = config.healing.initial_snapshot.as_deref().filter(|_| is_new);
     let snapshot = snapshot.and_then(|path| initial_snapshot::check_file(path).err());
-    credentials.err().filter(|_| config.healing.is_on()).into_iter().chain(snapshot).collect()
+    let backup = config.healing.initial_backup.as_ref().filter(|_| is_new);
+    let backup = backup.and_then(|url| initial_backup::open_store(config, url).err());
+    let credentials = credentials.err().filter(|_| config.healing.is_on());
+    [credentials, snapshot, backup].into_iter().flatten().collect()
 }
 
+/// `restored_token` is the token of a cluster that is formed from a snapshot or a backup.
 async fn policy(
     member: &BoundMember,
     cluster: Option<&ClusterSpec>,
-    snapshot: Option<&InitialSnapshot>,
+    restored_token: Option<&String>,
     is_joining: bool,
 ) -> anyhow::Result<Policy> {
     let BoundMember { config, logger, process_id, .. } = member;
@@ -291,13 +305,13 @@ async fn policy(
         ClusterState::Existing => false,
     };
     if let Some(cluster) = cluster.filter(may_form) {
-        let token = snapshot.map_or(&cluster.token, |snapshot| &snapshot.cluster.token);
+        let token = restored_token.unwrap_or(&cluster.token);
         initial_members = Some(bootstrap::initial_members(config, logger, cluster, token).await?);
     }
     Ok(Policy {
         may_add: cluster.is_none() || state == ClusterState::Auto,
         initial_members,
-        restores_snapshot: snapshot.is_some(),
+        restores_snapshot: restored_token.is_some(),
         ..identity(config, *process_id)
     })
 }

@@ -151,7 +151,7 @@ fn run_parts(
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, logger, &services).map_err(as_kind(Error::Config))?;
     console_thread::start(config, &services).map_err(as_kind(Error::Config))?;
-    let backups = Backups::start(config, logger, running.node(), program.as_ref());
+    let backups = Backups::start(config, logger, running.node(), &services, program.as_ref());
     let backups = backups.map_err(as_kind(Error::Config))?;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let server = Server::start(&services, cores).map_err(as_kind(Error::Internal))?;

@@ -85,10 +85,10 @@ fn prepare(logger: &Logger, settings: &Settings) -> Result<MemberConfig, Error> 
 
 fn check_storage(config: &MemberConfig) -> Result<(), Error> {
     crate::backups::open_stores(config).map_err(Error::Config)?;
-    match config.healing.initial_snapshot {
+    match config.healing.initial_snapshot.is_some() || config.healing.initial_backup.is_some() {
         // The member repeats its own restore.
-        Some(_) => Ok(()),
-        None => data_dir::refuse_unfinished_restore(&config.data_dir),
+        true => Ok(()),
+        false => data_dir::refuse_unfinished_restore(&config.data_dir),
     }
 }
 

@@ -522,7 +522,7 @@ impl Cluster {
         self.deliver_results(host)?;
         self.poll_renewals(host)?;
         self.poll_watchers(host)?;
-        self.ship_backups(host);
+        self.ship_backups(host)?;
         self.schedule_step(host);
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use backup::{ListedObject, Target, UnixMillis};
+use backup::{ListedObject, Target, UnixMillis, Visitor};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{Error, ObjectStoreExt as _};
@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use crate::current_client::CurrentClient;
+use crate::xml::xml_field;
 
 /// Longer errors are cut: they may have a whole page of a proxy.
 const MAX_ERROR_CHARS: usize = 600;
@@ -53,12 +54,21 @@ impl Target for Bucket {
         self.run(async { self.client.get().get(&name.into()).await?.bytes().await })
     }
 
-    fn list(&self, directory: &str) -> io::Result<Vec<ListedObject>> {
-        let objects = self.client.get().list(Some(&directory.into())).map_ok(|object| {
-            let time = object.last_modified.timestamp_millis().try_into().ok().map(UnixMillis);
-            ListedObject { name: object.location.into(), time }
-        });
-        self.run(objects.try_collect())
+    fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        let (client, directory) = (self.client.get(), directory.into());
+        let mut objects = match start {
+            "" => client.list(Some(&directory)),
+            _ => client.list_with_offset(Some(&directory), &start.into()),
+        };
+        self.run(async {
+            while let Some(object) = objects.try_next().await? {
+                let time = object.last_modified.timestamp_millis().try_into().ok().map(UnixMillis);
+                if visit(ListedObject { name: object.location.into(), time }).is_break() {
+                    break;
+                }
+            }
+            Ok(())
+        })
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {
@@ -96,10 +106,7 @@ fn to_io_error(error: &Error) -> io::Error {
 
 /// Replaces the document in which S3 and Azure describe an error by its code and message.
 fn without_xml(text: &str) -> String {
-    let field = |name: &str| {
-        let (_, rest) = text.split_once(&format!("<{name}>"))?;
-        Some(rest.split_once(&format!("</{name}>"))?.0)
-    };
+    let field = |name| xml_field(text, name);
     match (text.find("<?xml").or(text.find("<Error>")), field("Code"), field("Message")) {
         (Some(start), Some(code), Some(message)) => format!("{}{code}: {message}", &text[..start]),
         _ => text.to_owned(),

@@ -19,6 +19,8 @@ use object_store::client::{
 };
 use tokio::time::{Instant, timeout};
 
+use crate::xml::without_stray_names;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for the head of a response, beside that for sending the request, and for each
 /// part of its body.
@@ -109,6 +111,7 @@ impl HttpService for Connector {
             Some(sender) => sender,
             None => within(CONNECT_TIMEOUT, HttpErrorKind::Connect, open(&dialer, &server)).await?,
         };
+        let is_listing = is_listing(&request);
         let sending = request.body().content_length() as u64 / MIN_BYTES_PER_SECOND;
         let limit = RESPONSE_TIMEOUT + Duration::from_secs(sending);
         let exchange = async {
@@ -125,8 +128,16 @@ impl HttpService for Connector {
             content.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
         }
         self.idle().push((server, sender, Instant::now()));
+        if is_listing {
+            content = without_stray_names(&String::from_utf8_lossy(&content)).into();
+        }
         Ok(Response::from_parts(head, Bytes::from(content).into()))
     }
+}
+
+fn is_listing(request: &HttpRequest) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"))
 }
 
 /// Moves the host of a request from its URL to its header, and returns the URL of the server.

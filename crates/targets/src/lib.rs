@@ -15,6 +15,7 @@ mod http_client;
 #[cfg(test)]
 mod tests;
 mod url;
+mod xml;
 
 use std::sync::Arc;
 

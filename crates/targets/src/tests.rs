@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::TcpListener;
+use std::ops::ControlFlow;
 use std::sync::mpsc;
 
 use serde_json::json;
@@ -83,10 +84,30 @@ fn a_refusal_of_each_call_is_told_from_other_errors() {
     let target = mock.open("s3://b?", &KEYS).unwrap();
     let kind = |result: std::io::Result<()>| result.unwrap_err().kind();
     assert_eq!(kind(target.put("a", "x".into())), ErrorKind::PermissionDenied);
-    assert_eq!(kind(target.list("a").map(drop)), ErrorKind::PermissionDenied);
+    assert_eq!(
+        kind(target.list("a", "", &mut |_| ControlFlow::Continue(()))),
+        ErrorKind::PermissionDenied
+    );
     assert_eq!(kind(target.get("a").map(drop)), ErrorKind::PermissionDenied);
     assert_eq!(kind(target.delete(&["a".to_owned()])), ErrorKind::PermissionDenied);
     assert_eq!(kind(target.get("a").map(drop)), ErrorKind::Other);
+}
+
+#[test]
+fn names_that_the_client_cannot_parse_are_left_out_of_a_listing() {
+    let objects = ["v1//a", "v1/b&#39;", "v1/../c", "v1/d&#x9;", "v1/e\t", "v1/f"].map(|key| {
+        let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+        format!("<Contents><Key>{key}</Key><Size>1</Size>{time}</Contents>")
+    });
+    let listing = format!("<ListBucketResult>{}</ListBucketResult>", objects.concat());
+    let (mock, mut names) = (Mock::start(&[(200, listing.leak())]), Vec::new());
+    let listed = mock.open("s3://b?", &KEYS).unwrap().list("v1", "v1/a", &mut |object| {
+        names.push(object.name);
+        ControlFlow::Continue(())
+    });
+    listed.unwrap();
+    assert_eq!(names, ["v1/b'", "v1/f"]);
+    mock.expect(&["start-after=v1%2Fa"]);
 }
 
 #[test]

@@ -306,6 +306,8 @@ startFromSnapshot:
 backup:
   # Such as s3://BUCKET/PATH.
   urls: []
+  # A backup whose newest state is restored whenever all pods start without data.
+  initialUrl: ""
   # A secret whose keys are variables, such as AWS_ACCESS_KEY_ID.
   credentialsSecret: ""
   # A secret with the file of --backup-key-file. Without one, backups are not encrypted.

@@ -264,6 +264,7 @@ fn all_calls() -> Vec<(&'static str, Bytes)> {
         ("v3electionpb.Election/Leader", encoded(&LeaderRequest { name: "z".into() })),
         ("v3electionpb.Election/Resign", encoded(&ResignRequest { leader })),
         ("pintlepb.Monitor/Top", none()),
+        ("pintlepb.Backup/BackupNow", none()),
     ]
 }
 

@@ -10,7 +10,7 @@ use prometheus::Registry;
 use tokio::runtime::Runtime;
 use tokio::sync::watch::{Receiver, Sender};
 
-use super::{Services, health, rpc_table};
+use super::{BackupHandler, Services, health, rpc_table};
 use crate::audit::{Audit, AuditSlot};
 use crate::auth::{Auth, Authorizer};
 use crate::budget::{Account, Budget};
@@ -81,6 +81,7 @@ impl Services {
             client_metrics: ClientMetrics::new(registry),
             watch_metrics: WatchMetrics::new(registry),
             watch_limits,
+            backup_handler: OnceLock::new(),
             serving: Sender::new(true),
             stop,
         })
@@ -99,6 +100,11 @@ impl Services {
     /// Sets the handler of `/console/`. It cannot be replaced.
     pub fn serve_console(&self, handler: ConsoleHandler) {
         let _ = self.router.console.set(handler);
+    }
+
+    /// Sets the handler of requests for a backup. It cannot be replaced.
+    pub fn serve_backups(&self, handler: BackupHandler) {
+        let _ = self.backup_handler.set(handler);
     }
 
     /// Has the gRPC health service report that the member is ready.

@@ -3,7 +3,7 @@
 use proto::rpc;
 
 use super::{
-    Services, auth, cluster, election, health, kv, lease, lock, maintenance, monitor, watch,
+    Services, auth, backup, cluster, election, health, kv, lease, lock, maintenance, monitor, watch,
 };
 use crate::pipeline::Call;
 use crate::rpc::{Kind, Row};
@@ -97,5 +97,6 @@ pub(super) fn rows() -> Vec<Row<Services>> {
         streaming!(ServerStream, OBSERVE, election::observe),
         unary!(RESIGN, election::resign),
         unary!(TOP, monitor::top),
+        unary!(BACKUP_NOW, backup::now),
     ]
 }

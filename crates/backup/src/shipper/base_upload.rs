@@ -70,6 +70,10 @@ impl BaseUpload {
         Self { name, manifest, source, spool, spool_at, progress_at, uploaded: 0, unsent: None }
     }
 
+    pub(super) fn parts(&self) -> u64 {
+        self.manifest.parts()
+    }
+
     pub(super) fn db_bytes(&self) -> u64 {
         self.manifest.db_bytes
     }

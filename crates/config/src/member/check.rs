@@ -112,8 +112,16 @@ const CHECKS: &[Check] = &[
         &["join-user", "join-password-file", "join-cert", "join-key"],
         healing::incomplete_credentials,
     ),
+    Check::Problem(&["initial-backup"], healing::bad_initial_backup),
     Check::Problem(
-        &["auto-rejoin", "initial-snapshot", "initial-cluster-state", "join", "force-new-cluster"],
+        &[
+            "auto-rejoin",
+            "initial-snapshot",
+            "initial-backup",
+            "initial-cluster-state",
+            "join",
+            "force-new-cluster",
+        ],
         healing::conflicting_bootstrap,
     ),
     Check::Warning(progress_interval),

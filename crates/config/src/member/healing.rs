@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use net::Url;
+use targets::TargetUrl;
 
 use crate::options::{Settings, Source};
 
@@ -37,6 +38,8 @@ pub struct Healing {
     pub insecure_skip_verify: bool,
     /// The snapshot from which a new cluster is formed.
     pub initial_snapshot: Option<PathBuf>,
+    /// The continuous backup from whose newest state a new cluster is formed.
+    pub initial_backup: Option<TargetUrl>,
     /// Whether the metrics URLs are closed when the member no longer waits.
     pub metrics_only_while_waiting: bool,
     /// Whether a member without data asks the others before it starts, and waits for them.
@@ -57,7 +60,8 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         || auto_rejoin
         || settings.flag("rejoin-if-removed")
         || settings.text("initial-cluster-state") == "auto"
-        || path("initial-snapshot").is_some();
+        || path("initial-snapshot").is_some()
+        || !settings.text("initial-backup").is_empty();
     Healing {
         join,
         auto_rejoin,
@@ -76,6 +80,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         cacert: settings.path("join-cacert"),
         insecure_skip_verify: settings.flag("join-insecure-skip-tls-verify"),
         initial_snapshot: path("initial-snapshot"),
+        initial_backup: TargetUrl::parse(&settings.text("initial-backup")).ok(),
         metrics_only_while_waiting: settings.flag("metrics-only-while-waiting"),
         asks_others,
     }
@@ -97,8 +102,8 @@ pub(super) fn conflicting_bootstrap(settings: &Settings) -> Option<String> {
     let has_service =
         !settings.text("discovery").is_empty() || !settings.list("discovery-endpoints").is_empty();
     if healing.asks_others && healing.join.is_empty() && has_service {
-        let options = "--auto-rejoin, --rejoin-if-removed, --initial-cluster-state=auto and \
-                       --initial-snapshot";
+        let options = "--auto-rejoin, --rejoin-if-removed, --initial-cluster-state=auto, \
+                       --initial-snapshot and --initial-backup";
         return Some(format!(
             "{options} do not work with a discovery service: form the cluster without them, then \
              set --join"
@@ -109,8 +114,21 @@ pub(super) fn conflicting_bootstrap(settings: &Settings) -> Option<String> {
     }
     let forms_none =
         !healing.join.is_empty() || settings.text("initial-cluster-state") == "existing";
-    (healing.initial_snapshot.is_some() && forms_none).then(|| {
-        "--initial-snapshot is for a new cluster: remove --join and --initial-cluster-state=existing"
-            .to_owned()
+    let option = match (healing.initial_snapshot, healing.initial_backup) {
+        (None, None) => return None,
+        (Some(_), None) => "--initial-snapshot",
+        (None, Some(_)) => "--initial-backup",
+        (Some(_), Some(_)) => {
+            return Some("--initial-snapshot and --initial-backup: set only one".to_owned());
+        }
+    };
+    forms_none.then(|| {
+        format!("{option} is for a new cluster: remove --join and --initial-cluster-state=existing")
     })
+}
+
+/// Checks the URL of `--initial-backup`.
+pub(super) fn bad_initial_backup(settings: &Settings) -> Option<String> {
+    let text = Some(settings.text("initial-backup")).filter(|text| !text.is_empty())?;
+    TargetUrl::parse(&text).err().map(|problem| format!("--initial-backup: {problem}"))
 }

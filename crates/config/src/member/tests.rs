@@ -402,11 +402,14 @@ fn advises_the_most_similar_known_word() {
 #[test]
 fn options_of_joining_that_do_not_fit_together_are_refused() {
     let join = "--join=http://10.0.0.1:2380";
-    let cases: [(&[&str], &str); 6] = [
+    let cases: [(&[&str], &str); 9] = [
         (&["--join-user=root"], "--join-password-file must be set together"),
         (&["--join-key=key"], "--join-key must be set together"),
         (&[join, "--force-new-cluster"], "would remove the members of --join"),
         (&[join, "--initial-snapshot=a.db"], "is for a new cluster"),
+        (&[join, "--initial-backup=s3://b"], "--initial-backup is for a new cluster"),
+        (&["--initial-snapshot=a.db", "--initial-backup=s3://b"], "set only one"),
+        (&["--initial-backup=backups"], "--initial-backup: "),
         (&["--initial-cluster-state=existing", "--initial-snapshot=a.db"], "is for a new cluster"),
         (&["--auto-rejoin", "--discovery=http://d:1/v2/keys/t"], "with a discovery service"),
     ];

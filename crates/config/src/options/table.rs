@@ -558,6 +558,7 @@ pub const OPTIONS: &[OptionRow] = &[
         .second_line("Default: --peer-trusted-ca-file."),
     extension("join-insecure-skip-tls-verify", BOOL, "false", "Join: accept any certificate."),
     extension("initial-snapshot", PATH, "", "Snapshot to restore if this member forms a cluster."),
+    extension("initial-backup", TEXT, "", "URL of a backup to restore if it forms a cluster."),
     extension(
         "metrics-only-while-waiting",
         BOOL,

@@ -13,11 +13,9 @@ use print::top::{ClusterLoad, Order, Top};
 use proto::pintlepb::TopRequest;
 
 use super::endpoint::{CLUSTER, endpoints};
-use super::{Command, MAINTENANCE};
+use super::{Command, MAINTENANCE, UNIMPLEMENTED};
 use crate::{Context, Error};
 
-/// The gRPC status code of a server that does not have the call.
-const UNIMPLEMENTED: u32 = 12;
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -5,6 +5,7 @@ use crate::commands::PROGRAM;
 
 /// The commands and flags that etcdctl does not have.
 const OWN: &[&str] = &[
+    "backup",
     "console",
     "context",
     "diagnose",

@@ -140,6 +140,7 @@ fn contradictory_values_are_named() {
         ("pdb.minAvailable=2,pdb.maxUnavailable=1", "pdb.minAvailable and pdb.maxUnavailable"),
         ("containerPorts.peer=2379", "containerPorts"),
         ("podManagementPolicy=OrderedReady", "podManagementPolicy is OrderedReady"),
+        ("startFromSnapshot.enabled=true,backup.initialUrl=s3://b", "set only one"),
         ("startFromSnapshot.enabled=true", "requires startFromSnapshot.snapshotFilename"),
         ("metrics.podMonitor.enabled=true", "metrics.podMonitor.enabled requires metrics.enabled"),
         ("configuration=name: m0", "configuration: the chart sets name itself"),

@@ -28,6 +28,7 @@ impl Context {
         let seen = Observations {
             serves: status.serves.is_set(),
             has_leader: status.leader.read() != 0,
+            commit_index: status.committed.read(),
             disk: status.disk_state(),
             has_corrupt_alarm: !views.alarms.get(AlarmType::Corrupt).is_empty(),
             wall_clock: self.environment.clock.unix(),

@@ -1,11 +1,12 @@
 //! The steps, questions and decisions of the supervisor.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Stepped;
-use crate::{BackupEvent, BackupTargetId, PeerReport, Question};
+use crate::{BackupEvent, BackupHealth, BackupTargetId, PeerReport, Question};
 
 impl Stepped {
     /// Runs the step of the supervisor that a running member takes ten times a second.
@@ -52,8 +53,9 @@ impl Stepped {
     }
 
     /// See [`Backups::add_target`](crate::Backups::add_target).
-    pub fn add_backup_target(&self, is_shared: bool) -> BackupTargetId {
-        self.context.supervisor().add_backup_target(self.context.now(), String::new(), is_shared)
+    pub fn add_backup_target(&self, is_shared: bool, log_interval: Duration) -> BackupTargetId {
+        let now = self.context.now();
+        self.context.supervisor().add_backup_target(now, String::new(), is_shared, log_interval)
     }
 
     /// Tells the supervisor what has happened at a target.
@@ -61,9 +63,9 @@ impl Stepped {
         self.context.supervisor().note_backup_event(target, event);
     }
 
-    /// Returns the highest index that a restore from a target is known to reach.
-    pub fn restorable_index(&self, target: BackupTargetId) -> Option<u64> {
-        self.context.supervisor().restorable_index(target)
+    /// Returns how far a restore from a target is known to get.
+    pub fn backup_health(&self, target: BackupTargetId) -> BackupHealth {
+        self.context.supervisor().backup_health(target)
     }
 
     /// Returns whether this member is to upload to a target.

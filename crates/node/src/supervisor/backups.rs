@@ -1,16 +1,26 @@
 //! The decisions which member uploads to a target of backups, and when it prunes that.
 //!
 //! The guarantee: of the members that hear each other and can upload to a bucket, one does within a
-//! few seconds. Nothing depends on there being only one, since each has its own run. A member
-//! prunes nothing between a rehearsal that has failed and one that has passed.
+//! few seconds, or within twenty if the uploads of another one hang. Nothing depends on there being
+//! only one, since each has its own run. A member prunes nothing between a rehearsal that has failed
+//! and one that has passed.
+//!
+//! The health of a backup is the highest index that a restore reaches, beside the commit index.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::{Action, CHECK_INTERVAL, DiskState, Observations, Question, Supervisor};
 
 /// The time for which no member must have uploaded before another one begins.
 const QUIET_TIME: Duration = Duration::from_secs(3);
+/// The time beyond the log interval after which uploads count as hanging, if entries wait and the
+/// target has taken nothing. It is the time limit of a request to a bucket.
+const STALL_TIME: Duration = Duration::from_secs(15);
+/// The same until a member has a base. A takeover would discard the parts that it has uploaded.
+const STALL_TIME_WITHOUT_BASE: Duration = Duration::from_secs(300);
+/// The number of commit indexes that are remembered with their times, one for each second.
+const MAX_WAITING: usize = 600;
 
 /// A target of backups, as the supervisor of one member knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +33,7 @@ pub enum BackupRole {
     Standby,
     /// It has uploaded since this time in milliseconds, and its last upload has succeeded.
     Shipping(u64),
-    /// It has no data or no leader, has a stalled disk or an alarm, or its uploads fail.
+    /// It has no data or no leader, has a stalled disk or an alarm, or its uploads fail or hang.
     Unable,
 }
 
@@ -34,14 +44,25 @@ pub enum BackupEvent {
     UploadsFail,
     /// Uploads work again.
     UploadsWork,
-    /// The uploads of this member allow a restore up to this index.
-    Restorable(u64),
+    /// The uploads of this member have got further, or the target has lost some. They allow a
+    /// restore up to this index.
+    Restorable(Option<u64>),
     /// A base is complete.
     NewBase,
     /// A restore was rehearsed with success.
     RehearsalPassed,
     /// A restore was rehearsed, and has failed. Older bases may be the only good ones.
     RehearsalFailed,
+}
+
+/// The state of a backup, as one member knows it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BackupHealth {
+    /// The highest index that a restore reaches, by the uploads of this member and the reports of
+    /// those that share the target.
+    pub restorable_index: Option<u64>,
+    /// The time beyond the log interval for which a later entry has been committed.
+    pub overdue: Duration,
 }
 
 #[derive(Debug)]
@@ -56,9 +77,14 @@ pub(super) struct BackupTarget {
     /// The last time at which another member was seen to upload, the leader changed, or this member
     /// started.
     last_seen: Duration,
-    /// The highest index that a restore reaches, by the uploads of this member and the reports of
-    /// those that share the target.
-    restorable_index: Option<u64>,
+    log_interval: Duration,
+    /// The highest index that a restore reaches by the current uploads of this member.
+    own_index: Option<u64>,
+    /// The last time at which these got further, or had nothing to do. `None` until the next step.
+    progress_at: Option<Duration>,
+    /// Commit indexes that no restore reaches yet, each with the time since which it has waited.
+    waiting: VecDeque<(u64, Duration)>,
+    health: BackupHealth,
     is_failing: bool,
     is_prune_due: bool,
     has_failed_rehearsal: bool,
@@ -71,6 +97,7 @@ impl Supervisor {
         now: Duration,
         place: String,
         is_shared: bool,
+        log_interval: Duration,
     ) -> BackupTargetId {
         self.backups.push(BackupTarget {
             place,
@@ -78,7 +105,11 @@ impl Supervisor {
             role: BackupRole::Unable,
             uploads_since: None,
             last_seen: now,
-            restorable_index: None,
+            log_interval,
+            own_index: None,
+            progress_at: None,
+            waiting: VecDeque::new(),
+            health: BackupHealth::default(),
             is_failing: false,
             is_prune_due: false,
             has_failed_rehearsal: false,
@@ -92,7 +123,9 @@ impl Supervisor {
         match event {
             BackupEvent::UploadsFail => (target.is_failing, target.is_prune_due) = (true, true),
             BackupEvent::UploadsWork => target.is_failing = false,
-            BackupEvent::Restorable(index) => target.note_restorable(Some(index)),
+            BackupEvent::Restorable(index) => {
+                (target.own_index, target.progress_at) = (index, None)
+            }
             BackupEvent::NewBase => target.is_prune_due = true,
             BackupEvent::RehearsalPassed => target.has_failed_rehearsal = false,
             BackupEvent::RehearsalFailed => {
@@ -106,14 +139,13 @@ impl Supervisor {
         self.backups[target.0].uploads_since.is_some()
     }
 
-    /// Returns the highest index that a restore from a target is known to reach.
-    pub(crate) fn restorable_index(&self, target: BackupTargetId) -> Option<u64> {
-        self.backups[target.0].restorable_index
+    pub(crate) fn backup_health(&self, target: BackupTargetId) -> BackupHealth {
+        self.backups[target.0].health
     }
 
-    /// Returns that index for each place.
+    /// Returns for each place the highest index that the uploads of this member allow to restore.
     pub(crate) fn restorable_indexes(&self) -> BTreeMap<String, u64> {
-        let known = |target: &BackupTarget| Some((target.place.clone(), target.restorable_index?));
+        let known = |target: &BackupTarget| Some((target.place.clone(), target.own_index?));
         self.backups.iter().filter_map(known).collect()
     }
 
@@ -155,10 +187,8 @@ impl Supervisor {
                 Some(OtherRole { id, time: *time, role, restorable_index })
             });
             let others: Vec<_> = others.collect();
-            if target.is_shared {
-                target.note_restorable(others.iter().filter_map(|it| it.restorable_index).max());
-            }
-            target.update_role(seen);
+            target.update_health(now, seen, &others);
+            target.update_role(now, seen);
             if !target.is_shared
                 || (seen.is_listed && seen.others.is_empty())
                 || target.has_turn(now, self.settings.id, &others)
@@ -166,9 +196,9 @@ impl Supervisor {
                 let millis = u64::try_from(seen.wall_clock.as_millis()).unwrap_or(u64::MAX);
                 target.uploads_since.get_or_insert(millis);
             } else {
-                (target.uploads_since, target.is_failing) = (None, false);
+                (target.uploads_since, target.own_index, target.is_failing) = (None, None, false);
             }
-            target.update_role(seen);
+            target.update_role(now, seen);
         }
         if now < self.next_backup_check || !self.backups.iter().any(|target| target.is_shared) {
             return Vec::new();
@@ -187,16 +217,38 @@ struct OtherRole {
 }
 
 impl BackupTarget {
-    fn note_restorable(&mut self, index: Option<u64>) {
-        self.restorable_index = self.restorable_index.max(index);
+    fn update_health(&mut self, now: Duration, seen: &Observations<'_>, others: &[OtherRole]) {
+        let reported = others.iter().filter(|_| self.is_shared).map(|it| it.restorable_index);
+        let restorable_index = reported.fold(self.own_index, Option::max);
+        let is_restorable = |index: u64| restorable_index >= Some(index);
+        // Without a leader, it cannot know whether another member uploads.
+        self.waiting.retain(|(index, _)| seen.has_leader && !is_restorable(*index));
+        if seen.has_leader && !is_restorable(seen.commit_index) {
+            let is_full = self.waiting.len() == MAX_WAITING;
+            match self.waiting.back_mut() {
+                Some((index, since)) if is_full || now < *since + CHECK_INTERVAL => {
+                    *index = seen.commit_index;
+                }
+                _ => self.waiting.push_back((seen.commit_index, now)),
+            }
+        }
+        let waited = self.waiting.front().map_or(Duration::ZERO, |(_, since)| now - *since);
+        let overdue = waited.saturating_sub(self.log_interval);
+        self.health = BackupHealth { restorable_index, overdue };
+        if self.progress_at.is_none() || self.waiting.is_empty() || self.uploads_since.is_none() {
+            self.progress_at = Some(now);
+        }
     }
 
-    fn update_role(&mut self, seen: &Observations<'_>) {
+    fn update_role(&mut self, now: Duration, seen: &Observations<'_>) {
+        let limit = if self.own_index.is_some() { STALL_TIME } else { STALL_TIME_WITHOUT_BASE };
+        let hangs = self.progress_at.is_some_and(|at| now > at + self.log_interval + limit);
         let is_able = seen.is_listed
             && seen.has_leader
             && seen.disk != DiskState::Stalled
             && !seen.has_corrupt_alarm
-            && !self.is_failing;
+            && !self.is_failing
+            && !hangs;
         self.role = match self.uploads_since {
             _ if !is_able => BackupRole::Unable,
             Some(since) => BackupRole::Shipping(since),
@@ -231,6 +283,8 @@ mod tests {
     use crate::PeerReport;
     use crate::supervisor::Settings;
 
+    const SECOND: Duration = Duration::from_secs(1);
+
     /// The member 2 of three, with one bucket.
     struct Case {
         supervisor: Supervisor,
@@ -239,12 +293,14 @@ mod tests {
         disk: DiskState,
         is_listed: bool,
         reported_index: u64,
+        commit_index: u64,
     }
 
     impl Case {
         fn new() -> Self {
             let mut supervisor = Supervisor::new(Settings::of_test(2));
-            let target = supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true);
+            let target =
+                supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true, SECOND);
             Self {
                 supervisor,
                 target,
@@ -252,6 +308,7 @@ mod tests {
                 disk: DiskState::Healthy,
                 is_listed: true,
                 reported_index: 0,
+                commit_index: 0,
             }
         }
 
@@ -274,6 +331,7 @@ mod tests {
                 let seen = Observations {
                     serves: true,
                     has_leader: true,
+                    commit_index: self.commit_index,
                     disk: self.disk,
                     has_corrupt_alarm: false,
                     wall_clock: now,
@@ -341,14 +399,50 @@ mod tests {
     #[test]
     fn the_restorable_index_is_the_highest_of_those_that_share_the_target() {
         let mut case = Case::new();
-        let own = case.supervisor.add_backup_target(Duration::ZERO, "own".to_owned(), false);
-        case.note(BackupEvent::Restorable(5));
-        for (reported, known) in [(3, 5), (9, 9), (7, 9)] {
+        let own =
+            case.supervisor.add_backup_target(Duration::ZERO, "own".to_owned(), false, SECOND);
+        assert!(case.run(3, &[]));
+        case.note(BackupEvent::Restorable(Some(5)));
+        for (reported, known) in [(3, 5), (9, 9), (7, 7)] {
             case.reported_index = reported;
             case.run(1, &[(1, Unable)]);
-            assert_eq!(case.supervisor.restorable_index(case.target), Some(known));
+            assert_eq!(case.supervisor.backup_health(case.target).restorable_index, Some(known));
         }
-        assert_eq!(case.supervisor.restorable_index(own), None);
+        assert_eq!(case.supervisor.restorable_indexes(), [("place".to_owned(), 5)].into());
+        assert_eq!(case.supervisor.backup_health(own).restorable_index, None);
+    }
+
+    #[test]
+    fn a_backup_is_overdue_by_the_oldest_entry_that_no_restore_reaches() {
+        let mut case = Case::new();
+        let mut overdue_after = |seconds, commit_index, reported_index| {
+            (case.commit_index, case.reported_index) = (commit_index, reported_index);
+            case.run(seconds, &[(1, Shipping(1))]);
+            case.supervisor.backup_health(case.target).overdue.as_secs()
+        };
+        assert_eq!(overdue_after(100, 5, 5), 0);
+        assert_eq!(overdue_after(10, 6, 5), 8);
+        assert_eq!(overdue_after(10, 7, 5), 18);
+        assert_eq!(overdue_after(1, 7, 6), 9);
+        assert_eq!(overdue_after(1000, 8, 6), 1009);
+        assert_eq!(overdue_after(1, 8, 8), 0);
+    }
+
+    #[test]
+    fn uploads_that_get_no_further_leave_the_turn_to_another_member() {
+        let mut case = Case::new();
+        assert!(case.run(3, &[]));
+        let mut is_able_after = |seconds, commit_index, uploaded: Option<Option<u64>>| {
+            uploaded.into_iter().for_each(|index| case.note(BackupEvent::Restorable(index)));
+            case.commit_index = commit_index;
+            assert!(case.run(seconds, &[]));
+            case.supervisor.backup_roles()["place"] != Unable
+        };
+        assert!(is_able_after(290, 5, None) && !is_able_after(20, 5, None));
+        assert!(is_able_after(290, 5, Some(None)), "a part of its first base was uploaded");
+        assert!(is_able_after(1000, 5, Some(Some(5))), "it has nothing to upload");
+        assert!(is_able_after(15, 6, None) && !is_able_after(5, 6, None));
+        assert!(!case.run(1, &[(3, Shipping(u64::MAX))]));
     }
 
     #[test]

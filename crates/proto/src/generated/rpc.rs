@@ -440,6 +440,16 @@ impl Rpc for crate::opentelemetry::ExportTraceServiceRequest {
     const PATH: &str = EXPORT.path;
 }
 
+/// The unary method `BackupNow` of `pintlepb.Backup`.
+pub const BACKUP_NOW: Method<
+    crate::pintlepb::BackupNowRequest,
+    crate::pintlepb::BackupNowResponse,
+> = Method::new("pintlepb.Backup", "BackupNow", "/pintlepb.Backup/BackupNow");
+impl Rpc for crate::pintlepb::BackupNowRequest {
+    type Reply = crate::pintlepb::BackupNowResponse;
+    const PATH: &str = BACKUP_NOW.path;
+}
+
 /// The unary method `Top` of `pintlepb.Monitor`.
 pub const TOP: Method<crate::pintlepb::TopRequest, crate::pintlepb::TopResponse> =
     Method::new("pintlepb.Monitor", "Top", "/pintlepb.Monitor/Top");

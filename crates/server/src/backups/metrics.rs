@@ -1,7 +1,13 @@
 //! The metrics of backups, by target.
 
+use std::sync::{Arc, Weak};
+
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
 use targets::TargetUrl;
+
+use super::Target;
 
 const GAUGES: [(&str, &str); 6] = [
     ("shipping", "Whether this member uploads to the target, or tries to."),
@@ -11,9 +17,13 @@ const GAUGES: [(&str, &str); 6] = [
     ("pending_bytes", "The size of the applied entries that this member has yet to upload."),
     ("verified_timestamp_seconds", "The Unix time of the last rehearsal without a problem."),
 ];
+const HEALTH_GAUGES: [(&str, &str); 2] = [
+    ("restorable_index", "The highest raft index that a restore is known to reach, or 0."),
+    ("overdue_seconds", "The time beyond the log interval for which a later entry has waited."),
+];
 const COUNTERS: [(&str, &str); 4] = [
     ("failures_total", "The number of uploads and prunes that have failed."),
-    ("gaps_total", "The number of times that entries were missed, so that a new run began."),
+    ("gaps_total", "The number of times that entries were missed, or the target lost objects."),
     ("verify_failures_total", "The number of rehearsals that have failed."),
     ("verify_skips_total", "The number of rehearsals that this member has had to skip."),
 ];
@@ -38,9 +48,44 @@ pub(super) struct TargetMetrics {
     pub(super) verify_skips: IntCounter,
 }
 
+/// The gauges that are read from the supervisor at each scrape. The threads of a target may hang.
+#[derive(Clone)]
+struct Health {
+    targets: Vec<Weak<Target>>,
+    gauges: [GaugeVec; HEALTH_GAUGES.len()],
+}
+
+fn opts((name, help): (&str, &str)) -> Opts {
+    Opts::new(format!("pintle_backup_{name}"), help)
+}
+
+/// Adds the metrics that tell how far a restore from each target would get.
+pub(super) fn show_health(registry: &Registry, targets: &[Arc<Target>]) {
+    let targets = targets.iter().map(Arc::downgrade).collect();
+    let [index, overdue] = HEALTH_GAUGES.map(|row| GaugeVec::new(opts(row), &["target"]));
+    let health = index.and_then(|index| Ok(Health { targets, gauges: [index, overdue?] }));
+    api::register_metric(registry, health);
+}
+
+impl Collector for Health {
+    fn desc(&self) -> Vec<&Desc> {
+        self.gauges.iter().flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let [index, overdue] = &self.gauges;
+        for target in self.targets.iter().filter_map(Weak::upgrade) {
+            let (health, labels) =
+                (target.node.backups().health(target.id), [target.url.to_string()]);
+            index.with_label_values(&labels).set(health.restorable_index.unwrap_or(0) as f64);
+            overdue.with_label_values(&labels).set(health.overdue.as_secs_f64());
+        }
+        self.gauges.iter().flat_map(Collector::collect).collect()
+    }
+}
+
 impl Families {
     pub(super) fn new(registry: &Registry) -> Self {
-        let opts = |(name, help): (&str, &str)| Opts::new(format!("pintle_backup_{name}"), help);
         let gauge = |row| api::register_metric(registry, GaugeVec::new(opts(row), &["target"]));
         let counter =
             |row| api::register_metric(registry, IntCounterVec::new(opts(row), &["target"]));

@@ -13,14 +13,16 @@ use tokio::runtime::Runtime;
 use super::{FLUSH_TIME, POLL_INTERVAL, Target};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const FLUSH_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const OBJECT_BYTES: NonZeroU64 = NonZeroU64::new(16 << 20).expect("it is not zero");
 const MAX_LOG_BYTES: u64 = 1 << 30;
+/// Ten minutes at the default interval. A week then has about a thousand segments.
+const MERGED_SEGMENTS: usize = 600;
 
 /// The member, as a shipper sees it.
-struct Member<'a> {
+pub(super) struct Member<'a> {
     node: &'a Node,
     runtime: &'a Runtime,
     image: Option<PendingImage>,
@@ -43,7 +45,7 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
         if supervisor.take_new_run(target.id) {
             turn.take().iter_mut().for_each(|turn| turn.flush(&clock));
         }
-        if let Some(index) = supervisor.restorable_index(target.id).filter(|_| turn.is_none()) {
+        if let (None, Some(index)) = (&turn, supervisor.health(target.id).restorable_index) {
             target.buffer.note_uploaded(index);
         }
         let uploads = supervisor.uploads(target.id);
@@ -57,23 +59,38 @@ fn is_corrupt(node: &Node) -> bool {
     node.status().alarms().iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt)
 }
 
+/// Returns the options of a shipper whose spool has this name.
+pub(super) fn shipper_options(target: &Target, spool: &str) -> ShipperOptions {
+    let options = &target.options;
+    ShipperOptions {
+        cluster_id: target.node.cluster_id(),
+        log_interval: options.log_interval,
+        full_interval: options.full_interval,
+        max_log_bytes: MAX_LOG_BYTES,
+        object_bytes: OBJECT_BYTES,
+        // A merge deletes objects.
+        merged_segments: if options.retention.is_zero() { 0 } else { MERGED_SEGMENTS },
+        spool: Some(Spool { disk: Arc::new(RealDisk), path: target.scratch_dir.join(spool) }),
+        label: None,
+    }
+}
+
+impl<'a> Member<'a> {
+    pub(super) fn new(node: &'a Node, runtime: &'a Runtime) -> Self {
+        Self { node, runtime, image: None }
+    }
+}
+
 impl<'a> Turn<'a> {
     fn begin(target: &'a Target, runtime: &'a Runtime) -> Self {
-        let Target { node, store, buffer, options, .. } = target;
-        let options = ShipperOptions {
-            cluster_id: node.cluster_id(),
-            log_interval: options.log_interval,
-            full_interval: options.full_interval,
-            max_log_bytes: MAX_LOG_BYTES,
-            object_bytes: OBJECT_BYTES,
-            spool: Some(Spool { disk: Arc::new(RealDisk), path: target.scratch_dir.join("spool") }),
-        };
+        let Target { node, store, buffer, .. } = target;
+        let options = shipper_options(target, "spool");
         target.metrics.shipping.set(1.0);
         target.note(BackupEvent::UploadsWork);
         Self {
             target,
             shipper: Shipper::new(store.clone(), buffer.clone(), options, Random::from_os()),
-            member: Member { node, runtime, image: None },
+            member: Member::new(node, runtime),
             reported: ShipperStatus::default(),
             failure_logged_at: None,
         }
@@ -133,7 +150,7 @@ impl<'a> Turn<'a> {
         if status.gaps > before.gaps {
             metrics.gaps.inc();
             let line =
-                logger.warn("the backup has a gap: entries were missed, or its base is gone");
+                logger.warn("the backup has a gap: entries were missed, or objects are gone");
             line.text("target", url.to_string()).send();
         }
         if let Some(run) = status.run.filter(|run| before.run != Some(*run)) {
@@ -149,10 +166,11 @@ impl<'a> Turn<'a> {
             self.target.note(BackupEvent::NewBase);
         }
         metrics.pending_bytes.set(status.pending_bytes as f64);
-        if let Some(index) = status.logged_index.filter(|it| Some(*it) != before.logged_index) {
-            self.target.note(BackupEvent::Restorable(index));
+        if status.has_progress_since(&before) {
+            self.target.note(BackupEvent::Restorable(status.logged_index));
         }
-        if let Some(shipped) = status.shipped {
+        if status.shipped != before.shipped {
+            let shipped = status.shipped.unwrap_or_default();
             metrics.last_timestamp.set(shipped.time.0 as f64 / 1000.0);
             metrics.last_revision.set(shipped.revision as f64);
         }
@@ -162,6 +180,7 @@ impl<'a> Turn<'a> {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         self.target.signal(|it| it.last_base = None);
+        self.target.note(BackupEvent::Restorable(None));
         let metrics = &self.target.metrics;
         for gauge in [&metrics.shipping, &metrics.failing, &metrics.pending_bytes] {
             gauge.set(0.0);

@@ -67,7 +67,7 @@ fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<()
         return Ok(());
     }
     let retention = Retention { time: options.retention, daily_bases: options.keep_daily };
-    let catalog = Catalog::read(store)?;
+    let catalog = Catalog::read_cluster(store, node.cluster_id())?;
     let groups =
         backup::find_expired(&Routes::find(store, &catalog)?, node.cluster_id(), retention)?;
     store.delete(&groups, &|_| {})?;

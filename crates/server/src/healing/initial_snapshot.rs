@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use config::MemberConfig;
 use env::{Disk, RealDisk};
 use logging::Logger;
+use restore::{RestoreOptions, Steps};
 
 use crate::bootstrap::ClusterSpec;
 
@@ -22,31 +23,19 @@ pub(super) struct InitialSnapshot {
 }
 
 impl InitialSnapshot {
-    pub(super) fn of(config: &MemberConfig, cluster: Option<&ClusterSpec>) -> Option<Self> {
-        let (path, mut cluster) = (config.healing.initial_snapshot.clone()?, cluster?.clone());
+    pub(super) fn new(path: &Path, mut cluster: ClusterSpec) -> Self {
         // A member that joins does not need the file.
-        cluster.token += &format!("-{:x}", read_checksum(&path).unwrap_or_default());
-        Some(Self { path, cluster })
+        cluster.token += &format!("-{:x}", read_checksum(path).unwrap_or_default());
+        Self { path: path.to_owned(), cluster }
     }
 
     pub(super) fn restore(self, config: &MemberConfig, logger: &Logger) -> anyhow::Result<()> {
         check_file(&self.path).map_err(anyhow::Error::msg)?;
         let shown = self.path.display().to_string();
-        let options = restore::RestoreOptions {
-            snapshot: self.path,
-            data_dir: config.data_dir.clone(),
-            wal_dir: config.wal_dir.clone(),
-            name: config.name.clone(),
-            initial_cluster: self.cluster.members,
-            cluster_token: self.cluster.token,
-            peer_urls: config.advertise.peer.clone(),
-            skip_hash_check: false,
-            bump_revision: restore::SAFE_BUMP,
-        };
+        let options = restore_options(config, &self.cluster, self.cluster.token.clone());
+        let options = RestoreOptions { snapshot: self.path, ..options };
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        // `--auto-tls` has put certificates into the data directory.
-        let steps = restore::Steps { allows_other_files: true, ..restore::Steps::default() };
-        let warnings = restore::restore(&disk, &options, steps);
+        let warnings = restore::restore(&disk, &options, restore_steps());
         for warning in
             warnings.with_context(|| format!("cannot restore --initial-snapshot {shown}"))?
         {
@@ -54,6 +43,30 @@ impl InitialSnapshot {
         }
         Ok(())
     }
+}
+
+/// Returns the options with which this member restores data for a new cluster, without the file.
+pub(super) fn restore_options(
+    config: &MemberConfig,
+    cluster: &ClusterSpec,
+    cluster_token: String,
+) -> RestoreOptions {
+    RestoreOptions {
+        snapshot: PathBuf::new(),
+        data_dir: config.data_dir.clone(),
+        wal_dir: config.wal_dir.clone(),
+        name: config.name.clone(),
+        initial_cluster: cluster.members.clone(),
+        cluster_token,
+        peer_urls: config.advertise.peer.clone(),
+        skip_hash_check: false,
+        bump_revision: restore::SAFE_BUMP,
+    }
+}
+
+pub(super) fn restore_steps() -> Steps<'static> {
+    // `--auto-tls` has put certificates into the data directory.
+    Steps { allows_other_files: true, ..Steps::default() }
 }
 
 /// Checks that the file can be read and ends with a checksum.

@@ -1,9 +1,10 @@
 //! Members that ship to one target while the cluster has its faults, and the target has others.
 
+mod faults;
 mod restores;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -16,9 +17,10 @@ use super::event_queue::HostIndex;
 use super::{Cluster, ClusterBug};
 use crate::member_clock::{MemberClock, WALL_CLOCK_START};
 use crate::violation::CheckResult;
+use faults::Faults;
 use target::FlakyTarget;
 
-/// The most by which the clock of a shipper is ahead of the simulated time.
+/// The most by which the clock of a shipper is ahead of the simulated time, unless it is wrong.
 const MAX_SKEW: Duration = Duration::from_millis(200);
 
 /// The numbers of things that runs have done.
@@ -36,6 +38,12 @@ pub struct BackupReport {
     pub compared_bases: u64,
     /// Objects that were pruned.
     pub pruned: u64,
+    /// Objects that the target has lost.
+    pub lost_objects: u64,
+    /// Times that an uploader has hung.
+    pub stalls: u64,
+    /// Reports of a healthy backup that were compared with the target.
+    pub health_checks: u64,
 }
 
 /// The times at which a process has applied entries, by index.
@@ -48,7 +56,8 @@ pub(super) struct Backups {
     store: Store,
     /// Whether all members ship, as to a directory.
     is_shared_by_all: bool,
-    is_bug_planted: bool,
+    faults: Faults,
+    bug: Option<ClusterBug>,
     processes: BTreeMap<HostIndex, Process>,
     apply_times: BTreeMap<RunId, ApplyTimes>,
     /// The time at which each entry was first seen to be committed, from index 1 on.
@@ -64,7 +73,12 @@ struct Process {
     target: BackupTargetId,
     shipper: Option<Shipper>,
     image: Option<PendingImage>,
+    log_interval: Duration,
     next_step: Duration,
+    /// The time until which the thread that uploads hangs.
+    stalled_until: Duration,
+    /// Its recent commit indexes since it has a leader, each with its time.
+    commits: VecDeque<(Duration, u64)>,
 }
 
 struct Member<'a> {
@@ -81,21 +95,26 @@ impl BackupReport {
         self.gaps += other.gaps;
         self.compared_bases += other.compared_bases;
         self.pruned += other.pruned;
+        self.lost_objects += other.lost_objects;
+        self.stalls += other.stalls;
+        self.health_checks += other.health_checks;
     }
 }
 
 impl Backups {
     pub(super) fn new(mut random: Random, bug: Option<ClusterBug>) -> Self {
         let clock = ManualClock::default();
-        let target = Arc::new(FlakyTarget::new(random.split(), clock.clone()));
+        let is_shared_by_all = random.chance(1, 4);
+        let target = Arc::new(FlakyTarget::new(random.split(), clock.clone(), !is_shared_by_all));
         let keys = Keys::parse("7".repeat(64).as_bytes()).ok().filter(|_| random.chance(1, 2));
         Self {
             store: Store::new(Arc::clone(&target) as _, keys.unwrap_or_default()),
-            is_shared_by_all: random.chance(1, 4),
+            is_shared_by_all,
+            faults: Faults::new(&mut random),
             random,
             clock,
             target,
-            is_bug_planted: bug == Some(ClusterBug::AlteredBackup),
+            bug,
             processes: BTreeMap::new(),
             apply_times: BTreeMap::new(),
             commit_times: Vec::new(),
@@ -104,13 +123,14 @@ impl Backups {
     }
 
     fn start_process(&mut self, member: &mut Stepped, incarnation: u64) -> Process {
-        let skew = Duration::from_millis(self.random.below(MAX_SKEW.as_millis() as u64));
-        let clock = MemberClock::new(self.clock.clone(), WALL_CLOCK_START + skew);
+        let clock = MemberClock::new(self.clock.clone(), self.choose_clock());
+        let log_interval = Duration::from_millis(100 + self.random.below(900));
         let max_bytes = [8 << 10, 1 << 20, 1 << 20][self.random.index(3)];
         let buffer = Buffer::new(Arc::new(clock.clone()), max_bytes);
         let (mut tap, apply_times) =
             (backup::tap(vec![buffer.clone()], member.views()), ApplyTimes::default());
-        let (times, is_bug_planted) = (Arc::clone(&apply_times), self.is_bug_planted);
+        let (times, is_bug_planted) =
+            (Arc::clone(&apply_times), self.bug == Some(ClusterBug::AlteredBackup));
         member.set_tap(Box::new(move |mut entry, state| {
             let time = UnixMillis::new(clock.unix());
             times.lock().unwrap_or_else(PoisonError::into_inner).insert(entry.index(), time);
@@ -123,16 +143,19 @@ impl Backups {
             incarnation,
             buffer,
             apply_times,
-            target: member.add_backup_target(!self.is_shared_by_all),
+            target: member.add_backup_target(!self.is_shared_by_all, log_interval),
             shipper: None,
             image: None,
+            log_interval,
             next_step: Duration::ZERO,
+            stalled_until: Duration::ZERO,
+            commits: VecDeque::new(),
         }
     }
 
     /// Begins or ends the uploads of a member, as its supervisor has decided.
     fn follow_supervisor(&mut self, process: &mut Process, member: &Stepped) {
-        if let Some(index) = member.restorable_index(process.target)
+        if let Some(index) = member.backup_health(process.target).restorable_index
             && process.shipper.is_none()
         {
             process.buffer.note_uploaded(index);
@@ -142,11 +165,13 @@ impl Backups {
         } else if process.shipper.is_none() {
             let options = ShipperOptions {
                 cluster_id: member.cluster_id(),
-                log_interval: Duration::from_millis(100 + self.random.below(900)),
+                log_interval: process.log_interval,
                 full_interval: Duration::from_secs(2 + self.random.below(20)),
                 max_log_bytes: 64 << 10,
                 object_bytes: NonZeroU64::MIN.saturating_add(2000 << self.random.below(7)),
+                merged_segments: [0, 3, 10][self.random.index(3)],
                 spool: None,
+                label: None,
             };
             let (store, buffer) = (self.store.clone(), process.buffer.clone());
             process.shipper = Some(Shipper::new(store, buffer, options, self.random.split()));
@@ -158,14 +183,16 @@ impl Backups {
         let Some(shipper) = process.shipper.as_mut().filter(|_| now >= process.next_step) else {
             return;
         };
-        let gaps = shipper.status().gaps;
+        let before = shipper.status();
         let pause = shipper.step(&mut Member { stepped, image: &mut process.image, committed });
         let status = shipper.status();
-        self.report.gaps += status.gaps - gaps;
+        self.report.gaps += status.gaps - before.gaps;
         self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));
         let event = if pause.is_ok() { BackupEvent::UploadsWork } else { BackupEvent::UploadsFail };
         stepped.note_backup_event(process.target, event);
-        if let Some(index) = status.logged_index {
+        if status.has_progress_since(&before) {
+            let excess = if self.bug == Some(ClusterBug::FalseBackupHealth) { 1000 } else { 0 };
+            let index = status.logged_index.map(|index| index + excess);
             stepped.note_backup_event(process.target, BackupEvent::Restorable(index));
         }
         process.next_step = now + pause.unwrap_or(Duration::from_millis(300));
@@ -182,8 +209,8 @@ impl Cluster {
 
     /// Lets the last uploads end, and restores random points.
     pub(super) fn check_backups(&mut self) -> CheckResult {
-        if self.backups.is_some() {
-            self.run_until(self.now() + Duration::from_secs(10))?;
+        if let Some(Backups { faults, .. }) = &self.backups {
+            self.run_until(self.now().max(faults.stalled_until) + Duration::from_secs(10))?;
         }
         let Some(mut backups) = self.backups.take() else { return Ok(()) };
         backups.check(self)?;
@@ -208,20 +235,24 @@ impl Cluster {
     }
 
     /// Runs the backups of a member that has made a step.
-    pub(super) fn ship_backups(&mut self, host: HostIndex) {
+    pub(super) fn ship_backups(&mut self, host: HostIndex) -> CheckResult {
         let (now, committed) = (self.now(), self.committed_state.committed() as usize);
-        let Some(backups) = &mut self.backups else { return };
+        let Some(backups) = &mut self.backups else { return Ok(()) };
         backups.commit_times.resize(committed, UnixMillis::new(WALL_CLOCK_START + now));
         backups.target.set_healthy(self.recovering);
         backups.processes.retain(|at, it| it.incarnation == self.hosts[*at].incarnation);
         let process = backups.processes.remove(&host);
         let machine = &mut self.hosts[host];
-        let Some(member) = &mut machine.member else { return };
+        let Some(member) = &mut machine.member else { return Ok(()) };
         let mut process =
             process.unwrap_or_else(|| backups.start_process(member, machine.incarnation));
-        backups.follow_supervisor(&mut process, member);
-        backups.step(&mut process, member);
+        if now >= process.stalled_until {
+            backups.follow_supervisor(&mut process, member);
+            backups.step(&mut process, member);
+        }
+        let checked = backups.check_and_disturb(&mut process, member, self.recovering);
         backups.processes.insert(host, process);
+        checked
     }
 }
 

@@ -195,6 +195,8 @@ pub enum ClusterBug {
     OnlyLeaderIsSlow,
     /// Backups contain puts with other values.
     AlteredBackup,
+    /// An uploader reports entries as restorable that it has not uploaded.
+    FalseBackupHealth,
     /// A member that does not answer counts as empty.
     SilenceMeansEmpty,
     /// The member list shows no member as started, so one without data takes its old id.

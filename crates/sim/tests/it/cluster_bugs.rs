@@ -147,6 +147,14 @@ fn detects_a_backup_with_other_entries() {
     assert_eq!(run_cluster(0, plan).unwrap_err().checker, Checker::Backup);
 }
 
+#[test]
+fn detects_a_backup_that_is_reported_as_healthy_while_its_uploader_hangs() {
+    let bug = Some(ClusterBug::FalseBackupHealth);
+    let plan = ClusterPlan { bug, makes_backups: true, ..ClusterPlan::default() };
+    let violation = (0..100).find_map(|seed| run_cluster(seed, plan).err()).expect("it is found");
+    assert!(violation.what.contains("but a restore reaches"), "{violation}");
+}
+
 /// Checks that a bug breaks the invariant of healing with this text. To save time, the search
 /// starts at a seed that is known to detect the bug.
 #[track_caller]

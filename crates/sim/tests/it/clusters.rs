@@ -70,7 +70,8 @@ fn clusters_recover_from_random_faults() {
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
-    let BackupReport { restores, crossings, refusals, gaps, compared_bases, pruned } = sum.backups;
+    let BackupReport { restores, crossings, refusals, gaps, compared_bases, pruned, .. } =
+        sum.backups;
     let others = [
         ("restores", restores),
         ("restores across runs", crossings),
@@ -78,6 +79,9 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("gaps in backups", gaps),
         ("compared bases", compared_bases),
         ("pruned objects", pruned),
+        ("lost objects", sum.backups.lost_objects),
+        ("stalled uploaders", sum.backups.stalls),
+        ("checks of healthy backups", sum.backups.health_checks),
         ("moved clients", sum.cases.of(Case::ClientsMoved)),
         ("joins", sum.cases.of(Case::Join)),
         ("replacements", sum.cases.of(Case::Replacement)),

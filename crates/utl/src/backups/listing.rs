@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use backup::{Position, Range, Routes, RunId};
-use print::backup::{Listing, Report};
+use print::backup::{Listing, NamedBackup, Report};
 use print::finding::{Finding, Findings};
 use print::progress::{Progress, Unit};
 use restore::SAFE_BUMP;
@@ -12,11 +12,14 @@ use super::{Backup, ScratchDir, printed};
 use crate::Error;
 
 /// Returns the ranges that can be restored, and what lies between them.
-pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
+pub(crate) fn list(backup: &mut Backup) -> Result<Listing, Error> {
+    let broken = backup.catalog.forget_broken_bases(&backup.store)?;
     let routes = Routes::find(&backup.store, &backup.catalog)?;
     let ranges = routes.ranges();
     let gaps = find_gaps(&ranges);
     let mut findings: Vec<_> = gaps.iter().map(|(from, to)| describe_gap(*from, *to)).collect();
+    findings
+        .extend(broken.iter().map(|it| Finding::warning(it.to_string(), "its base is not listed")));
     for run in &backup.catalog.runs {
         let ends = ranges.iter().filter(|it| it.runs.contains(&run.id)).map(|it| it.end.index);
         let restorable = ends.max();
@@ -42,7 +45,16 @@ pub(crate) fn list(backup: &Backup) -> Result<Listing, Error> {
         bases: *bases,
     });
     let gaps = gaps.iter().map(|(from, to)| (printed(*from), printed(*to))).collect();
-    Ok(Listing { ranges: ranges.collect(), gaps, findings: Findings::new(findings) })
+    let names = backup.catalog.runs.iter().filter_map(|run| {
+        let (name, point) = (run.label.clone()?, printed(run.bases.first()?.position));
+        Some(NamedBackup { name, run: run.id.to_string(), point })
+    });
+    Ok(Listing {
+        ranges: ranges.collect(),
+        gaps,
+        names: names.collect(),
+        findings: Findings::new(findings),
+    })
 }
 
 /// Restores the `newest` bases, of one run or of all, with their logs below `scratch_dir`, and

@@ -2,12 +2,10 @@
 //!
 //! The guarantee: after an error or a crash there is a complete result or none.
 
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
-use backup::{Catalog, DbFile, Plan, Point, Position, Replay, Routes, RunId};
+use backup::{DbFile, Detours, Plan, Point, Replay, Routes, RunId};
 use env::{Access, Random};
-use mvcc::Bucket;
 use net::InitialCluster;
 use print::backup::Report;
 use print::finding::{Finding, Findings};
@@ -15,7 +13,7 @@ use print::json;
 use print::progress::{Progress, Unit};
 use restore::{
     CHUNK_BYTES, RestoreOptions, SAFE_BUMP, Steps, check_destination, chown_advice,
-    restore_with_db, sync_dir,
+    restore_with_db, shared_revision, sync_dir,
 };
 use sha2::{Digest as _, Sha256};
 use state::State;
@@ -61,19 +59,10 @@ pub(crate) fn restore(
     request: &RestoreRequest,
     mut findings: Vec<Finding>,
 ) -> Result<Report, Error> {
-    let mut left_out = Vec::new();
-    // The end of the first plan, and the reason for which that has failed.
-    let mut first: Option<(Position, backup::Error)> = None;
+    let mut detours = Detours::new(request.point, request.run);
     loop {
         let routes = Routes::find(&backup.store, &backup.catalog)?;
-        let planned = routes.plan(request.point, request.run);
-        let is_useless = |(wanted, _): &mut (Position, _)| {
-            !planned.as_ref().is_ok_and(|plan| reaches(request.point, plan.end, *wanted))
-        };
-        if let Some((_, error)) = first.take_if(is_useless) {
-            return Err(error.into());
-        }
-        let plan = planned?;
+        let plan = detours.plan(&routes)?;
         let revision = match request.keeps_revision {
             true => plan.end.revision,
             false => raise(routes.highest_revision(), &request.destination),
@@ -84,51 +73,40 @@ pub(crate) fn restore(
         let error = match routes.check_base(&plan.base).map_err(Error::from).and_then(|()| write())
         {
             Ok(notes) => {
-                findings.extend(notes.into_iter().chain(describe_loss(backup, request, &plan)));
+                findings
+                    .extend(notes.into_iter().chain(describe_other_data(&routes, request, &plan)));
                 return Ok(report(request, &plan, revision, findings));
             }
             Err(Error::Backup(error)) => error,
             Err(error) => return Err(error),
         };
-        let Some(object) = error.unreadable_object() else { return Err(error.into()) };
-        left_out.push(object.to_owned());
-        if matches!(error, backup::Error::Missing(_)) {
-            backup.catalog = Catalog::read(&backup.store)?;
-        }
-        left_out.iter().for_each(|object| backup.catalog.forget(object));
-        findings.push(Finding::warning(format!("{error}, so other objects are used"), ""));
-        first.get_or_insert((plan.end, error));
+        let warning = detours.leave_out(&backup.store, &mut backup.catalog, &plan, error)?;
+        findings.push(Finding::warning(warning, ""));
     }
 }
 
-/// Returns the revision of the new cluster. For several members it is rounded up, so that they get
-/// the same one although the old cluster still uploads.
+/// Returns the revision of the new cluster.
 fn raise(highest: i64, destination: &Destination) -> i64 {
-    let (raised, step) = (highest.saturating_add_unsigned(SAFE_BUMP), SAFE_BUMP as i64);
     match destination {
         Destination::Member(member) if !member.initial_cluster.is_empty() => {
-            (raised / step + 1).saturating_mul(step)
+            shared_revision(highest)
         }
-        _ => raised,
+        _ => highest.saturating_add_unsigned(SAFE_BUMP),
     }
 }
 
-/// Returns whether another plan for a point is as good as the first one. With objects left out, an
-/// older state could pass for the newest one.
-fn reaches(point: Point, end: Position, wanted: Position) -> bool {
-    match point {
-        Point::Newest => end.index >= wanted.index && end.revision >= wanted.revision,
-        _ => (end.index, end.revision) == (wanted.index, wanted.revision),
-    }
-}
-
-/// Returns a warning if the cluster had lost data before the point, and no run was chosen.
-fn describe_loss(backup: &Backup, request: &RestoreRequest, plan: &Plan) -> Option<Finding> {
-    let undone = backup.catalog.undone_runs(plan.base.run.cluster_id).into_iter();
-    let (run, base) = undone.rev().find(|(_, base)| base.position.time <= plan.end.time)?;
-    let text = format!("the cluster came back with less data at {}", base.position.time);
-    let remedy = format!("for the data before that, use --run {run}");
-    request.run.is_none().then(|| Finding::warning(text, remedy))
+/// Returns warnings about data that the target shows, and that the result lacks although the user
+/// may expect it there.
+fn describe_other_data(routes: &Routes<'_>, request: &RestoreRequest, plan: &Plan) -> Vec<Finding> {
+    let loss = routes.find_loss(plan).filter(|_| request.run.is_none()).map(|(run, time)| {
+        let text = format!("the cluster came back with less data at {time}");
+        Finding::warning(text, format!("for the data before that, use --run {run}"))
+    });
+    let newer = routes.runs_with_newer_data(plan).last().filter(|_| request.point == Point::Newest);
+    let newer = newer.map(|run| {
+        Finding::warning(format!("the run {run} has newer data than this"), "see `backup list`")
+    });
+    loss.into_iter().chain(newer).collect()
 }
 
 /// Writes the result with this revision, and returns the findings about it.
@@ -175,14 +153,7 @@ fn replay(backup: &Backup, plan: &Plan, path: &Path) -> Result<State, Error> {
         bar.set(done);
     };
     let db = DbFile { disk: &backup.disk, path, is_scratch: false };
-    let state = Replay::begin(&backup.store, plan, db, &progress)?.finish(|_, _| Ok(()))?;
-    let backend = &state.views().backend;
-    for (alarm, _) in
-        backend.range(Bucket::Alarm, Bound::Unbounded, Bound::Unbounded, usize::MAX)?
-    {
-        backend.delete(Bucket::Alarm, alarm);
-    }
-    Ok(state)
+    Ok(Replay::begin(&backup.store, plan, db, &progress)?.finish_without_alarms()?)
 }
 
 fn write_snapshot(
@@ -248,10 +219,7 @@ impl NewMember {
             (cluster, format!("restored-{:016x}", Random::from_os().next_u64()))
         } else {
             let cluster = InitialCluster::parse(&self.initial_cluster);
-            // Members that have restored different points get different ids, and refuse each other.
-            let (former_id, end) = (plan.base.run.cluster_id, plan.end);
-            let point = format!("{former_id:x}-{}-{}-{revision}", end.index, end.revision);
-            let token = format!("{}-restored-{point}", self.cluster_token);
+            let token = plan.cluster_token(&self.cluster_token, revision);
             (cluster.map_err(|it| bad("--initial-cluster", &it))?, token)
         };
         Ok(RestoreOptions {
@@ -274,8 +242,7 @@ fn report(
     revision: i64,
     mut findings: Vec<Finding>,
 ) -> Report {
-    let Plan { base, segments, end } = plan;
-    let run = segments.last().map_or(base.run, |segment| segment.run);
+    let (Plan { base, end, .. }, run) = (plan, plan.last_run());
     let verb = if request.is_dry_run { "would restore" } else { "restored" };
     let path = match &request.destination {
         Destination::Member(member) => member.data_dir.display(),

@@ -57,7 +57,7 @@ const VERIFY: Command = Command {
 
 const RESTORE: Command = Command {
     usage: "restore <url> (--data-dir {new dir} | --output-snapshot {new file})",
-    short: "Restores the newest state, a revision or a time",
+    short: "Restores the newest state, a revision, a time or a named backup",
     flags: &[
         BACKUP_KEY_FLAG,
         flag("data-dir", FlagKind::Path, "", "directory for a member of a new cluster"),
@@ -79,6 +79,7 @@ const RESTORE: Command = Command {
         flag("name", FlagKind::Text, "default", "name of the new member"),
         flag("output-snapshot", FlagKind::Path, "", "write a file for `snapshot restore` instead"),
         BACKUP_RUN_FLAG,
+        flag("to-name", FlagKind::Text, "", "restore the backup of `etcdctl backup now --name`"),
         flag("to-revision", FlagKind::Uint(63), "0", "stop at this revision"),
         flag("to-time", FlagKind::Text, "", "stop at this time: \"2026-12-18 03:00\", \"15m ago\""),
         flag("wal-dir", FlagKind::Path, "", "directory for the new log, if not in --data-dir"),
@@ -138,8 +139,8 @@ fn check(context: &mut Context<'_>) -> Result<(), Failure> {
 }
 
 fn list(context: &mut Context<'_>) -> Result<(), Failure> {
-    let (backup, style) = open(context)?;
-    context.print(style, &backups::list(&backup)?)
+    let (mut backup, style) = open(context)?;
+    context.print(style, &backups::list(&mut backup)?)
 }
 
 fn verify(context: &mut Context<'_>) -> Result<(), Failure> {
@@ -160,9 +161,13 @@ fn restore(context: &mut Context<'_>) -> Result<(), Failure> {
     let flags = &context.arguments.flags;
     let ((point, findings), destination) = (point(flags)?, destination(flags)?);
     let (mut backup, style) = open(context)?;
+    let mut run = backup.find_run(flags.text("run"))?;
+    if flags.is_given("to-name") {
+        run = Some(backup.catalog.find_label(flags.text("to-name"), run).map_err(Failure::failed)?);
+    }
     let request = RestoreRequest {
         point,
-        run: backup.find_run(flags.text("run"))?,
+        run,
         destination,
         keeps_revision: flags.bool("keep-revision"),
         is_dry_run: flags.bool("dry-run"),
@@ -173,6 +178,9 @@ fn restore(context: &mut Context<'_>) -> Result<(), Failure> {
 
 /// Returns the point of the flags, and says how a time was understood.
 fn point(flags: &Flags) -> Result<(Point, Vec<Finding>), Failure> {
+    if flags.is_given("to-name") && (flags.is_given("to-revision") || flags.is_given("to-time")) {
+        return Err(Failure::bad_arguments("--to-name, --to-revision and --to-time: choose one"));
+    }
     match (flags.is_given("to-revision"), flags.is_given("to-time")) {
         (false, false) => Ok((Point::Newest, Vec::new())),
         (true, false) => Ok((Point::Revision(flags.uint("to-revision") as i64), Vec::new())),

@@ -174,6 +174,15 @@ groups:
         annotations:
           summary: 'no member uploads to {{ $labels.target }}'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
+      - alert: EtcdBackupBehind
+        expr: |-
+          max by (namespace, job, target) (
+            pintle_backup_overdue_seconds{job=~".*(etcd|pintle).*"}) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the latest writes cannot be restored from {{ $labels.target }}'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/troubleshooting.md#backups-fail
       - alert: EtcdBackupGap
         expr: increase(pintle_backup_gaps_total{job=~".*(etcd|pintle).*"}[30m]) > 0
         labels: { severity: warning }

@@ -86,7 +86,7 @@ has_others() {
 }
 
 # Lets the member join its cluster and replace itself, and form a cluster unless its state is
-# `existing`. The argument is the snapshot for a new cluster, or empty.
+# `existing`. The arguments are the snapshot and the backup for a new cluster; each may be empty.
 set_cluster_options() {
   if has_others; then
     set_option auto-rejoin true
@@ -100,6 +100,7 @@ set_cluster_options() {
     # Not with data: in an upgrade, this script reaches pods whose older server refuses `auto`.
     has_others && unset ETCD_INITIAL_CLUSTER_STATE && set_option initial-cluster-state auto
     set_option initial-snapshot "$1"
+    set_option initial-backup "${2:-}"
   fi
 }
 

@@ -142,7 +142,7 @@ start() {
   has_data || prepare_sole_member
   watch_settings &
   is_initial_member || export ETCD_INITIAL_CLUSTER_STATE=existing
-  set_cluster_options "${SNAPSHOT_FILE:-}"
+  set_cluster_options "${SNAPSHOT_FILE:-}" "${INITIAL_BACKUP_URL:-}"
   ! has_others || set_credentials
   enable_auth "$@"
   exec_etcd "$@"

@@ -43,6 +43,9 @@
 {{- if and .enabled (not .snapshotFilename) -}}
 {{- $errors = append $errors "startFromSnapshot.enabled requires startFromSnapshot.snapshotFilename" -}}
 {{- end -}}
+{{- if and .enabled (include "pintle.backup" $ | fromYaml).initialUrl -}}
+{{- $errors = append $errors "startFromSnapshot.enabled and backup.initialUrl: set only one" -}}
+{{- end -}}
 {{- if and .enabled (not .existingClaim) (not $.Values.disasterRecovery.enabled) -}}
 {{- $errors = append $errors "startFromSnapshot.enabled requires startFromSnapshot.existingClaim or disasterRecovery.enabled" -}}
 {{- end -}}

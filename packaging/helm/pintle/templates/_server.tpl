@@ -30,12 +30,13 @@
 
 {{/*
 "new" if the pods may form a cluster, otherwise "existing". Pods that are ready have data, so a new cluster would hide its loss,
-unless there are no volumes or no other members, or a snapshot is to be restored.
+unless there are no volumes or no other members, or a snapshot or backup is to be restored.
 */}}
 {{- define "pintle.initialClusterState" -}}
 {{- include "pintle.readExisting" . -}}
 {{- $hasData := and (dig "status" "readyReplicas" 0 .existing.statefulSet) .Values.persistence.enabled
-  (gt (int .Values.replicaCount) 1) (not .Values.startFromSnapshot.enabled) -}}
+  (gt (int .Values.replicaCount) 1) (not .Values.startFromSnapshot.enabled)
+  (not (include "pintle.backup" . | fromYaml).initialUrl) -}}
 {{- .Values.initialClusterState | default (empty $hasData | ternary "new" "existing") -}}
 {{- end -}}
 
@@ -303,6 +304,10 @@ both. MY_POD_NAME and MY_POD_IP stay in front of the variables that refer to the
 {{- with .urls }}
 - name: ETCD_BACKUP_URL
   value: {{ join "," . | quote }}
+{{- end }}
+{{- with .initialUrl }}
+- name: INITIAL_BACKUP_URL
+  value: {{ . | quote }}
 {{- end }}
 {{- if .keySecret }}
 - name: ETCD_BACKUP_KEY_FILE

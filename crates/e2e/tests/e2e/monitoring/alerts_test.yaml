@@ -204,6 +204,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="EtcdBackupGap"}', value: 1 }
           - { labels: '{alertname="EtcdBackupOld"}', value: 1 }
+  - name: the uploads of a member hang
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'pintle_backup_overdue_seconds{job="etcd",instance="m1",target="s3://b"}', values: '0+60x60' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdBackupBehind"}', value: 1 }
   - name: a rehearsal fails
     interval: 1m
     input_series:

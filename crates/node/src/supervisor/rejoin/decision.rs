@@ -20,7 +20,7 @@ pub struct Policy {
     pub may_add: bool,
     /// The members of the cluster that it may form, including itself; `None` if it forms none.
     pub initial_members: Option<Vec<Member>>,
-    /// Whether it forms that cluster from a snapshot.
+    /// Whether it forms that cluster from a snapshot or a backup.
     pub restores_snapshot: bool,
     /// `--max-voters`; `None` for no limit.
     pub max_voters: Option<usize>,
@@ -428,7 +428,8 @@ impl Round<'_> {
         } else if has_keys && !self.policy.restores_snapshot {
             Some("was restored from a snapshot: restore this member from it, too".to_owned())
         } else if cluster_id.is_some_and(|id| Some(id) != self.policy.initial_cluster_id()) {
-            let options = "--initial-cluster, --initial-cluster-token and --initial-snapshot";
+            let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot or \
+                           --initial-backup";
             Some(format!("forms another cluster: give all members the same {options}"))
         } else {
             None

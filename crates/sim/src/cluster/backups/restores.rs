@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use backup::{
-    Catalog, DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
+    DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
 };
 use env::{Disk, SimDisk};
 use proto::Message as _;
@@ -27,7 +27,7 @@ impl Backups {
         let changed = self.target.changed_object();
         ensure(changed.is_none(), Checker::Backup, || format!("{changed:?} had two contents"))?;
         let (store, disk) = (self.store.clone(), scratch_disk());
-        let catalog = Catalog::read(&store).map_err(failure)?;
+        let catalog = self.read_catalog()?;
         let routes = Routes::find(&store, &catalog).map_err(failure)?;
         self.restore_points(cluster, &routes)?;
 
@@ -41,21 +41,43 @@ impl Backups {
         groups[1].truncate(kept);
         self.report.pruned += groups.concat().len() as u64;
         store.delete(&groups, &|_| {}).map_err(failure)?;
-        let catalog = Catalog::read(&store).map_err(failure)?;
+        let catalog = self.read_catalog()?;
         let pruned = Routes::find(&store, &catalog).map_err(failure)?;
-        // The last upload was before now, and the clocks of the members are ahead.
-        let oldest = UnixMillis::new(WALL_CLOCK_START + cluster.now() + MAX_SKEW - time);
-        for route in routes.all.iter().filter(|route| route.end.time > oldest) {
-            ensure(has_points_of(&pruned, route, oldest), Checker::Backup, || {
-                let left: Vec<_> = pruned.all.iter().map(|it| (it.base.position, it.end)).collect();
-                format!("{retention:?} has cut {route:?}, and has left {left:?}")
-            })?;
-        }
+        self.check_retention(&routes, &pruned, retention, cluster.now())?;
         self.restore_points(cluster, &pruned)?;
         let verified = backup::verify(&pruned, usize::MAX, None, scratch(&disk), &|_, _| {});
         let verified = verified.map_err(failure)?;
         self.report.compared_bases += verified.compared_bases as u64;
-        ensure(verified.problems.is_empty(), Checker::Backup, || format!("{verified:?}"))
+        let is_lost = |problem: &Error| {
+            self.faults.lost_at.is_some()
+                && matches!(problem, Error::Missing(_) | Error::MissingSegments { .. })
+        };
+        ensure(verified.problems.iter().all(is_lost), Checker::Backup, || format!("{verified:?}"))
+    }
+
+    /// Checks that a prune has kept each entry that was committed within the retention, and with
+    /// right clocks also each time.
+    fn check_retention(
+        &self,
+        before: &Routes<'_>,
+        pruned: &Routes<'_>,
+        retention: Retention,
+        now: Duration,
+    ) -> CheckResult {
+        // The last upload was before now, and the clocks of the members are ahead.
+        let oldest = UnixMillis::new(WALL_CLOCK_START + now + MAX_SKEW - retention.time);
+        let first_index = self.commit_times.partition_point(|time| *time <= oldest) as u64 + 1;
+        for route in &before.all {
+            let mut indexes = first_index.max(route.base.position.index)..=route.end.index;
+            let needs_times = !self.faults.has_wrong_clocks && route.end.time > oldest;
+            let is_kept = indexes.all(|index| has_index(pruned, index))
+                && (!needs_times || has_points_of(pruned, route, oldest));
+            ensure(is_kept, Checker::Backup, || {
+                let left: Vec<_> = pruned.all.iter().map(|it| (it.base.position, it.end)).collect();
+                format!("{retention:?} has cut {route:?}, and has left {left:?}")
+            })?;
+        }
+        Ok(())
     }
 
     fn restore_points(&mut self, cluster: &Cluster, routes: &Routes<'_>) -> CheckResult {
@@ -77,14 +99,7 @@ impl Backups {
                 {
                     self.report.refusals += 1;
                 }
-                // With clocks that differ, a base can look like that of a rollback.
-                Err(Error::Ambiguous { point: Point::Revision(revision), .. })
-                    if routes.all.iter().any(|it| it.base.position.revision == revision) =>
-                {
-                    self.report.refusals += 1;
-                }
-                Err(Error::Behind { .. }) => self.report.refusals += 1,
-                Err(error) => return Err(failure(error)),
+                Err(error) => return Err(failure(format!("{point}: {error}"))),
             }
         }
         plans.sort_by_key(|(_, plan)| plan.end.index);
@@ -106,6 +121,8 @@ impl Backups {
         let is_right = match point {
             Point::Newest => end.revision == last,
             Point::Revision(revision) => end.revision == revision,
+            // A time is that of the members' clocks.
+            Point::Time(_) if self.faults.has_wrong_clocks => true,
             Point::Time(time) => {
                 // A member that claims this time had not applied the next entry by then.
                 let was_there = |run: &RunId| {
@@ -147,8 +164,11 @@ fn has_points_of(routes: &Routes<'_>, wanted: &Route, oldest: UnixMillis) -> boo
             missing = UnixMillis(end.time.0 + 1);
         }
     }
-    let has_end = |it: &Route| (it.base.position.index..=it.end.index).contains(&wanted.end.index);
-    missing > wanted.end.time && routes.all.iter().any(has_end)
+    missing > wanted.end.time && has_index(routes, wanted.end.index)
+}
+
+fn has_index(routes: &Routes<'_>, index: u64) -> bool {
+    routes.all.iter().any(|it| (it.base.position.index..=it.end.index).contains(&index))
 }
 
 fn is_listed(ranges: &[Range], point: Point) -> bool {
@@ -186,6 +206,6 @@ fn scratch(disk: &Arc<dyn Disk>) -> DbFile<'_> {
     DbFile { disk, path: Path::new("/db"), is_scratch: true }
 }
 
-fn failure(error: impl ToString) -> (Checker, String) {
+pub(super) fn failure(error: impl ToString) -> (Checker, String) {
     (Checker::Backup, error.to_string())
 }

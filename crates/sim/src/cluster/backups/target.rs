@@ -1,17 +1,19 @@
-//! A target in memory that has outages, and loses requests and responses.
+//! A target in memory that has outages, and loses requests, responses and objects.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{ListedObject, Target, UnixMillis};
+use backup::{ListedObject, Target, UnixMillis, Visitor};
 use bytes::Bytes;
 use env::{Clock as _, ManualClock, Random};
 
 #[derive(Debug)]
 pub(super) struct FlakyTarget {
     clock: ManualClock,
+    /// Whether it lists the times of uploads, as a bucket does.
+    has_clock: bool,
     state: Mutex<State>,
 }
 
@@ -26,10 +28,10 @@ struct State {
 }
 
 impl FlakyTarget {
-    pub(super) fn new(random: Random, clock: ManualClock) -> Self {
+    pub(super) fn new(random: Random, clock: ManualClock, has_clock: bool) -> Self {
         let (objects, outage_end) = (BTreeMap::new(), Duration::ZERO);
         let state = State { random, objects, is_healthy: false, outage_end, changed: None };
-        Self { clock, state: Mutex::new(state) }
+        Self { clock, has_clock, state: Mutex::new(state) }
     }
 
     pub(super) fn set_healthy(&self, is_healthy: bool) {
@@ -39,6 +41,14 @@ impl FlakyTarget {
     /// Returns a name that was uploaded with two contents.
     pub(super) fn changed_object(&self) -> Option<String> {
         self.state().changed.clone()
+    }
+
+    /// Deletes a random object. Returns whether there was one.
+    pub(super) fn lose_object(&self) -> bool {
+        let state = &mut *self.state();
+        let at = state.random.index(state.objects.len().max(1));
+        let name = state.objects.keys().nth(at).cloned();
+        name.and_then(|name| state.objects.remove(&name)).is_some()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -67,16 +77,21 @@ impl Target for FlakyTarget {
         found.ok_or(io::ErrorKind::NotFound.into())
     }
 
-    fn list(&self, _: &str) -> io::Result<Vec<ListedObject>> {
-        let state = self.state();
-        let objects = state.objects.iter().rev();
-        Ok(objects
-            .map(|(name, it)| ListedObject { name: name.clone(), time: Some(it.1) })
-            .collect())
+    fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        let (state, directory) = (self.state(), format!("{directory}/"));
+        let objects = state.objects.range(start.max(&directory).to_owned()..);
+        let objects = objects.take_while(|(name, _)| name.starts_with(&directory));
+        let mut listed = objects.map(|(name, (_, time))| ListedObject {
+            name: name.clone(),
+            time: self.has_clock.then_some(*time),
+        });
+        let _ = listed.try_for_each(visit);
+        Ok(())
     }
 
     fn delete(&self, names: &[String]) -> io::Result<()> {
-        self.state().objects.retain(|name, _| !names.contains(name));
+        let objects = &mut self.state().objects;
+        names.iter().for_each(|name| drop(objects.remove(name)));
         Ok(())
     }
 }

@@ -1,0 +1,103 @@
+//! Checks that the target still has the newest base of a run, and all segments after it.
+//!
+//! The guarantee: a loss is noticed within seconds. A listing that fails or lags behind the uploads
+//! never counts as one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::{BaseName, Error, SegmentName, Store, segment};
+
+/// The time between two checks, for each page that they have to list.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const OBJECTS_PER_PAGE: usize = 1000;
+/// The time for which the listings of some stores may lack a new object.
+const LISTING_DELAY: Duration = Duration::from_secs(60);
+
+/// The objects that the newest point of a run needs.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// The newest complete base, and the one that is being uploaded.
+    complete: Option<Start>,
+    begun: Option<Start>,
+    /// The number of uploaded segments.
+    uploaded: u64,
+    /// The latest of them, each with the time of its upload.
+    recent: VecDeque<(SegmentName, Duration)>,
+    due: Duration,
+}
+
+/// A base, with the number of its parts and that of the first segment after it.
+#[derive(Debug, Clone, Copy)]
+struct Start {
+    base: BaseName,
+    parts: u64,
+    sequence: u64,
+}
+
+impl Inventory {
+    pub(super) fn note_begun(&mut self, base: BaseName, parts: u64) {
+        let after = self.recent.iter().find(|(name, _)| name.end.index > base.position.index);
+        let sequence = after.map_or(self.uploaded, |(name, _)| name.sequence);
+        self.begun = Some(Start { base, parts, sequence });
+    }
+
+    pub(super) fn note_complete(&mut self, now: Duration) {
+        (self.complete, self.due) = (self.begun.take(), now + CHECK_INTERVAL);
+    }
+
+    pub(super) fn note_segment(&mut self, name: SegmentName, now: Duration) {
+        self.uploaded = self.uploaded.max(name.sequence + 1);
+        for start in self.complete.iter_mut().chain(&mut self.begun) {
+            if name.end.index <= start.base.position.index {
+                start.sequence = start.sequence.max(name.sequence + 1);
+            }
+        }
+        while self.recent.pop_front_if(|(_, time)| *time + LISTING_DELAY < now).is_some() {}
+        self.recent.push_back((name, now));
+    }
+
+    /// Returns the object that the target has lost, if a check is due and finds one.
+    pub(super) fn find_loss(&mut self, store: &Store, now: Duration) -> Option<Error> {
+        let start = self.complete.filter(|_| now >= self.due)?;
+        let log = segment::list(store, start.base.run, start.sequence);
+        let pages = 1 + log.as_ref().map_or(0, Vec::len) / OBJECTS_PER_PAGE;
+        self.due = now + CHECK_INTERVAL * pages as u32;
+        find_lost_part(store, start).or_else(|| self.find_lost_segment(store, start, log.ok()?))
+    }
+
+    fn find_lost_segment(
+        &self,
+        store: &Store,
+        start: Start,
+        mut log: Vec<SegmentName>,
+    ) -> Option<Error> {
+        log.sort_by_key(|name| name.first_sequence);
+        let mut next = start.sequence;
+        for name in log {
+            next = if name.has_sequence(next) { name.sequence + 1 } else { next };
+        }
+        if next >= self.uploaded {
+            return None;
+        }
+        match self.recent.iter().rfind(|(name, _)| name.has_sequence(next)) {
+            Some((name, _)) => only_loss(segment::read(store, name)),
+            None => Some(Error::MissingSegments { run: start.base.run, first: next, last: next }),
+        }
+    }
+}
+
+fn find_lost_part(store: &Store, Start { base, parts, .. }: Start) -> Option<Error> {
+    let suspect = match store.names(base.directory().trim_end_matches('/'), "") {
+        Ok(listed) => {
+            let mut names = (0..parts).map(|number| base.part(number)).chain([base.to_string()]);
+            names.find(|name| !listed.contains(name))?
+        }
+        Err(_) => base.to_string(),
+    };
+    only_loss(store.read(&suspect))
+}
+
+fn only_loss<T>(read: Result<T, Error>) -> Option<Error> {
+    read.err().filter(|error| error.bad_object().is_some())
+}

@@ -1,0 +1,119 @@
+//! The order of runs, whatever their clocks say, and bases with a name.
+
+use super::*;
+
+impl Cluster {
+    /// Applies entries that change no revision, and uploads them.
+    fn log_in(&mut self, count: usize) {
+        let authenticate = Some(Box::default());
+        (0..count).for_each(|_| {
+            self.apply(InternalRaftRequest {
+                authenticate: authenticate.clone(),
+                ..Default::default()
+            })
+        });
+        self.ship(Duration::from_secs(1));
+    }
+}
+
+impl Place {
+    /// Uploads only a base, as `backup now` does.
+    fn upload_base(&mut self, cluster: &mut Cluster, label: Option<&str>) {
+        let options = ShipperOptions { label: label.map(str::to_owned), ..Self::options(1) };
+        let buffer = Buffer::new(Arc::clone(&self.clock) as _, 0);
+        let mut shipper = Shipper::new(self.store.clone(), buffer, options, self.random.split());
+        while shipper.status().bases == 0 {
+            shipper.step(&mut cluster.state).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_run_whose_clock_is_far_behind_is_the_newest_and_keeps_its_retention() {
+    let mut place = Place::new();
+    place.clock.hours_ahead.store(30 * 24, Ordering::Relaxed);
+    let mut cluster = place.start(1, 1);
+    cluster.work(30);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    cluster.put(1);
+    place.restart(&mut cluster, 1);
+    cluster.work(50);
+    place.prune(1, 24, 0);
+    assert_eq!(
+        (place.find(Point::Newest, None), place.catalog().undone_runs(1)),
+        (Ok((83, 1)), vec![])
+    );
+    for revision in 60..=83 {
+        assert_eq!(place.find(Point::Revision(revision), None), Ok((revision, 1)));
+    }
+    assert!(place.find(Point::Revision(40), None).is_err(), "older points are still pruned");
+}
+
+#[test]
+fn a_wipe_is_noticed_although_the_clock_is_behind() {
+    let mut place = Place::new();
+    place.clock.hours_ahead.store(30 * 24, Ordering::Relaxed);
+    place.start(1, 1).work(3);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    place.start(1, 2);
+    assert!(place.find(Point::Newest, None).unwrap_err().contains("choose one with --run"));
+    assert_eq!(place.catalog().undone_runs(1).len(), 1);
+}
+
+#[test]
+fn newer_entries_without_a_revision_in_a_run_without_a_base_stop_a_restore() {
+    for has_segment in [false, true] {
+        let mut place = Place::new();
+        let mut cluster = place.start(1, 1);
+        cluster.stand_by(4000);
+        cluster.apply(InternalRaftRequest {
+            authenticate: Some(Box::default()),
+            ..Default::default()
+        });
+        place.restart(&mut cluster, 1);
+        cluster.log_in(has_segment.into());
+        let runs = place.catalog().runs;
+        place.store.delete(&[vec![runs[1].bases[0].to_string()]], &|_| {}).unwrap();
+        let error = place.find(Point::Newest, None).unwrap_err();
+        assert!(error.ends_with(&format!("use --run {}", runs[0].id)), "{error}");
+        assert_eq!(place.find(Point::Newest, Some(0)), Ok((2, 1)));
+    }
+}
+
+#[test]
+fn the_run_with_the_most_data_is_the_last_that_a_wipe_has_undone() {
+    let mut place = Place::new();
+    let (mut complete, mut stale) = (place.start(1, 1), place.start(1, 1));
+    stale.log_in(2);
+    complete.log_in(5);
+    place.start(1, 2);
+    let catalog = place.catalog();
+    let undone: Vec<_> = catalog.undone_runs(1).into_iter().map(|(run, _)| run).collect();
+    assert_eq!(undone, [catalog.runs[1].id, catalog.runs[0].id]);
+}
+
+#[test]
+fn only_a_base_with_a_name_outlasts_the_retention_and_holds_no_other_object() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    for label in [None, Some("before"), Some("twice"), Some("twice")] {
+        cluster.put(1);
+        place.upload_base(&mut cluster, label);
+        cluster.work(1);
+        assert_eq!(
+            place.find(Point::Newest, None).unwrap().0,
+            cluster.state.views().reader.current_revision()
+        );
+    }
+    cluster.work(40);
+    place.prune(1, 1, 0);
+    let catalog = place.catalog();
+    assert_eq!(
+        (catalog.runs.len(), catalog.find_label("before", None).unwrap()),
+        (4, catalog.runs[1].id)
+    );
+    assert_eq!(place.find(Point::Newest, Some(1)), Ok((5, 1)));
+    assert!(place.find(Point::Revision(6), None).is_err());
+    assert!(matches!(catalog.find_label("twice", None), Err(Error::AmbiguousLabel { .. })));
+    assert!(catalog.find_label("twice", Some(catalog.runs[3].id)).is_ok());
+}

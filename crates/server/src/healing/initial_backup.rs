@@ -1,0 +1,177 @@
+//! `--initial-backup`: the backup from whose newest state all initial members form their cluster.
+//!
+//! The guarantee: members form a cluster only if all of them have found the same point. A target
+//! that is empty, cannot be read or contradicts itself makes them wait; they never start empty.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use backup::{Catalog, DbFile, Detours, Keys, Plan, Point, Replay, Routes, Store};
+use config::MemberConfig;
+use env::{Disk, RealDisk};
+use logging::Logger;
+use restore::{RestoreOptions, restore_with_db, shared_revision};
+use targets::TargetUrl;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tracing::subscriber::{NoSubscriber, with_default};
+
+use super::initial_snapshot::{restore_options, restore_steps};
+use crate::bootstrap::ClusterSpec;
+
+/// The time after which the newest point is looked for again. The last member of the former cluster
+/// may have uploaded more since.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct InitialBackup {
+    url: TargetUrl,
+    cluster: ClusterSpec,
+    /// An error matters only to a member that forms a cluster.
+    store: Result<Store, String>,
+    /// The token of the cluster at the newest point, or the reason why there is none.
+    token: Result<String, String>,
+    search: Option<oneshot::Receiver<Result<String, String>>>,
+    next_search: Instant,
+}
+
+/// Checks the key file, and the options and credentials of the target. Sends no request.
+pub(super) fn open_store(config: &MemberConfig, url: &TargetUrl) -> Result<Store, String> {
+    let (keys, disk) = (Keys::read(&config.backups.key_file)?, Arc::new(RealDisk) as Arc<dyn Disk>);
+    let target = targets::open(url, &disk, &targets::process_variable);
+    Ok(Store::new(target.map_err(|problem| format!("--initial-backup {problem}"))?, keys))
+}
+
+impl InitialBackup {
+    pub(super) fn new(config: &MemberConfig, url: &TargetUrl, cluster: ClusterSpec) -> Self {
+        Self {
+            url: url.clone(),
+            cluster,
+            store: open_store(config, url),
+            token: Err(format!("it is still reading --initial-backup {url}")),
+            search: None,
+            next_search: Instant::now(),
+        }
+    }
+
+    /// Returns the token of the new cluster. Until that is known, it is one that no cluster gets.
+    pub(super) fn token(&self) -> String {
+        self.token.clone().unwrap_or_else(|_| format!("{}-not-restored", self.cluster.token))
+    }
+
+    /// Returns the reason why the member cannot form a cluster now.
+    pub(super) fn obstacle(&self) -> Option<&str> {
+        self.token.as_ref().err().map(String::as_str)
+    }
+
+    /// Takes the result of the last search for the newest point, and begins the next one when that
+    /// is due. It never waits for the target.
+    pub(super) fn refresh(&mut self) {
+        if let Some(found) = self.search.as_mut().and_then(|search| search.try_recv().ok()) {
+            let url = &self.url;
+            self.token =
+                found.map_err(|it| format!("cannot restore --initial-backup {url} ({it})"));
+            (self.search, self.next_search) = (None, Instant::now() + SEARCH_INTERVAL);
+        }
+        if self.search.is_none() && Instant::now() >= self.next_search {
+            let (store, given) = (self.store.clone(), self.cluster.token.clone());
+            self.search = Some(spawn(move || find_token(&store?, &given).map_err(describe)));
+        }
+    }
+
+    /// Restores the point of [`Self::token`].
+    pub(super) async fn restore(
+        &self,
+        config: &MemberConfig,
+        logger: &Logger,
+    ) -> anyhow::Result<()> {
+        let store = self.store.clone().map_err(anyhow::Error::msg)?;
+        let (given, url) = (self.cluster.token.clone(), self.url.to_string());
+        let options = restore_options(config, &self.cluster, self.token());
+        logger.info("restoring the initial backup").text("target", &url).send();
+        // The log lines of a replay would only confuse.
+        let restored =
+            spawn(move || with_default(NoSubscriber::new(), || restore(&store, &given, options)));
+        let restored = restored.await.context("its thread has ended").flatten();
+        let Restored { plan, mut warnings, has_v2_keys } =
+            restored.with_context(|| format!("cannot restore --initial-backup {url}"))?;
+        if has_v2_keys && !config.http.v2 {
+            warnings
+                .push("there are keys of the v2 API: start all members with --enable-v2".into());
+        }
+        let line = logger.info("restored the initial backup").text("target", &url);
+        line.text("point", plan.end.to_string()).text("run", plan.last_run().to_string()).send();
+        for warning in warnings {
+            logger.warn("restored the initial backup").text("warning", warning).send();
+        }
+        Ok(())
+    }
+}
+
+impl Drop for InitialBackup {
+    fn drop(&mut self) {
+        self.store.iter().for_each(Store::cancel);
+    }
+}
+
+/// Runs work that blocks on a thread of its own, which a member that stops does not wait for.
+fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    let (sender, result) = oneshot::channel();
+    std::thread::spawn(move || drop(sender.send(work())));
+    result
+}
+
+fn find_token(store: &Store, given: &str) -> Result<String, backup::Error> {
+    let catalog = Catalog::read(store)?;
+    let routes = Routes::find(store, &catalog)?;
+    let plan = routes.plan(Point::Newest, None)?;
+    // A wrong key is noticed before any member restores. For other errors there may be a detour.
+    if let Err(error @ backup::Error::UnknownKey(_)) = routes.check_base(&plan.base) {
+        return Err(error);
+    }
+    Ok(plan.cluster_token(given, shared_revision(routes.highest_revision())))
+}
+
+fn describe(error: backup::Error) -> String {
+    match error {
+        backup::Error::Empty => format!("{error}, or form an empty cluster without this option"),
+        backup::Error::Ambiguous { .. } | backup::Error::NewerData { .. } => {
+            format!("`pintle utl backup restore` has to do it: {error}")
+        }
+        _ => error.to_string(),
+    }
+}
+
+struct Restored {
+    plan: Plan,
+    warnings: Vec<String>,
+    has_v2_keys: bool,
+}
+
+/// Restores the newest point, which must be the one in the token of the options.
+fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::Result<Restored> {
+    let (mut catalog, disk) = (Catalog::read(store)?, Arc::new(RealDisk) as Arc<dyn Disk>);
+    let (mut detours, mut warnings) = (Detours::new(Point::Newest, None), Vec::new());
+    loop {
+        let routes = Routes::find(store, &catalog)?;
+        let (plan, revision) = (detours.plan(&routes)?, shared_revision(routes.highest_revision()));
+        let is_same_point = plan.cluster_token(given, revision) == options.cluster_token;
+        ensure!(is_same_point, "it has changed: stop the members that upload to it");
+        options.bump_revision = revision.abs_diff(plan.end.revision);
+        let mut has_v2_keys = false;
+        let make_db = |path: &Path| -> anyhow::Result<_> {
+            let db = DbFile { disk: &disk, path, is_scratch: false };
+            let state = Replay::begin(store, &plan, db, &|_, _| {})?.finish_without_alarms()?;
+            has_v2_keys = state.views().v2_tree.reader().has_client_nodes();
+            Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
+        };
+        let Err(error) = restore_with_db(&disk, &options, restore_steps(), make_db) else {
+            warnings.extend(routes.find_loss(&plan).map(|(run, time)| {
+                format!("the cluster came back with less data at {time}; the run {run} has the data before that")
+            }));
+            return Ok(Restored { plan, warnings, has_v2_keys });
+        };
+        warnings.push(detours.leave_out(store, &mut catalog, &plan, error.downcast()?)?);
+    }
+}

@@ -1,0 +1,114 @@
+//! Wrong clocks, lost objects and uploaders that hang, and the check that members notice them.
+
+use std::time::Duration;
+
+use backup::{Catalog, Routes};
+use env::{Clock as _, Random};
+use node::Stepped;
+
+use super::restores::failure;
+use super::{Backups, MAX_SKEW, Process};
+use crate::member_clock::WALL_CLOCK_START;
+use crate::violation::{CheckResult, Checker, ensure};
+
+/// The most by which a backup that counts as healthy may be behind its member.
+const MAX_LAG: Duration = Duration::from_secs(10);
+/// The limit from which `diagnose` warns.
+const MAX_OVERDUE: Duration = Duration::from_secs(5);
+/// The interval in which each member has a chance of a fault, and its claims are checked.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The kinds of faults that a seed has, and those that have occurred.
+pub(super) struct Faults {
+    pub(super) has_wrong_clocks: bool,
+    loses_objects: bool,
+    has_stalls: bool,
+    /// The time of the last loss of an object.
+    pub(super) lost_at: Option<Duration>,
+    /// The end of the last stall.
+    pub(super) stalled_until: Duration,
+}
+
+impl Faults {
+    pub(super) fn new(random: &mut Random) -> Self {
+        let [has_wrong_clocks, loses_objects, has_stalls] = [(); 3].map(|()| random.chance(1, 3));
+        let (lost_at, stalled_until) = (None, Duration::ZERO);
+        Self { has_wrong_clocks, loses_objects, has_stalls, lost_at, stalled_until }
+    }
+}
+
+impl Backups {
+    /// Returns the wall-clock time of a new process at the simulated time zero.
+    pub(super) fn choose_clock(&mut self) -> Duration {
+        let skew = Duration::from_millis(self.random.below(MAX_SKEW.as_millis() as u64));
+        let error = Duration::from_secs([5, 3600, 30 * 24 * 3600][self.random.index(3)]);
+        match self.random.below(if self.faults.has_wrong_clocks { 5 } else { 1 }) {
+            3 => WALL_CLOCK_START + error,
+            4 => WALL_CLOCK_START - error,
+            _ => WALL_CLOCK_START + skew,
+        }
+    }
+
+    /// Once in each interval, checks the health that a member reports, and may cause a fault.
+    pub(super) fn check_and_disturb(
+        &mut self,
+        process: &mut Process,
+        member: &Stepped,
+        is_calm: bool,
+    ) -> CheckResult {
+        let now = self.clock.now();
+        if process.commits.back().is_some_and(|(time, _)| now < *time + INTERVAL) {
+            return Ok(());
+        }
+        let raft = member.raft();
+        if raft.soft_state.leader.is_none() {
+            process.commits.clear();
+            return Ok(());
+        }
+        process.commits.push_back((now, raft.hard_state.commit.0));
+        if let Some((_, index)) = process.commits.pop_front_if(|(time, _)| *time + MAX_LAG <= now) {
+            self.check_health(process, member, index)?;
+        }
+        if is_calm || process.shipper.is_none() {
+            return Ok(());
+        }
+        if self.faults.loses_objects && self.random.chance(1, 8) && self.target.lose_object() {
+            self.faults.lost_at = Some(now);
+            self.report.lost_objects += 1;
+        }
+        if self.faults.has_stalls && self.random.chance(1, 12) {
+            process.stalled_until = now + Duration::from_millis(self.random.below(30_000));
+            self.faults.stalled_until = self.faults.stalled_until.max(process.stalled_until);
+            self.report.stalls += 1;
+        }
+        Ok(())
+    }
+
+    /// Checks that a restore reaches an index, if the member reports a healthy backup.
+    fn check_health(&mut self, process: &Process, member: &Stepped, index: u64) -> CheckResult {
+        let health = member.backup_health(process.target);
+        // Only an uploader that runs looks for lost objects, every few seconds.
+        let Faults { lost_at, stalled_until, .. } = self.faults;
+        let is_new_loss =
+            lost_at.is_some_and(|at| self.clock.now() < at.max(stalled_until) + MAX_LAG);
+        if health.restorable_index.is_none() || health.overdue > MAX_OVERDUE || is_new_loss {
+            return Ok(());
+        }
+        self.report.health_checks += 1;
+        let catalog = self.read_catalog()?;
+        let routes = Routes::find(&self.store, &catalog).map_err(failure)?;
+        let reached = routes.all.iter().map(|route| route.end.index).max();
+        ensure(reached >= Some(index), Checker::Backup, || {
+            format!("a member reports {health:?}, but a restore reaches {reached:?}, not {index}")
+        })
+    }
+
+    /// Returns the objects that `backup list` shows.
+    pub(super) fn read_catalog(&self) -> CheckResult<Catalog> {
+        let mut catalog = Catalog::read(&self.store).map_err(failure)?;
+        if self.faults.lost_at.is_some() {
+            catalog.forget_broken_bases(&self.store).map_err(failure)?;
+        }
+        Ok(catalog)
+    }
+}
