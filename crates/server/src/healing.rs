@@ -241,6 +241,7 @@ impl Healer {
             state: self.rejoin.data_state(),
             cluster_id: self.rejoin.cluster_id().or(policy.initial_cluster_id()),
             has_keys: false,
+            has_v2_keys: None,
             priority: config.raft.leader_priority,
             max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
             wants_vote: false,
@@ -325,6 +326,7 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
         may_add: false,
         initial_members: None,
         restores_snapshot: false,
+        serves_v2: config.http.v2,
         max_voters: config.healing.max_voters,
     }
 }

@@ -221,9 +221,8 @@ impl BackupTarget {
         let reported = others.iter().filter(|_| self.is_shared).map(|it| it.restorable_index);
         let restorable_index = reported.fold(self.own_index, Option::max);
         let is_restorable = |index: u64| restorable_index >= Some(index);
-        // Without a leader, it cannot know whether another member uploads.
-        self.waiting.retain(|(index, _)| seen.has_leader && !is_restorable(*index));
-        if seen.has_leader && !is_restorable(seen.commit_index) {
+        self.waiting.retain(|(index, _)| !is_restorable(*index));
+        if !is_restorable(seen.commit_index) {
             let is_full = self.waiting.len() == MAX_WAITING;
             match self.waiting.back_mut() {
                 Some((index, since)) if is_full || now < *since + CHECK_INTERVAL => {
@@ -232,7 +231,9 @@ impl BackupTarget {
                 _ => self.waiting.push_back((seen.commit_index, now)),
             }
         }
-        let waited = self.waiting.front().map_or(Duration::ZERO, |(_, since)| now - *since);
+        // Without a leader, it may be cut off from a member that uploads.
+        let oldest = self.waiting.front().filter(|_| seen.has_leader);
+        let waited = oldest.map_or(Duration::ZERO, |(_, since)| now - *since);
         let overdue = waited.saturating_sub(self.log_interval);
         self.health = BackupHealth { restorable_index, overdue };
         if self.progress_at.is_none() || self.waiting.is_empty() || self.uploads_since.is_none() {

@@ -14,7 +14,8 @@
 //! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
 //!    that finds its peer URLs under another id was replaced while its files were away, and joins
 //!    again.
-//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
+//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run, or while a
+//!    voter has lost the keys of the v2 API.
 //! 8. The log of a learner that has never served starts again only while the cluster lists its id
 //!    as unused. A volume that was missing may have served with that id in the meantime.
 //!
@@ -207,7 +208,10 @@ impl Rejoin {
         // A log and a db file of different ages are intact, but one of two volumes was missing.
         let is_mismatch = matches!(
             failure,
-            Fatal::DbWithoutLog(_) | Fatal::LogBehindDb { .. } | Fatal::DbBehindSnapshot { .. }
+            Fatal::DbWithoutLog(_)
+                | Fatal::LogBehindDb { .. }
+                | Fatal::DbBehindSnapshot { .. }
+                | Fatal::V2Snapshot(wal::Error::Io { .. })
         );
         if !is_mismatch && self.files.old_copies().unwrap_or_default().iter().any(is_recent) {
             tracing::error!(
@@ -302,9 +306,7 @@ impl Rejoin {
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
-        // After its removal may have been committed, the member must go on until it is added again.
-        let is_removing = self.marker.as_ref().is_some_and(|it| it.phase == Phase::Removing);
-        if !is_removing && self.files.extent().exceeds(self.known_files) {
+        if !self.is_between_ids(policy, answers) && self.files.extent().exceeds(self.known_files) {
             return Ok(Action::Refuse(format!(
                 "files of {} have appeared since this member has looked for them: if a volume was \
                  mounted late, start the member again",
@@ -348,6 +350,19 @@ impl Rejoin {
             let marker = marker.after(self.marker.as_ref());
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);
+        }
+    }
+
+    /// Returns whether the removal of the old id may be committed, and no new one is listed yet. A
+    /// member that exits then counts as removed by an operator.
+    fn is_between_ids(&self, policy: &Policy, answers: &Answers) -> bool {
+        let Some(Marker { phase, old_id, is_unserved, .. }) = &self.marker else { return false };
+        let quorum = answers.quorum.as_ref();
+        let is_unlisted = quorum.is_ok_and(|it| it.list.member_at(&policy.peer_urls).is_none());
+        match phase {
+            Phase::Lost => false,
+            Phase::Removing => true,
+            Phase::Joining => old_id.is_some() && !is_unserved && is_unlisted,
         }
     }
 

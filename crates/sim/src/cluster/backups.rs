@@ -77,7 +77,7 @@ struct Process {
     next_step: Duration,
     /// The time until which the thread that uploads hangs.
     stalled_until: Duration,
-    /// Its recent commit indexes since it has a leader, each with its time.
+    /// Its recent commit indexes, each with its time.
     commits: VecDeque<(Duration, u64)>,
 }
 

@@ -124,10 +124,11 @@ impl Cluster {
         self.swap_volume(host, empty, None).map(drop)
     }
 
-    /// Restarts a host with an empty directory in the place of its volume.
+    /// Restarts a host with the directory below its volume, which is empty the first time.
     fn unmount_volume(&mut self, host: HostIndex, end: Duration) -> CheckResult {
         let empty = Volume::empty(&mut self.random);
-        self.healers[host].missing_volume = Some(self.swap_volume(host, empty, None)?);
+        let (dir, id) = self.healers[host].hidden_dir.take().unwrap_or((empty, None));
+        self.healers[host].missing_volume = Some(self.swap_volume(host, dir, id)?);
         self.losses.ends.push((host, end));
         Ok(())
     }

@@ -50,6 +50,8 @@ pub(super) struct Healer {
     pub(super) flipped_until: Duration,
     /// Its own volume while that is not mounted, and the id to which the files on it belong.
     pub(super) missing_volume: Option<(Volume, Option<u64>)>,
+    /// The same for the directory that its volume hides, once the member has run on that.
+    pub(super) hidden_dir: Option<(Volume, Option<u64>)>,
     /// The last reason for which the process has waited or exited.
     pub(super) reason: String,
 }
@@ -105,6 +107,7 @@ impl Healer {
                 may_add,
                 initial_members,
                 restores_snapshot: false,
+                serves_v2: options.enable_v2,
                 max_voters: None,
             },
             process: None,
@@ -117,6 +120,7 @@ impl Healer {
             has_damaged_files: false,
             flipped_until: Duration::ZERO,
             missing_volume: None,
+            hidden_dir: None,
             reason: String::new(),
         }
     }

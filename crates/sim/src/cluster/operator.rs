@@ -27,7 +27,9 @@ impl Cluster {
         let ended: Vec<_> = self.losses.ends.extract_if(.., |(_, end)| *end <= now).collect();
         for (host, _) in ended {
             match self.healers[host].missing_volume.take() {
-                Some((volume, id)) => drop(self.swap_volume(host, volume, id)?),
+                Some((volume, id)) => {
+                    self.healers[host].hidden_dir = Some(self.swap_volume(host, volume, id)?)
+                }
                 None => self.switch_off(host)?,
             }
         }

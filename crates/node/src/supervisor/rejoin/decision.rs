@@ -22,6 +22,8 @@ pub struct Policy {
     pub initial_members: Option<Vec<Member>>,
     /// Whether it forms that cluster from a snapshot or a backup.
     pub restores_snapshot: bool,
+    /// Whether it serves the v2 API.
+    pub serves_v2: bool,
     /// `--max-voters`; `None` for no limit.
     pub max_voters: Option<usize>,
 }
@@ -164,10 +166,8 @@ impl Round<'_> {
     fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
-            // The id has never voted, so no vote is forgotten. Without `--auto-rejoin` it is kept.
-            Some(own) if own.is_learner && !self.local.may_replace => {
-                self.check_no_obstacle(quorum)?;
-                Ok(self.start_as(own, &quorum.list))
+            Some(own) if own.is_learner => {
+                self.replace(own, quorum, "its files have never served with their id")
             }
             _ => {
                 let reason = format!(
@@ -244,7 +244,10 @@ impl Round<'_> {
     /// Checks that the entry is this member's, and that it could be added again afterwards.
     fn check_replacement(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
         let (id, Policy { name, peer_urls, .. }) = (entry.id, self.policy);
-        if !self.local.may_replace {
+        // A learner that is killed just as it begins to serve must be able to go on with `--join`.
+        let is_resuming = self.local.unserved_id.is_some()
+            || self.local.marker.is_some_and(|marker| marker.phase == Phase::Removing);
+        if !(self.local.may_replace || entry.is_learner && is_resuming) {
             return Err(Action::Refuse(format!(
                 "member {id} has already been bootstrapped (it has lost its data directory, or was \
                  given another one: bring that back, or start it with --auto-rejoin)"
@@ -345,9 +348,14 @@ impl Round<'_> {
     }
 
     fn without_quorum(&self, reason: &str) -> Decision {
-        if let Some((entry, list)) = self.second_voter() {
+        if let Some((entry, list)) = self.needed_voter() {
             self.check_cluster_id(list)?;
             return Ok(self.start_as(entry, list));
+        }
+        let own_id = self.local.marker.and_then(|marker| marker.cluster_id);
+        let serving = || self.answers.lists().filter(|list| list.has_served());
+        if serving().all(|list| Some(list.cluster_id) != own_id) {
+            serving().try_for_each(|list| self.check_cluster_id(list))?;
         }
         let wait = |reason: &str| Action::Wait(format!("{reason}{}", self.advice()));
         let (Some(members), None) = (&self.policy.initial_members, self.local.marker) else {
@@ -381,8 +389,7 @@ impl Round<'_> {
 
     /// Returns the remedy for a lost quorum, unless the answers show that none is lost.
     fn advice(&self) -> &'static str {
-        let mut lists = self.answers.at_urls.iter().filter_map(|answer| answer.list.as_ref());
-        let has_quorum = lists.any(|list| self.answers.show_quorum_of(list));
+        let has_quorum = self.answers.lists().any(|list| self.answers.show_quorum_of(list));
         let has_no_data = |member: &Member| {
             let mut statuses = self.answers.at(&member.peer_urls).filter_map(|it| it.status);
             statuses.any(|status| status.state != DataState::Member)
@@ -394,22 +401,29 @@ impl Round<'_> {
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }
 
-    /// Returns the own entry if this member is the second voter, and has never served.
-    /// There is no quorum before it starts, and the first voter has every committed entry.
-    fn second_voter(&self) -> Option<(&Member, &MemberList)> {
+    /// Returns the own entry if this member is a voter that has never served, and the others that
+    /// list it so are a quorum with it.
+    ///
+    /// Without its log, it must be the second voter: only then has the first one every committed
+    /// entry.
+    fn needed_voter(&self) -> Option<(&Member, &MemberList)> {
         if self.local.marker.is_some_and(Marker::retires_id) {
             return None;
         }
-        self.answers.at_urls.iter().find_map(|answer| {
-            let list =
-                answer.list.as_ref().filter(|it| it.has_served() && it.voters().count() == 2)?;
-            let entry = list.member_at(&self.policy.peer_urls)?;
-            let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
-            let is_unused = match self.local.unserved_id {
-                Some(id) => entry.id.0 == id,
-                None => entry.client_urls.is_empty(),
+        let own_urls = &self.policy.peer_urls;
+        self.answers.lists().filter(|list| list.has_served()).find_map(|list| {
+            let entry = list.member_at(own_urls)?;
+            let is_unused = !entry.is_learner && entry.client_urls.is_empty();
+            let mut entries = self.answers.lists().filter_map(|it| it.member_at(own_urls));
+            let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
+            let agrees = |voter: &&Member| {
+                let mut lists = self.answers.at(&voter.peer_urls).flat_map(|it| &it.list);
+                lists.any(|theirs| theirs.member_at(own_urls) == Some(entry))
             };
-            (is_from_voter && !entry.is_learner && is_unused).then_some((entry, list))
+            let (voters, others) = (list.voters().count(), list.voters().filter(agrees).count());
+            let has_all_entries = self.local.unserved_id.map_or(voters == 2, |id| id == entry.id.0);
+            let is_quorum = others > 0 && others + 1 >= quorum(voters);
+            (is_unused && !has_served && has_all_entries && is_quorum).then_some((entry, list))
         })
     }
 
@@ -469,6 +483,9 @@ impl Round<'_> {
             quorum.obstacle.as_ref().filter(|_| self.local.unserved_id.is_none())
         {
             return Err(Action::Wait(obstacle.clone()));
+        }
+        if self.policy.serves_v2 {
+            self.answers.check_v2_keys(&quorum.list).map_err(Action::Wait)?;
         }
         // A member that waits, as this one does, has a status but no list.
         let waits = |member: &Member| {

@@ -42,6 +42,7 @@ impl Case {
             may_add: false,
             initial_members: Some(initial_members()),
             restores_snapshot: false,
+            serves_v2: false,
             max_voters: None,
         };
         let cluster_id = policy.initial_cluster_id();
@@ -57,6 +58,7 @@ impl Case {
                 state,
                 cluster_id,
                 has_keys,
+                has_v2_keys: None,
                 priority,
                 max_learners,
                 wants_vote,
@@ -263,7 +265,7 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     assert!(case.open().can_restart().unwrap());
 
     // Another disk has served with the id. The actions are those with and without --auto-rejoin.
-    for (is_learner, actions) in [(true, ["Remove", "Start(Join"]), (false, ["Remove", "Refuse"])] {
+    for (is_learner, actions) in [(true, ["Remove", "Remove"]), (false, ["Remove", "Refuse"])] {
         for (auto_rejoin, action) in [true, false].into_iter().zip(actions) {
             let mut case = stopped_learner();
             let own = &mut case.list.members[0];
@@ -278,12 +280,18 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
             assert_says(&case.act(&mut rejoin), action, "");
         }
     }
-    // An operator has made it the second voter, so there is no quorum without it.
-    let mut case = stopped_learner();
-    case.list.members.truncate(2);
-    (case.list.members[0].is_learner, case.list.members[0].client_urls) = (false, vec![url(1)]);
-    case.at_urls[1].list = Some(case.list.clone());
-    assert_says(&case.act_without_quorum(), "Start(Join", "");
+    // An operator has promoted it, and there is no quorum without it.
+    for (voters, has_served, action) in
+        [(2, false, "Start(Join"), (3, false, "Start(Join"), (4, false, "Wait"), (2, true, "Wait")]
+    {
+        let mut case = stopped_learner();
+        case.add_learner();
+        case.list.members.truncate(voters);
+        case.list.members.iter_mut().for_each(|member| member.is_learner = false);
+        case.list.members[0].client_urls.extend(has_served.then(|| url(1)));
+        case.at_urls[1].list = Some(case.list.clone());
+        assert_says(&case.act_without_quorum(), action, "");
+    }
     let mut case = stopped_learner();
     case.list.members.remove(0);
     assert_says(&case.act(&mut case.open()), "Refuse", "lists no member");
@@ -355,6 +363,49 @@ fn a_volume_that_is_mounted_while_the_member_waits_ends_it_without_a_change() {
 }
 
 #[test]
+fn a_volume_that_is_mounted_after_the_removal_ends_the_member_only_once_it_is_added_again() {
+    let (mut case, away) = (Case::new(), Path::new("/data/away"));
+    let dirs =
+        ["wal", "snap"].map(|it| (Path::new("/data/member").join(it), away.with_extension(it)));
+    case.start(&Case::options()).unwrap().close().unwrap();
+    dirs.iter().for_each(|(dir, away)| case.disk.rename(dir, away).unwrap());
+    let mut rejoin = case.open();
+    assert_says(&case.act(&mut rejoin), "Remove", "");
+    let old = case.list.members.remove(0);
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+    dirs.iter().for_each(|(dir, away)| case.disk.rename(away, dir).unwrap());
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+    let learner = Member { id: MemberId(99), is_learner: true, ..Member::default() };
+    case.list.members.insert(0, Member { peer_urls: old.peer_urls, ..learner });
+    assert_says(&case.act(&mut rejoin), "Refuse", "mounted late");
+}
+
+#[test]
+fn a_member_that_serves_v2_keys_copies_nothing_while_a_voter_has_lost_them() {
+    for (serves_v2, has_keys, action) in [
+        (true, [true, false], "Wait"),
+        (true, [false; 2], "Remove"),
+        (false, [true, false], "Remove"),
+    ] {
+        let mut case = Case::new();
+        case.policy.serves_v2 = serves_v2;
+        (1..3).for_each(|at| case.set_status(at, |it| it.has_v2_keys = Some(has_keys[at - 1])));
+        assert_says(&case.act(&mut case.open()), action, "");
+    }
+}
+
+#[test]
+fn another_cluster_is_refused_without_asking_its_quorum() {
+    let mut case = Case::new();
+    case.write_marker(&format!("joining {:x} - 0\n", case.list.cluster_id));
+    let other = MemberList { cluster_id: 1, ..case.list.clone() };
+    case.at_urls[1].list = Some(other);
+    assert_says(&case.act_without_quorum(), "Refuse", "may be the only copy");
+    case.at_urls[2].list = Some(case.list.clone());
+    assert_says(&case.act_without_quorum(), "Wait", "no quorum");
+}
+
+#[test]
 fn a_log_that_does_not_fit_the_db_file_is_no_sign_of_a_faulty_disk() {
     let mut case = Case::new();
     let mut rejoin = case.damaged().unwrap();
@@ -363,6 +414,8 @@ fn a_log_that_does_not_fit_the_db_file_is_no_sign_of_a_faulty_disk() {
     assert_eq!(case.act(&mut rejoin), Action::AddLearner);
     assert!(!case.open().note_damage(&Fatal::Metadata("bad".to_owned())));
     assert!(case.open().note_damage(&Fatal::DbWithoutLog("/data".into())));
+    let missing = wal::snap::read(&case.disk, Path::new("/data/missing.snap")).unwrap_err();
+    assert!(case.open().note_damage(&Fatal::V2Snapshot(missing)));
 }
 
 #[test]

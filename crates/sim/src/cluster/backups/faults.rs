@@ -62,7 +62,6 @@ impl Backups {
         }
         let raft = member.raft();
         if raft.soft_state.leader.is_none() {
-            process.commits.clear();
             return Ok(());
         }
         process.commits.push_back((now, raft.hard_state.commit.0));
