@@ -4,6 +4,8 @@ mod bad_proxy;
 mod buckets;
 mod directory;
 mod guide;
+mod initial;
+mod on_request;
 mod restores;
 mod undelete;
 
@@ -48,6 +50,11 @@ impl Backup {
         let mut command = Command::new(&self.pintle.path);
         command.env_clear().current_dir(self.dir.path()).args(arguments);
         e2e::run(&mut command, "", self.dir.path()).unwrap()
+    }
+
+    /// Runs a command of `ctl` at a member.
+    fn ctl(&self, member: &Member, arguments: &[&str]) -> CommandOutput {
+        self.run(&[&["ctl", "--endpoints", &member.endpoint()], arguments].concat())
     }
 
     /// Runs a command of `utl backup` with the URL.

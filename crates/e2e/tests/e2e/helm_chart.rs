@@ -444,13 +444,17 @@ fn a_pod_uploads_encrypted_backups_and_a_new_one_starts_from_them() {
     let without_key = restore(&[]).stderr;
     assert!(without_key.contains("encrypted"), "{without_key}");
 
-    pods.delete_pod(0);
-    pods.delete_volume(0);
-    let start = "--set=startFromSnapshot.enabled=true,startFromSnapshot.snapshotFilename=db";
-    pods.upgrade(&[VALUES, start, "--set=disasterRecovery.enabled=true"]);
-    pods.start(0);
-    pods.wait_for_members(1);
-    assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+    let from_snapshot = "--set=startFromSnapshot.enabled=true,startFromSnapshot.snapshotFilename=db,\
+                         disasterRecovery.enabled=true";
+    let from_backup = format!("--set=backup.initialUrl={url},backup.keySecret=backup-key");
+    for values in [from_snapshot, &from_backup] {
+        pods.delete_pod(0);
+        pods.delete_volume(0);
+        pods.upgrade(&[VALUES, values]);
+        pods.start(0);
+        pods.wait_for_members(1);
+        assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
+    }
 }
 
 #[test]

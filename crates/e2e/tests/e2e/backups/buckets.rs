@@ -165,12 +165,13 @@ fn an_outage_is_reported_and_leaves_no_gap_in_1000_objects() {
 
     let proxy = BadProxy::start(store.port);
     let backup = backup(s3_url(proxy.port), SECRET);
-    let member = backup.start_member(&[]);
+    // Without a retention, no segments are merged.
+    let member = backup.start_member(&["--backup-retention=0"]);
     wait_for(&member, "last_revision", 1);
     proxy.set_faults(&[Fault::Unavailable]);
     let during = write_keys(&member, "a");
     wait_for(&member, "failing", 1);
-    let diagnosis = backup.run(&["ctl", "diagnose", "--endpoints", &member.endpoint()]);
+    let diagnosis = backup.ctl(&member, &["diagnose"]);
     assert!(diagnosis.stdout.contains("cannot be written"), "{diagnosis:?}");
     assert_eq!(member.get("/readyz").unwrap().0, 200);
     proxy.set_faults(&[Fault::None]);

@@ -65,7 +65,7 @@ fn a_rehearsal_finds_damage_and_begins_a_new_run_and_verify_names_it() {
     let backup = Backup::in_directory();
     let mut member = backup.start_member(&["--backup-verify-interval=200ms"]);
     wait_for(&member, "verified_timestamp_seconds", 1);
-    let diagnose = || backup.run(&["ctl", "diagnose", "--endpoints", &member.endpoint()]).stdout;
+    let diagnose = || backup.ctl(&member, &["diagnose"]).stdout;
     assert!(diagnose().contains("a restore was rehearsed"), "{}", diagnose());
     let before = write_keys(&member, "a");
     wait_for(&member, "last_revision", before.0);
@@ -123,6 +123,9 @@ fn a_target_that_hangs_holds_up_no_write() {
     cluster.wait_for_held_sync(0).unwrap();
     let during = write_keys(member, "b");
     assert_eq!(member.get("/readyz").unwrap().0, 200);
+    wait_for(member, "overdue_seconds", 6);
+    let diagnosis = backup.ctl(member, &["diagnose"]).stdout;
+    assert!(diagnosis.contains("s behind the cluster"), "{diagnosis}");
     cluster.heal_syncs(0);
     wait_for(member, "last_revision", during.0);
     backup.assert_restores(&during, &[]);
@@ -134,7 +137,6 @@ fn a_new_run_begins_if_the_directory_vanishes() {
     let mut member = backup.start_member(&[]);
     wait_for(&member, "last_revision", write_keys(&member, "a").0);
     fs::rename(backup.dir.join("target"), backup.dir.join("unmounted")).unwrap();
-    // The base is looked for after an upload.
     let has_new_base = || {
         write_keys(&member, "b");
         member.log().matches("uploaded a full backup").nth(1).map(drop)
@@ -143,6 +145,22 @@ fn a_new_run_begins_if_the_directory_vanishes() {
     let last = write_keys(&member, "c");
     member.stop().unwrap();
     backup.assert_restores(&last, &[]);
+}
+
+#[test]
+fn a_new_run_begins_if_a_segment_vanishes_under_an_idle_member() {
+    let backup = Backup::in_directory();
+    let mut member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    wait_for(&member, "last_revision", write_keys(&member, "a").0);
+    let lost = segments(&backup).pop().unwrap();
+    let last = write_keys(&member, "b");
+    wait_for(&member, "last_revision", last.0);
+    fs::remove_file(lost).unwrap();
+    wait_for(&member, "gaps_total", 1);
+    wait_for(&member, "last_revision", last.0);
+    member.kill().unwrap();
+    assert_eq!(read_keys(&backup.restore(&[], &[]).0).1, last.1);
 }
 
 #[test]
@@ -240,4 +258,23 @@ fn a_backup_of_the_first_format_is_restored() {
     assert_eq!(ctl(&["get", "color", "--rev=3"]), "color\ngreen\n");
     assert!(ctl(&["lease", "list"]).starts_with("found 1 leases"));
     assert!(member.get("/v2/keys/old").unwrap().1.contains(r#""value":"kept""#));
+}
+
+#[test]
+fn a_target_with_both_formats_is_restored() {
+    let dir = testkit::unpack_fixture("backup-v2.tar.gz", &[]);
+    let url = text(&dir.join("target")).to_owned();
+    let (backup, key) = (Backup { url, pintle: Server::pintle(), dir }, "--backup-key-file=key");
+    backup.json("verify", &[key]);
+    // The first point is of format 1, and the second one is inside a merged segment.
+    for (point, color) in [
+        ("--to-revision=3", "green"),
+        ("--to-revision=1000000307", "300"),
+        ("--to-name=before-upgrade", "605"),
+        ("--dry-run=false", "black"),
+    ] {
+        let (member, _dir) = backup.restore(&[key, point], &[]);
+        let output = backup.ctl(&member, &["--user=root:password", "get", "color"]);
+        assert_eq!(output.stdout, format!("color\n{color}\n"), "{point}");
+    }
 }

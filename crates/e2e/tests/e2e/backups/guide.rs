@@ -57,15 +57,21 @@ fn the_commands_of_the_page_work() {
     let (newest, undeleted) = read_keys(&member);
     assert_eq!(without_revisions(&undeleted), without_revisions(&keys));
 
+    assert!(block("now").contains(&format!("has revision {newest},")));
+
     member.stop().unwrap();
+    assert!(block("by-name").contains(&format!("restored revision {newest} ")));
     assert!(block("list").contains(&format!("1 to {newest} ")));
-    assert!(block("verify").contains("restored 1 bases"));
+    assert!(block("verify").contains("restored 2 bases"));
     assert!(block("prune").contains("would delete 0 objects"));
     assert!(block("snapshot").contains(&format!("restored revision {revision} ")));
     let time = &backup.json("list", &[&key_file])["ranges"][0]["end"]["time"];
     let dry_run = run(&backup, ("", 0), &format!("TIME={time}\n{}", guide.block("dry-run")));
     assert!(dry_run.contains(&format!("would restore revision {newest} ")));
     block("restore");
+    let start =
+        "pintle --initial-backup \"$URL\" --backup-url \"$URL\" --backup-key-file backup.key\n";
+    assert_eq!(guide.block("initial"), start);
     member.wipe().unwrap();
     std::fs::rename(backup.dir.join("new.etcd"), member.data_dir()).unwrap();
     member.restart(&Server::pintle()).unwrap();

@@ -1,0 +1,52 @@
+//! `--initial-backup`.
+
+use std::fs;
+
+use e2e::Cluster;
+
+use super::{Backup, QUICK_UPLOADS, read_keys, wait_for, write_keys};
+
+#[test]
+fn members_that_have_all_lost_their_data_form_one_cluster_from_the_newest_state() {
+    let backup = Backup::in_directory();
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("initial", &[&backup.pintle; 3], &flags).unwrap();
+    (0..3).for_each(|at| cluster.add_flag(at, &format!("--initial-backup={}", backup.url)));
+    // The second time, the target also has the runs of the first cluster.
+    for (prefix, new_revision) in [("a", 2_000_000_000), ("b", 4_000_000_000)] {
+        let (revision, keys) = write_keys(cluster.member(0), prefix);
+        (0..3).for_each(|at| wait_for(cluster.member(at), "last_revision", revision));
+        (0..3).for_each(|at| cluster.kill(at).unwrap());
+        (0..3).for_each(|at| cluster.restart_empty(at).unwrap());
+        for at in 0..3 {
+            cluster.wait_until_voter(at).unwrap();
+            assert_eq!(read_keys(cluster.member(at)), (new_revision, keys.clone()));
+        }
+        cluster.check_equal_hashes().unwrap();
+    }
+}
+
+#[test]
+fn a_member_waits_for_a_target_that_is_missing_and_never_starts_empty() {
+    let backup = Backup::in_directory();
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("initial", &[&backup.pintle], &flags).unwrap();
+    cluster.add_flag(0, &format!("--initial-backup={}", backup.url));
+    wait_for(cluster.member(0), "last_revision", 1);
+    let (_, keys) = write_keys(cluster.member(0), "a");
+    cluster.stop(0).unwrap();
+    let (target, away) = (backup.dir.join("target"), backup.dir.join("unmounted"));
+    fs::rename(&target, &away).unwrap();
+    cluster.restart_empty(0).unwrap();
+    cluster.wait_for_reason(0, "cannot restore --initial-backup").unwrap();
+    fs::rename(&away, &target).unwrap();
+    cluster.wait_until_voter(0).unwrap();
+    assert_eq!(read_keys(cluster.member(0)).1, keys);
+
+    // With its data, it does not need the target.
+    let later = write_keys(cluster.member(0), "b");
+    cluster.kill(0).unwrap();
+    fs::rename(&target, &away).unwrap();
+    cluster.restart(0).unwrap();
+    assert_eq!(read_keys(cluster.member(0)), later);
+}
