@@ -40,6 +40,8 @@ pub enum OwnFile {
     AnotherHistory,
     /// The progress of a member that replaces itself.
     Rejoin,
+    /// The record that the newest snapshot file has keys of the v2 API that others rely on.
+    V2Keys,
     /// The remaining times of leases at the stop of a sole voter.
     UnrenewedLeases,
     /// The directory with temporary files of continuous backups.
@@ -103,6 +105,7 @@ impl MemberDir {
             OwnFile::DbDamaged => "db-damaged",
             OwnFile::AnotherHistory => "another-history",
             OwnFile::Rejoin => "rejoin",
+            OwnFile::V2Keys => "v2-keys",
             OwnFile::UnrenewedLeases => "unrenewed-leases",
             OwnFile::BackupScratch => "backup.tmp",
         })

@@ -29,6 +29,7 @@ use crate::storage::damage::remove_checksums;
 use crate::storage::member_list::{self, node_id};
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
+use crate::storage::v2_keys_marker;
 use crate::supervisor::{Settings, Supervisor};
 use crate::transport::{Peer, PeersHandle};
 use crate::wire::{self, Payload};
@@ -149,7 +150,8 @@ impl Bootstrapper<'_> {
         let disk = &*self.environment.disk;
         let valid = Wal::valid_snapshots(disk, &self.wal_dir)?;
         let newest = valid.last().map(SnapshotId::from).unwrap_or_default();
-        if !self.options.enable_v2 || newest.index == 0 {
+        let has_v2_keys = v2_keys_marker::names(disk, &self.member_dir, newest.index);
+        if !(self.options.enable_v2 || has_v2_keys) || newest.index == 0 {
             return Ok(newest);
         }
         let mut first_error = None;

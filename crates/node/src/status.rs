@@ -44,7 +44,6 @@ impl<'a> Status<'a> {
             state: if is_fresh { DataState::Fresh } else { DataState::Member },
             cluster_id: Some(self.context.cluster_id),
             has_keys: self.driver.views().reader.current_revision() > 1,
-            has_v2_keys: Some(self.driver.views().v2_tree.reader().has_client_nodes()),
             priority: self.context.leader_priority,
             max_learners: self.context.limits.max_learners,
             wants_vote: self.context.member_status.wants_vote.is_set(),

@@ -2,7 +2,8 @@
 //! snapshots. It needs no raft loop.
 //!
 //! Files in reading order: `state_opener`, `damage`, `marker_file`, `member_list`, `db`, `vacuum`,
-//! `scrub`, `defragment`, `compaction_thread`, `auto_compactor`, `snapshot`, `db_snapshot`.
+//! `scrub`, `defragment`, `compaction_thread`, `auto_compactor`, `snapshot`, `v2_keys_marker`,
+//! `db_snapshot`.
 
 pub(crate) mod auto_compactor;
 pub(crate) mod compaction_thread;
@@ -15,6 +16,7 @@ pub(crate) mod member_list;
 pub(crate) mod scrub;
 pub(crate) mod snapshot;
 pub(crate) mod state_opener;
+pub(crate) mod v2_keys_marker;
 pub(crate) mod vacuum;
 
 use crate::Error;

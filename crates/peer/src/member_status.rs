@@ -36,8 +36,6 @@ struct StatusJson {
     state: String,
     cluster_id: Option<String>,
     has_keys: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    has_v2_keys: Option<bool>,
     priority: i64,
     max_learners: usize,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -67,7 +65,7 @@ pub fn encode(status: &PeerStatus) -> String {
 
 /// Like [`encode`], with the report of a running member.
 pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> String {
-    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, .. } =
+    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, wants_vote } =
         *status;
     let reaches = report.and_then(|it| it.reaches.as_ref());
     let roles = report.iter().flat_map(|it| &it.backups);
@@ -76,10 +74,9 @@ pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> S
         state: STATES.iter().filter(|it| it.0 == state).map(|it| it.1).collect(),
         cluster_id: cluster_id.map(|id| format!("{id:x}")),
         has_keys,
-        has_v2_keys: status.has_v2_keys,
         priority,
         max_learners,
-        wants_vote: status.wants_vote,
+        wants_vote,
         declines_leadership: report.map(|it| it.declines),
         log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
@@ -108,7 +105,6 @@ fn decode(body: &[u8]) -> Option<PeerStatus> {
         state: STATES.iter().find(|it| it.1 == json.state).map_or(DataState::Member, |it| it.0),
         cluster_id: json.cluster_id.map(id).transpose().ok()?,
         has_keys: json.has_keys,
-        has_v2_keys: json.has_v2_keys,
         priority: json.priority,
         max_learners: json.max_learners,
         wants_vote: json.wants_vote,

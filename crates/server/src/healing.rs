@@ -232,7 +232,8 @@ impl Healer {
                 self.rejoin.reason().unwrap_or("there is no log")
             );
         }
-        Ok(questions.by_process(self.process_id).about_removal_of(self.rejoin.ids_to_ask_about()))
+        let questions = questions.by_process(self.process_id).in_cluster(self.rejoin.cluster_id());
+        Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
     }
 
     fn status(&self, config: &MemberConfig, policy: &Policy) -> PeerStatus {
@@ -241,7 +242,6 @@ impl Healer {
             state: self.rejoin.data_state(),
             cluster_id: self.rejoin.cluster_id().or(policy.initial_cluster_id()),
             has_keys: false,
-            has_v2_keys: None,
             priority: config.raft.leader_priority,
             max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
             wants_vote: false,
@@ -326,7 +326,6 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
         may_add: false,
         initial_members: None,
         restores_snapshot: false,
-        serves_v2: config.http.v2,
         max_voters: config.healing.max_voters,
     }
 }

@@ -11,12 +11,13 @@ use std::time::Duration;
 use datadir::MemberDir;
 use env::{Disk, RemovedFiles};
 use proto::{raftpb, walpb};
-use state::{MemberId, SnapshotInfo, State};
+use state::{MemberId, SnapshotInfo, State, Views};
 use wal::Wal;
 
 use crate::Fatal;
 use crate::observability::metrics::Metrics;
 use crate::storage::damage::remove_checksums;
+use crate::storage::v2_keys_marker;
 
 /// Decides when a snapshot is due, and when old snapshot files and log segments are deleted.
 #[derive(Debug)]
@@ -187,20 +188,20 @@ impl Snapshots {
 
     /// Ends the saving of a snapshot, which the log has recorded. Returns a job that deletes the
     /// files that it makes obsolete.
-    pub(crate) fn finish(&mut self, index: u64) -> PurgeJob {
+    pub(crate) fn finish(&mut self, index: u64, state: &State) -> PurgeJob {
         self.is_writing = false;
         self.last_index = index;
         tracing::info!("snapshot-index" = index, "saved snapshot to disk");
-        self.purge_job()
+        self.purge_job(state)
     }
 
     /// Returns a job that deletes old files, every [`PURGE_INTERVAL`].
-    pub(crate) fn due_purge(&mut self, now: Duration) -> Option<PurgeJob> {
+    pub(crate) fn due_purge(&mut self, state: &State, now: Duration) -> Option<PurgeJob> {
         if now < self.next_purge {
             return None;
         }
         self.next_purge = now + PURGE_INTERVAL;
-        Some(self.purge_job())
+        Some(self.purge_job(state))
     }
 
     /// Writes a snapshot that was received. It is valid once the log has a hard state whose commit
@@ -223,10 +224,12 @@ impl Snapshots {
         replaced.map_err(Fatal::io("rename", received))
     }
 
-    fn purge_job(&self) -> PurgeJob {
+    fn purge_job(&self, state: &State) -> PurgeJob {
+        let Views { v2_tree, members, .. } = state.views();
         PurgeJob {
             disk: Arc::clone(&self.disk),
-            snap_dir: self.member_dir.snap_dir(),
+            member_dir: self.member_dir.clone(),
+            shares_v2_keys: v2_tree.reader().has_client_nodes() && members.list().len() > 1,
             wal_dir: self.wal_dir.clone(),
             max_snapshots: self.max_snapshots,
             max_wals: self.max_wals,
@@ -236,11 +239,14 @@ impl Snapshots {
     }
 }
 
-/// Deletes old snapshot files and log segments. That can take long if they are large.
+/// Deletes old snapshot files and log segments, and marks the snapshot file that must stay. That can
+/// take long if they are large.
 #[derive(Debug)]
 pub(crate) struct PurgeJob {
     disk: Arc<dyn Disk>,
-    snap_dir: PathBuf,
+    member_dir: MemberDir,
+    /// Whether there are keys of the v2 API, and other members that may copy them from this one.
+    shares_v2_keys: bool,
     wal_dir: PathBuf,
     max_snapshots: usize,
     max_wals: usize,
@@ -250,13 +256,21 @@ pub(crate) struct PurgeJob {
 
 impl PurgeJob {
     pub(crate) fn run(self) -> Result<(), Fatal> {
+        if self.shares_v2_keys
+            && self.last_index > 0
+            && let Err(error) =
+                v2_keys_marker::write(&*self.disk, &self.member_dir, self.last_index)
+        {
+            tracing::warn!(%error, "cannot record that the snapshot file has keys of the v2 API");
+        }
+        let snap_dir = self.member_dir.snap_dir();
         if self.max_wals > 0 {
             wal::purge(&*self.disk, &self.wal_dir, self.max_wals)?;
         }
         if self.max_snapshots > 0 {
-            wal::snap::purge(&*self.disk, &self.snap_dir, self.max_snapshots, self.last_index)?;
+            wal::snap::purge(&*self.disk, &snap_dir, self.max_snapshots, self.last_index)?;
         }
-        wal::snap::release_dbs(&*self.disk, &self.snap_dir, self.last_index)?;
+        wal::snap::release_dbs(&*self.disk, &snap_dir, self.last_index)?;
         self.removed_files.free();
         Ok(())
     }

@@ -14,9 +14,8 @@
 //! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
 //!    that finds its peer URLs under another id was replaced while its files were away, and joins
 //!    again.
-//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run, or while a
-//!    voter has lost the keys of the v2 API.
-//! 8. The log of a learner that has never served starts again only while the cluster lists its id
+//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
+//! 8. The log of a learner that has never served starts again only while the others list its id
 //!    as unused. A volume that was missing may have served with that id in the meantime.
 //!
 //! ```text
@@ -68,6 +67,8 @@ pub struct Rejoin {
     updated: Option<MemberId>,
     /// Whether this process has had a place in the cluster.
     was_member: bool,
+    /// Whether the last list that a quorum has confirmed lacked this member.
+    is_unlisted: bool,
     /// The learners and its own entry, in the last list that a quorum has confirmed.
     watched: Vec<MemberId>,
     /// Whether it has found `--max-voters` voters before it has joined. A vote that is free later
@@ -93,6 +94,7 @@ impl Rejoin {
             marker,
             updated: None,
             was_member: false,
+            is_unlisted: false,
             watched: Vec::from_iter(watched_ids.map(|(_, id)| MemberId(id))),
             has_seen_all_voters: false,
             delayed_until: Duration::ZERO,
@@ -306,17 +308,17 @@ impl Rejoin {
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
-        if !self.is_between_ids(policy, answers) && self.files.extent().exceeds(self.known_files) {
+        if let Ok(Quorum { list, .. }) = &answers.quorum {
+            self.note_removals(policy, list);
+            self.is_unlisted = list.member_at(&policy.peer_urls).is_none();
+            self.has_seen_all_voters |= policy.is_full(list) && self.is_unlisted;
+        }
+        if !self.is_between_ids() && self.files.extent().exceeds(self.known_files) {
             return Ok(Action::Refuse(format!(
                 "files of {} have appeared since this member has looked for them: if a volume was \
                  mounted late, start the member again",
                 self.options.data_dir.display()
             )));
-        }
-        if let Ok(Quorum { list, .. }) = &answers.quorum {
-            self.note_removals(policy, list);
-            self.has_seen_all_voters |=
-                policy.is_full(list) && list.member_at(&policy.peer_urls).is_none();
         }
         loop {
             let unserved_ids = self.is_unserved().then(|| self.files.ids_in_log()).flatten();
@@ -355,14 +357,12 @@ impl Rejoin {
 
     /// Returns whether the removal of the old id may be committed, and no new one is listed yet. A
     /// member that exits then counts as removed by an operator.
-    fn is_between_ids(&self, policy: &Policy, answers: &Answers) -> bool {
+    fn is_between_ids(&self) -> bool {
         let Some(Marker { phase, old_id, is_unserved, .. }) = &self.marker else { return false };
-        let quorum = answers.quorum.as_ref();
-        let is_unlisted = quorum.is_ok_and(|it| it.list.member_at(&policy.peer_urls).is_none());
         match phase {
             Phase::Lost => false,
             Phase::Removing => true,
-            Phase::Joining => old_id.is_some() && !is_unserved && is_unlisted,
+            Phase::Joining => old_id.is_some() && !is_unserved && self.is_unlisted,
         }
     }
 

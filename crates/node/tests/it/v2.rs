@@ -249,3 +249,26 @@ fn with_the_v2_api_a_damaged_snapshot_file_is_an_error_or_replaced_by_the_one_be
     files().iter().for_each(|path| disk.remove_file(path).unwrap());
     is_refused_as_damage();
 }
+
+#[test]
+fn a_member_without_the_v2_api_does_not_start_without_keys_that_others_may_copy() {
+    let mut cluster = TestCluster::new(3);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    let (leader, marker) =
+        (cluster.leader().unwrap(), Path::new("/srv/data/member/pintle/v2-keys"));
+    while !cluster.members[0].disk.exists(marker).unwrap() {
+        run(&mut cluster, leader, request("PUT", "/1/k", "v"));
+        cluster.step();
+    }
+    cluster.kill(0);
+    let (member, directory) = (&cluster.members[0], Path::new("/srv/data/member/snap"));
+    for name in member.disk.list(directory).unwrap().iter().filter(|it| it.ends_with(".snap")) {
+        member.disk.remove_file(&directory.join(name)).unwrap();
+    }
+    let (disk, clock) = (Arc::new(member.disk.clone()), Arc::new(member.clock.clone()));
+    let environment = node::Environment { disk, clock };
+    let start = || node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
+    assert!(!member.options.enable_v2 && start().unwrap_err().is_damage());
+    member.disk.remove_file(marker).unwrap();
+    start().unwrap();
+}

@@ -13,9 +13,9 @@ use node::rejoin::MemberList;
 use node::{Member, MemberId};
 use proto::Rpc;
 use proto::etcdserverpb::{
-    AlarmRequest, AlarmType, AuthUserListRequest, MemberAddRequest, MemberListRequest,
-    MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest, StatusRequest,
-    StatusResponse,
+    AlarmRequest, AlarmType, AuthStatusRequest, AuthUserListRequest, MemberAddRequest,
+    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
+    RangeRequest, StatusRequest, StatusResponse,
 };
 use tokio::task::JoinSet;
 
@@ -85,24 +85,34 @@ impl Admin {
 
     /// Returns the member list at a URL of `--join`, which may be outdated. The URL may lead to
     /// any program, so this member logs in only after an answer that asks for that as etcd does.
-    /// With a `stand_in` it never does, and returns that list for such an answer.
+    /// With a `stand_in` it never does, and returns that list for such an answer. Nor does it if it
+    /// knows the id of its cluster, and the URL leads to another one.
     pub(super) fn list_at(
         &self,
         url: String,
         address: Option<IpAddr>,
+        cluster_id: Option<u64>,
         stand_in: Option<MemberList>,
     ) -> impl Future<Output = Result<MemberList, String>> + use<> {
         let client_with = |user| self.client_of((url.clone(), address), user);
         let (logged_in, anonymous) = (self.user_at(&url).and_then(client_with), client_with(None));
         async move {
-            match list(&mut anonymous?, false).await {
-                Err(error) if error.needs_new_token() => match stand_in {
-                    Some(list) => Ok(list),
-                    None => list(&mut logged_in?, false).await,
-                },
-                listed => listed,
+            let mut anonymous = anonymous?;
+            match list(&mut anonymous, false).await {
+                Err(error) if error.needs_new_token() => {}
+                listed => return listed.map_err(explain),
             }
-            .map_err(explain)
+            if let Some(list) = stand_in {
+                return Ok(list);
+            }
+            // Old versions of etcd do not have this call, or allow it only to root.
+            let header = anonymous.unary(&AuthStatusRequest {}).await.ok().and_then(|it| it.header);
+            match header.zip(cluster_id).filter(|(header, own)| header.cluster_id != *own) {
+                Some((other, _)) => {
+                    Err(format!("it is of another cluster, {:x}", other.cluster_id))
+                }
+                None => list(&mut logged_in?, false).await.map_err(explain),
+            }
         }
     }
 

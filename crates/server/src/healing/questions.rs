@@ -32,6 +32,8 @@ pub(super) struct Questions<'a> {
     process_id: Option<u64>,
     /// The ids of the cluster and of this member, if the others are asked about its removal.
     own_ids: Option<(u64, u64)>,
+    /// The id of this member's cluster, if it knows that.
+    cluster_id: Option<u64>,
     /// The list that stands for a URL of `--join` that asks for a login.
     stand_in: Option<MemberList>,
 }
@@ -53,6 +55,7 @@ impl<'a> Questions<'a> {
             own_urls,
             process_id: None,
             own_ids: None,
+            cluster_id: None,
             stand_in: None,
         }
     }
@@ -65,6 +68,11 @@ impl<'a> Questions<'a> {
     /// Also asks each member that does not list this id of its cluster whether that was removed.
     pub(super) fn about_removal_of(self, own_ids: Option<(u64, u64)>) -> Self {
         Self { own_ids, ..self }
+    }
+
+    /// Sends no password to a cluster that has another id than this.
+    pub(super) fn in_cluster(self, cluster_id: Option<u64>) -> Self {
+        Self { cluster_id, ..self }
     }
 
     /// Sends no password to the URLs of `--join`, and takes this list for the answer of one that
@@ -118,8 +126,14 @@ impl<'a> Questions<'a> {
             let asker = self.process_id;
             let is_of_join = self.config.healing.join.iter().any(|it| it.as_str() == url);
             for remote_address in if is_of_join { self.addresses(&url).await } else { vec![None] } {
-                let as_client = is_of_join
-                    .then(|| admin.list_at(url.clone(), remote_address, self.stand_in.clone()));
+                let as_client = is_of_join.then(|| {
+                    admin.list_at(
+                        url.clone(),
+                        remote_address,
+                        self.cluster_id,
+                        self.stand_in.clone(),
+                    )
+                });
                 let (url, dialer) = (url.clone(), Dialer { remote_address, ..self.dialer.clone() });
                 asking.spawn(async move {
                     match (ask_peer(&dialer, &url, asker, own_ids, timeout).await, as_client) {

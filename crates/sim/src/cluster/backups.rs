@@ -250,7 +250,9 @@ impl Cluster {
             backups.follow_supervisor(&mut process, member);
             backups.step(&mut process, member);
         }
-        let checked = backups.check_and_disturb(&mut process, member, self.recovering);
+        // Its faults also meet a cluster that has just recovered from its own.
+        let is_calm = now > self.plan.time + Duration::from_secs(3);
+        let checked = backups.check_and_disturb(&mut process, member, is_calm);
         backups.processes.insert(host, process);
         checked
     }

@@ -107,7 +107,6 @@ impl Healer {
                 may_add,
                 initial_members,
                 restores_snapshot: false,
-                serves_v2: options.enable_v2,
                 max_voters: None,
             },
             process: None,

@@ -82,7 +82,6 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("lost objects", sum.backups.lost_objects),
         ("stalled uploaders", sum.backups.stalls),
         ("checks of healthy backups", sum.backups.health_checks),
-        ("moved clients", sum.cases.of(Case::ClientsMoved)),
         ("joins", sum.cases.of(Case::Join)),
         ("replacements", sum.cases.of(Case::Replacement)),
         ("late voters", sum.cases.of(Case::LateVoter)),

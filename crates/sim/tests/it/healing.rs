@@ -11,7 +11,7 @@ fn passes(seed: u64, case: Case) {
 
 #[test]
 fn no_member_heals_while_a_corrupt_alarm_names_one_that_runs() {
-    passes(4, Case::AlarmDuringHealing);
+    passes(10, Case::AlarmDuringHealing);
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn a_clone_does_not_remove_its_original() {
 
 #[test]
 fn a_member_whose_volume_returns_after_its_replacement_joins_again() {
-    passes(20, Case::ReturnAfterReplacement);
+    passes(22, Case::ReturnAfterReplacement);
 }
 
 #[test]
@@ -42,4 +42,9 @@ fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
 #[test]
 fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
     passes(122, Case::CloneAmongEmptyMembers);
+}
+
+#[test]
+fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
+    passes(89, Case::ClientsMoved);
 }

@@ -26,8 +26,6 @@ pub struct PeerStatus {
     pub cluster_id: Option<u64>,
     /// Whether it has keys. A fresh member has some if it was restored from a snapshot.
     pub has_keys: bool,
-    /// Whether it has keys of the v2 API; `None` while it waits, and for older versions.
-    pub has_v2_keys: Option<bool>,
     /// Its `--leader-priority`.
     pub priority: i64,
     /// Its `--max-learners`.
@@ -137,23 +135,6 @@ impl Answers {
     /// Returns the member lists of all answers.
     pub(super) fn lists(&self) -> impl Iterator<Item = &MemberList> {
         self.at_urls.iter().flat_map(|answer| &answer.list)
-    }
-
-    /// Checks that no voter lacks the keys of the v2 API while another one has some. A member without
-    /// `--enable-v2` starts even if it has lost them, and might be the one that sends its data.
-    pub(super) fn check_v2_keys(&self, list: &MemberList) -> Result<(), String> {
-        let find = |has_keys| {
-            list.voters().find(|voter| {
-                let mut statuses = self.at(&voter.peer_urls).filter_map(|answer| answer.status);
-                voter.is_started() && statuses.any(|status| status.has_v2_keys == Some(has_keys))
-            })
-        };
-        let (Some(with), Some(without)) = (find(true), find(false)) else { return Ok(()) };
-        Err(format!(
-            "{} has keys of the v2 API, but {} has none, so this member might copy data without \
-             them: remove the member that has lost them",
-            with.name, without.name
-        ))
     }
 
     /// Checks that all members accept `count` learners beside those at other URLs than these. Each

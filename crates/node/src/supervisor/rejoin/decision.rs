@@ -22,8 +22,6 @@ pub struct Policy {
     pub initial_members: Option<Vec<Member>>,
     /// Whether it forms that cluster from a snapshot or a backup.
     pub restores_snapshot: bool,
-    /// Whether it serves the v2 API.
-    pub serves_v2: bool,
     /// `--max-voters`; `None` for no limit.
     pub max_voters: Option<usize>,
 }
@@ -166,9 +164,6 @@ impl Round<'_> {
     fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
-            Some(own) if own.is_learner => {
-                self.replace(own, quorum, "its files have never served with their id")
-            }
             _ => {
                 let reason = format!(
                     "its files have never served with their id {}, which has since been used or \
@@ -244,10 +239,7 @@ impl Round<'_> {
     /// Checks that the entry is this member's, and that it could be added again afterwards.
     fn check_replacement(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
         let (id, Policy { name, peer_urls, .. }) = (entry.id, self.policy);
-        // A learner that is killed just as it begins to serve must be able to go on with `--join`.
-        let is_resuming = self.local.unserved_id.is_some()
-            || self.local.marker.is_some_and(|marker| marker.phase == Phase::Removing);
-        if !(self.local.may_replace || entry.is_learner && is_resuming) {
+        if !self.local.may_replace {
             return Err(Action::Refuse(format!(
                 "member {id} has already been bootstrapped (it has lost its data directory, or was \
                  given another one: bring that back, or start it with --auto-rejoin)"
@@ -401,29 +393,25 @@ impl Round<'_> {
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }
 
-    /// Returns the own entry if this member is a voter that has never served, and the others that
-    /// list it so are a quorum with it.
+    /// Returns the own entry if this member is a voter that has never served, so that the others may
+    /// have no quorum without it.
     ///
-    /// Without its log, it must be the second voter: only then has the first one every committed
-    /// entry.
+    /// It starts with its log, as in etcd. Without one, it must be the second voter: only then has
+    /// the first one every committed entry.
     fn needed_voter(&self) -> Option<(&Member, &MemberList)> {
         if self.local.marker.is_some_and(Marker::retires_id) {
             return None;
         }
         let own_urls = &self.policy.peer_urls;
-        self.answers.lists().filter(|list| list.has_served()).find_map(|list| {
-            let entry = list.member_at(own_urls)?;
-            let is_unused = !entry.is_learner && entry.client_urls.is_empty();
+        self.answers.at_urls.iter().find_map(|answer| {
+            let list = answer.list.as_ref().filter(|list| list.has_served())?;
+            let entry = list.member_at(own_urls).filter(|entry| !entry.is_learner)?;
+            let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
             let mut entries = self.answers.lists().filter_map(|it| it.member_at(own_urls));
             let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
-            let agrees = |voter: &&Member| {
-                let mut lists = self.answers.at(&voter.peer_urls).flat_map(|it| &it.list);
-                lists.any(|theirs| theirs.member_at(own_urls) == Some(entry))
-            };
-            let (voters, others) = (list.voters().count(), list.voters().filter(agrees).count());
-            let has_all_entries = self.local.unserved_id.map_or(voters == 2, |id| id == entry.id.0);
-            let is_quorum = others > 0 && others + 1 >= quorum(voters);
-            (is_unused && !has_served && has_all_entries && is_quorum).then_some((entry, list))
+            let is_second = list.voters().count() == 2;
+            let has_its_entries = self.local.unserved_id.map_or(is_second, |id| id == entry.id.0);
+            (is_from_voter && !has_served && has_its_entries).then_some((entry, list))
         })
     }
 
@@ -483,9 +471,6 @@ impl Round<'_> {
             quorum.obstacle.as_ref().filter(|_| self.local.unserved_id.is_none())
         {
             return Err(Action::Wait(obstacle.clone()));
-        }
-        if self.policy.serves_v2 {
-            self.answers.check_v2_keys(&quorum.list).map_err(Action::Wait)?;
         }
         // A member that waits, as this one does, has a status but no list.
         let waits = |member: &Member| {

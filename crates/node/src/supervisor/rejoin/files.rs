@@ -18,7 +18,8 @@ use crate::storage::marker_file;
 use crate::{Environment, Fatal, Options};
 
 /// The files of pintle that belong to the old id, as its log and its db file do.
-const OLD_FILES: [OwnFile; 3] = [OwnFile::DbChecksums, OwnFile::DbDamaged, OwnFile::AnotherHistory];
+const OLD_FILES: [OwnFile; 4] =
+    [OwnFile::DbChecksums, OwnFile::DbDamaged, OwnFile::AnotherHistory, OwnFile::V2Keys];
 
 #[derive(Debug)]
 pub(super) struct Files {

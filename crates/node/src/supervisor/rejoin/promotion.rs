@@ -121,7 +121,6 @@ mod tests {
             state: DataState::Member,
             cluster_id: Some(1),
             has_keys: false,
-            has_v2_keys: None,
             priority: 0,
             max_learners: 9,
             wants_vote,

@@ -42,7 +42,6 @@ impl Case {
             may_add: false,
             initial_members: Some(initial_members()),
             restores_snapshot: false,
-            serves_v2: false,
             max_voters: None,
         };
         let cluster_id = policy.initial_cluster_id();
@@ -58,7 +57,6 @@ impl Case {
                 state,
                 cluster_id,
                 has_keys,
-                has_v2_keys: None,
                 priority,
                 max_learners,
                 wants_vote,
@@ -264,15 +262,15 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     case.open().note_serving().unwrap();
     assert!(case.open().can_restart().unwrap());
 
-    // Another disk has served with the id. The actions are those with and without --auto-rejoin.
-    for (is_learner, actions) in [(true, ["Remove", "Remove"]), (false, ["Remove", "Refuse"])] {
-        for (auto_rejoin, action) in [true, false].into_iter().zip(actions) {
+    // Another disk has served with the id.
+    for is_learner in [true, false] {
+        for (auto_rejoin, action) in [(true, "Remove"), (false, "Refuse")] {
             let mut case = stopped_learner();
             let own = &mut case.list.members[0];
             (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
             let options = Options { auto_rejoin, ..Case::options() };
             let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
-            if is_learner {
+            if auto_rejoin {
                 case.corrupt = vec![MemberId(0)];
                 assert_says(&case.act(&mut rejoin), "Wait", "CORRUPT alarm");
                 case.corrupt.clear();
@@ -282,7 +280,7 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     }
     // An operator has promoted it, and there is no quorum without it.
     for (voters, has_served, action) in
-        [(2, false, "Start(Join"), (3, false, "Start(Join"), (4, false, "Wait"), (2, true, "Wait")]
+        [(2, false, "Start(Join"), (4, false, "Start(Join"), (2, true, "Wait")]
     {
         let mut case = stopped_learner();
         case.add_learner();
@@ -374,24 +372,12 @@ fn a_volume_that_is_mounted_after_the_removal_ends_the_member_only_once_it_is_ad
     let old = case.list.members.remove(0);
     assert_eq!(case.act(&mut rejoin), Action::AddLearner);
     dirs.iter().for_each(|(dir, away)| case.disk.rename(away, dir).unwrap());
+    let silence = Answers { quorum: Err("no quorum".to_owned()), ..case.answers() };
+    assert_says(&rejoin.next_action(&case.policy, &silence).unwrap(), "Wait", "no quorum");
     assert_eq!(case.act(&mut rejoin), Action::AddLearner);
     let learner = Member { id: MemberId(99), is_learner: true, ..Member::default() };
     case.list.members.insert(0, Member { peer_urls: old.peer_urls, ..learner });
     assert_says(&case.act(&mut rejoin), "Refuse", "mounted late");
-}
-
-#[test]
-fn a_member_that_serves_v2_keys_copies_nothing_while_a_voter_has_lost_them() {
-    for (serves_v2, has_keys, action) in [
-        (true, [true, false], "Wait"),
-        (true, [false; 2], "Remove"),
-        (false, [true, false], "Remove"),
-    ] {
-        let mut case = Case::new();
-        case.policy.serves_v2 = serves_v2;
-        (1..3).for_each(|at| case.set_status(at, |it| it.has_v2_keys = Some(has_keys[at - 1])));
-        assert_says(&case.act(&mut case.open()), action, "");
-    }
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl Backups {
             self.faults.lost_at = Some(now);
             self.report.lost_objects += 1;
         }
-        if self.faults.has_stalls && self.random.chance(1, 12) {
+        if self.faults.has_stalls && self.random.chance(1, 6) {
             process.stalled_until = now + Duration::from_millis(self.random.below(30_000));
             self.faults.stalled_until = self.faults.stalled_until.max(process.stalled_until);
             self.report.stalls += 1;

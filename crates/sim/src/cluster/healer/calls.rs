@@ -98,10 +98,6 @@ impl Cluster {
             state,
             cluster_id,
             has_keys: false,
-            has_v2_keys: self.hosts[host]
-                .member
-                .as_ref()
-                .map(|it| it.views().v2_tree.reader().has_client_nodes()),
             priority: options.leader_priority,
             max_learners: options.max_learners,
             wants_vote: false,
