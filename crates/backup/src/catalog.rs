@@ -205,7 +205,12 @@ impl Run {
     fn begins_after(&self, other: &Run) -> bool {
         let Some(end) = other.end().filter(|_| self.id != other.id) else { return false };
         match self.origins(other) {
-            Some((own, theirs)) => own >= Origin { index: end.index, ..theirs },
+            Some((own, theirs)) => {
+                // Of two runs in which nothing has happened, each has all data of the other one.
+                let own_end = Origin { index: self.end().map_or(u64::MAX, |it| it.index), ..own };
+                own >= Origin { index: end.index, ..theirs }
+                    && (theirs < own_end || self.id > other.id)
+            }
             None => self.id > other.id && self.id.start >= end.time,
         }
     }

@@ -248,8 +248,10 @@ impl Routes<'_> {
         for run in self.catalog.runs.iter().filter(|run| run.id.cluster_id == own.id.cluster_id) {
             let known = match self.last_point(&run.segments, time) {
                 Err(error) if error.bad_object().is_some() => None,
-                // A later entry from before the start of the own run has a wrong time.
-                known => known?.filter(|it| it.index > end.index && it.time >= own.id.start),
+                // A later entry from before the start of the route has a wrong time.
+                known => {
+                    known?.filter(|it| it.index > end.index && it.time >= route.base.run.start)
+                }
             };
             let Some(known) = known else { continue };
             let index = known.index.min(own.end().map_or(0, |end| end.index));

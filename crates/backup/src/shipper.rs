@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The member whose state is shipped.
 pub trait Member {
-    /// Returns the index of the last applied entry.
+    /// Returns the index of the last applied entry. Just after a start, it may be lower.
     fn applied(&self) -> u64;
     /// Returns whether the member has applied all that was acknowledged before this call.
     fn is_up_to_date(&mut self) -> bool;
@@ -113,7 +113,7 @@ enum Preparation {
     List,
     /// The newest data in the target, if that is known.
     CatchUp(Option<Origin>),
-    /// The origin of the run, and a time at which the member was up to date.
+    /// The same, and a time at which the member was up to date.
     TakeImage(Option<Origin>, UnixMillis),
 }
 
@@ -173,7 +173,7 @@ impl Shipper {
         let logged_index = run.log_end.map_or(run.first_index - 1, |end| end.index);
         self.status.logged_index = run.complete.map(|_| logged_index).or(self.status.logged_index);
         if stepped.is_ok()
-            && let Some(error) = run.inventory.find_loss(&self.store, self.buffer.now())
+            && let Some(error) = run.inventory.find_loss(&self.store, || self.buffer.now())
         {
             tracing::warn!(%error, "the target has lost a part of the backup");
             (self.status.shipped, self.status.logged_index) = (None, None);
@@ -208,8 +208,8 @@ impl Shipper {
         self.pause_after_short_run = (2 * pause).clamp(Duration::from_secs(1), SHORT_RUN);
     }
 
-    /// Takes the steps before a run as far as it can. Returns its origin, and a time at which the
-    /// member was up to date.
+    /// Takes the steps before a run as far as it can. Returns the newest data in the target, and a
+    /// later time at which the member was up to date.
     fn prepare_run(
         &mut self,
         member: &mut dyn Member,
@@ -230,10 +230,9 @@ impl Shipper {
                     if !member.is_up_to_date() {
                         return Ok(None);
                     }
-                    let origin = newest.map(|newest| newest.for_member(member.applied()));
-                    Preparation::TakeImage(origin, asked_at)
+                    Preparation::TakeImage(newest, asked_at)
                 }
-                Preparation::TakeImage(origin, time) => return Ok(Some((origin, time))),
+                Preparation::TakeImage(newest, time) => return Ok(Some((newest, time))),
             }
         }
     }
@@ -242,9 +241,11 @@ impl Shipper {
         if self.buffer.now() < self.run_due {
             return Ok(None);
         }
-        let Some((origin, confirmed_at)) = self.prepare_run(member)? else { return Ok(None) };
+        let Some((newest, confirmed_at)) = self.prepare_run(member)? else { return Ok(None) };
         let Some(image) = member.poll_image() else { return Ok(None) };
         self.preparation = Preparation::List;
+        let applied = member.applied().max(image.applied().index);
+        let origin = newest.map(|newest| newest.for_member(applied));
         let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));

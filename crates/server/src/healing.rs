@@ -171,7 +171,7 @@ impl Healer {
                 && may_form
                 && answers.quorum.is_err()
             {
-                backup.refresh();
+                backup.refresh(config);
                 obstacle = backup.obstacle().map(str::to_owned);
                 if token.replace(backup.token()) != token {
                     policy = self::policy(member, cluster, token.as_ref(), false).await?;

@@ -1,6 +1,6 @@
 //! Checks that the target still has the newest base of a run, and all segments after it.
 //!
-//! The guarantee: a loss is noticed within seconds. A listing that fails or lags behind the uploads
+//! The guarantee: a loss is noticed within seconds if the target lists quickly. A listing that fails or lags behind the uploads
 //! never counts as one.
 
 use std::collections::VecDeque;
@@ -10,6 +10,8 @@ use crate::{BaseName, Error, SegmentName, Store, segment};
 
 /// The time between two checks, for each page that they have to list.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Uploads wait for a check, so a slow one is followed by a pause that is this many times as long.
+const PAUSE_PER_CHECK_TIME: u32 = 20;
 const OBJECTS_PER_PAGE: usize = 1000;
 /// The time for which the listings of some stores may lack a new object.
 const LISTING_DELAY: Duration = Duration::from_secs(60);
@@ -58,12 +60,16 @@ impl Inventory {
     }
 
     /// Returns the object that the target has lost, if a check is due and finds one.
-    pub(super) fn find_loss(&mut self, store: &Store, now: Duration) -> Option<Error> {
-        let start = self.complete.filter(|_| now >= self.due)?;
+    pub(super) fn find_loss(&mut self, store: &Store, now: impl Fn() -> Duration) -> Option<Error> {
+        let begun = now();
+        let start = self.complete.filter(|_| begun >= self.due)?;
         let log = segment::list(store, start.base.run, start.sequence);
         let pages = 1 + log.as_ref().map_or(0, Vec::len) / OBJECTS_PER_PAGE;
-        self.due = now + CHECK_INTERVAL * pages as u32;
-        find_lost_part(store, start).or_else(|| self.find_lost_segment(store, start, log.ok()?))
+        let loss = find_lost_part(store, start)
+            .or_else(|| self.find_lost_segment(store, start, log.ok()?));
+        let pause = (now() - begun) * PAUSE_PER_CHECK_TIME;
+        self.due = now() + pause.max(CHECK_INTERVAL * pages as u32);
+        loss
     }
 
     fn find_lost_segment(

@@ -117,3 +117,42 @@ fn only_a_base_with_a_name_outlasts_the_retention_and_holds_no_other_object() {
     assert!(matches!(catalog.find_label("twice", None), Err(Error::AmbiguousLabel { .. })));
     assert!(catalog.find_label("twice", Some(catalog.runs[3].id)).is_ok());
 }
+
+#[test]
+fn runs_in_which_nothing_has_happened_do_not_hide_a_wipe() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    cluster.work(2);
+    (0..2).for_each(|_| place.upload_base(&mut cluster, None));
+    drop(cluster);
+    place.start(1, 2).work(40);
+    place.prune(1, 1, 0);
+    let catalog = place.catalog();
+    let [(undone, _)] = catalog.undone_runs(1)[..] else { panic!("the wipe is not noticed") };
+    let at = catalog.runs.iter().position(|run| run.id == undone);
+    assert_eq!(place.find(Point::Newest, at), Ok((4, 1)));
+}
+
+#[test]
+fn a_member_that_has_just_started_begins_no_new_history() {
+    struct Restarted<'a>(&'a mut State);
+    impl Member for Restarted<'_> {
+        fn applied(&self) -> u64 {
+            0
+        }
+
+        fn is_up_to_date(&mut self) -> bool {
+            true
+        }
+
+        fn poll_image(&mut self) -> Option<state::Image> {
+            self.0.poll_image()
+        }
+    }
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let buffer = cluster.stand_by(4000);
+    place.shipper(buffer, 1).step(&mut Restarted(&mut cluster.state)).unwrap();
+    let histories = place.catalog().runs.into_iter().map(|run| run.origin.unwrap().history);
+    assert_eq!(Vec::from_iter(histories), [0, 0]);
+}

@@ -1,7 +1,8 @@
 //! `--initial-backup`: the backup from whose newest state all initial members form their cluster.
 //!
 //! The guarantee: members form a cluster only if all of them have found the same point. A target
-//! that is empty, cannot be read or contradicts itself makes them wait; they never start empty.
+//! that is empty, cannot be read or contradicts itself makes them wait; they never start empty. And
+//! they form none in the place of a cluster that had other voters, which may still run.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use backup::{Catalog, DbFile, Detours, Keys, Plan, Point, Replay, Routes, Store}
 use config::MemberConfig;
 use env::{Disk, RealDisk};
 use logging::Logger;
+use node::Member;
 use restore::{RestoreOptions, restore_with_db, shared_revision};
 use targets::TargetUrl;
 use tokio::sync::oneshot;
@@ -67,7 +69,7 @@ impl InitialBackup {
 
     /// Takes the result of the last search for the newest point, and begins the next one when that
     /// is due. It never waits for the target.
-    pub(super) fn refresh(&mut self) {
+    pub(super) fn refresh(&mut self, config: &MemberConfig) {
         if let Some(found) = self.search.as_mut().and_then(|search| search.try_recv().ok()) {
             let url = &self.url;
             self.token =
@@ -75,6 +77,8 @@ impl InitialBackup {
             (self.search, self.next_search) = (None, Instant::now() + SEARCH_INTERVAL);
         }
         if self.search.is_none() && Instant::now() >= self.next_search {
+            // The key file may have been corrected.
+            self.store = open_store(config, &self.url);
             let (store, given) = (self.store.clone(), self.cluster.token.clone());
             self.search = Some(spawn(move || find_token(&store?, &given).map_err(describe)));
         }
@@ -163,6 +167,7 @@ fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::R
         let make_db = |path: &Path| -> anyhow::Result<_> {
             let db = DbFile { disk: &disk, path, is_scratch: false };
             let state = Replay::begin(store, &plan, db, &|_, _| {})?.finish_without_alarms()?;
+            check_former_voters(&state.views().members.list(), &options)?;
             has_v2_keys = state.views().v2_tree.reader().has_client_nodes();
             Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
         };
@@ -174,4 +179,22 @@ fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::R
         };
         warnings.push(detours.leave_out(store, &mut catalog, &plan, error.downcast()?)?);
     }
+}
+
+/// Fails if the new cluster takes the place of the former one, but lacks voters of that. Nobody has
+/// asked these whether they are empty.
+fn check_former_voters(former: &[Member], options: &RestoreOptions) -> anyhow::Result<()> {
+    let urls = options.initial_cluster.members().values().flatten();
+    let urls: Vec<_> = urls.map(ToString::to_string).collect();
+    let voters = former.iter().filter(|member| !member.is_learner);
+    let (kept, missing): (Vec<_>, Vec<_>) =
+        voters.partition(|member| net::have_common_url(&member.peer_urls, &urls));
+    let missing: Vec<_> = missing.iter().map(|member| member.peer_urls.join(",")).collect();
+    ensure!(
+        kept.is_empty() || missing.is_empty(),
+        "its cluster also had voters at {}, which may still run. Add them to --initial-cluster, or \
+         if they are gone for good, use `pintle utl backup restore`",
+        missing.join(" and ")
+    );
+    Ok(())
 }

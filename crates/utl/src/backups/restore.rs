@@ -73,8 +73,9 @@ pub(crate) fn restore(
         let error = match routes.check_base(&plan.base).map_err(Error::from).and_then(|()| write())
         {
             Ok(notes) => {
-                findings
-                    .extend(notes.into_iter().chain(describe_other_data(&routes, request, &plan)));
+                findings.extend(
+                    notes.into_iter().chain(describe_other_data(backup, &routes, request, &plan)),
+                );
                 return Ok(report(request, &plan, revision, findings));
             }
             Err(Error::Backup(error)) => error,
@@ -97,12 +98,20 @@ fn raise(highest: i64, destination: &Destination) -> i64 {
 
 /// Returns warnings about data that the target shows, and that the result lacks although the user
 /// may expect it there.
-fn describe_other_data(routes: &Routes<'_>, request: &RestoreRequest, plan: &Plan) -> Vec<Finding> {
+fn describe_other_data(
+    backup: &Backup,
+    routes: &Routes<'_>,
+    request: &RestoreRequest,
+    plan: &Plan,
+) -> Vec<Finding> {
     let loss = routes.find_loss(plan).filter(|_| request.run.is_none()).map(|(run, time)| {
         let text = format!("the cluster came back with less data at {time}");
         Finding::warning(text, format!("for the data before that, use --run {run}"))
     });
-    let newer = routes.runs_with_newer_data(plan).last().filter(|_| request.point == Point::Newest);
+    let mut named = backup.catalog.runs.iter().filter(|run| run.label.is_some());
+    let wants_newest =
+        request.point == Point::Newest && named.all(|run| Some(run.id) != request.run);
+    let newer = routes.runs_with_newer_data(plan).last().filter(|_| wants_newest);
     let newer = newer.map(|run| {
         Finding::warning(format!("the run {run} has newer data than this"), "see `backup list`")
     });

@@ -50,3 +50,21 @@ fn a_member_waits_for_a_target_that_is_missing_and_never_starts_empty() {
     cluster.restart(0).unwrap();
     assert_eq!(read_keys(cluster.member(0)), later);
 }
+
+#[test]
+fn a_founder_restores_no_second_cluster_beside_a_member_that_has_joined_it() {
+    let backup = Backup::in_directory();
+    let flags = [&backup.flag(), QUICK_UPLOADS];
+    let mut cluster = Cluster::start("initial", &[&backup.pintle], &flags).unwrap();
+    let founder = cluster.peer_url(0).to_owned();
+    cluster.add_flag(0, &format!("--initial-cluster=m0={founder}"));
+    cluster.add_flag(0, &format!("--initial-backup={}", backup.url));
+    let other = cluster.join_member(&founder, &[]).unwrap();
+    cluster.wait_until_voter(other).unwrap();
+    wait_for(cluster.member(0), "last_revision", write_keys(cluster.member(0), "a").0);
+    (0..2).for_each(|at| cluster.kill(at).unwrap());
+    cluster.restart_empty(0).unwrap();
+    assert_eq!(cluster.wait_for_exit(0).unwrap().code(), Some(1));
+    let log = cluster.member(0).log();
+    assert!(log.contains(&format!("also had voters at {}", cluster.peer_url(other))), "{log}");
+}

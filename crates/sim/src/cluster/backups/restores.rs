@@ -134,7 +134,13 @@ impl Backups {
                 let mut claiming = routes.all.iter().filter(has_time).flat_map(|route| {
                     route.segments.iter().map(|segment| &segment.run).chain([&route.base.run])
                 });
-                self.commit_times[end.index as usize - 1] <= time && claiming.any(was_there)
+                // No member has uploaded a later entry that it had by then.
+                let mut segments = routes.all.iter().flat_map(|route| &route.segments);
+                let is_newest =
+                    segments.all(|it| it.end.index <= end.index || it.end.time.0 + skew >= time.0);
+                self.commit_times[end.index as usize - 1] <= time
+                    && claiming.any(was_there)
+                    && is_newest
             }
         };
         ensure(is_right, Checker::Backup, || format!("{point} leads to {plan:?}"))
