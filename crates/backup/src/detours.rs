@@ -28,8 +28,8 @@ impl Detours {
         }
     }
 
-    /// Takes the object out of the catalog for which a plan has failed, and returns a warning. Fails
-    /// with the same error if no object is the cause.
+    /// Takes the object out of the catalog for which a plan has failed, and returns a warning.
+    /// Fails with the same error if no object is the cause.
     pub fn leave_out(
         &mut self,
         store: &Store,

@@ -21,8 +21,8 @@
 //!   a replay goes from one run to another only where they have the same request.
 //!
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
-//! `manifest`, `origin`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `detours`, `replay`,
-//! `verify`, `prune`.
+//! `manifest`, `origin`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `detours`,
+//! `replay`, `verify`, `prune`.
 
 mod buffer;
 mod catalog;

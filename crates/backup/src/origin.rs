@@ -1,8 +1,8 @@
 //! The place of a run among the others of its cluster, which does not depend on any clock.
 //!
-//! Before a run begins, its member lists the target, and then catches up with its cluster. If it has
-//! fewer entries than the target even so, the cluster was wiped or rolled back, and a new *history*
-//! begins. The points of a cluster are ordered by history and index.
+//! Before a run begins, its member lists the target, and then catches up with its cluster. If it
+//! has fewer entries than the target even so, the cluster was wiped or rolled back, and a new
+//! *history* begins. The points of a cluster are ordered by history and index.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -43,7 +43,8 @@ impl Plan {
     }
 
     /// Returns the token for the members of a cluster that each restore this plan, with this new
-    /// revision. Members that have restored different points get different ids, and refuse each other.
+    /// revision. Members that have restored different points get different ids, and refuse each
+    /// other.
     pub fn cluster_token(&self, given: &str, revision: i64) -> String {
         let (former_id, end) = (self.base.run.cluster_id, self.end);
         format!("{given}-restored-{former_id:x}-{}-{}-{revision}", end.index, end.revision)

@@ -223,8 +223,8 @@ pub enum Fatal {
     /// No snapshot file of the log can be read, and the member may have keys of the v2 API.
     #[error(
         "{0}; this file has the keys of the v2 API: restore it from a backup, or, if all other \
-         members are healthy, replace this one and keep its files; without --enable-v2 and the file \
-         member/pintle/v2-keys, the member starts, and these keys are lost"
+         members are healthy, replace this one and keep its files; without --enable-v2 and the \
+         file member/pintle/v2-keys, the member starts, and these keys are lost"
     )]
     V2Snapshot(wal::Error),
     /// There is a db file with data in this directory, but no log.

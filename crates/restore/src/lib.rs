@@ -1,4 +1,5 @@
-//! Writes the data directory of a new member, for `utl`, `--initial-snapshot` and `--initial-backup`.
+//! Writes the data directory of a new member, for `utl`, `--initial-snapshot` and
+//! `--initial-backup`.
 //!
 //! Invariants: after an error or a crash there is a complete member or none; an existing member is
 //! never changed; a db file that does not match its checksums is never copied by a restore.

@@ -134,8 +134,8 @@ pub fn restore_with_db<E: From<Error>>(
     Ok(warnings)
 }
 
-/// Returns a revision that is at least [`SAFE_BUMP`] above the highest one of a backup. It is rounded
-/// up, so that several members get the same one although the old cluster still uploads.
+/// Returns a revision that is at least [`SAFE_BUMP`] above the highest one of a backup. It is
+/// rounded up, so that several members get the same one although the old cluster still uploads.
 pub fn shared_revision(highest: i64) -> i64 {
     let step = SAFE_BUMP as i64;
     (highest.saturating_add(step) / step + 1).saturating_mul(step)

@@ -32,7 +32,8 @@ impl Cutoff {
         Self { time, point: count_back_by_index(runs, retention), upload_time }
     }
 
-    /// Returns whether an object of a run, with this index and upload time, is beyond the retention.
+    /// Returns whether an object of a run, with this index and upload time, is beyond the
+    /// retention.
     pub(super) fn is_old(&self, run: &Run, index: u64, time: UnixMillis) -> bool {
         time < self.time && run.origin.is_none_or(|origin| Origin { index, ..origin } < self.point)
     }

@@ -1,7 +1,7 @@
 //! Checks that the target still has the newest base of a run, and all segments after it.
 //!
-//! The guarantee: a loss is noticed within seconds if the target lists quickly. A listing that fails or lags behind the uploads
-//! never counts as one.
+//! The guarantee: a loss is noticed within seconds if the target lists quickly. A listing that
+//! fails or lags behind the uploads never counts as one.
 
 use std::collections::VecDeque;
 use std::time::Duration;

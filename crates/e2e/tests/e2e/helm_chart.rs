@@ -444,8 +444,8 @@ fn a_pod_uploads_encrypted_backups_and_a_new_one_starts_from_them() {
     let without_key = restore(&[]).stderr;
     assert!(without_key.contains("encrypted"), "{without_key}");
 
-    let from_snapshot = "--set=startFromSnapshot.enabled=true,startFromSnapshot.snapshotFilename=db,\
-                         disasterRecovery.enabled=true";
+    let from_snapshot = "--set=startFromSnapshot.enabled=true,disasterRecovery.enabled=true,\
+                         startFromSnapshot.snapshotFilename=db";
     let from_backup = format!("--set=backup.initialUrl={url},backup.keySecret=backup-key");
     for values in [from_snapshot, &from_backup] {
         pods.delete_pod(0);

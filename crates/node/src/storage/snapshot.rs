@@ -239,8 +239,8 @@ impl Snapshots {
     }
 }
 
-/// Deletes old snapshot files and log segments, and marks the snapshot file that must stay. That can
-/// take long if they are large.
+/// Deletes old snapshot files and log segments, and marks the snapshot file that must stay. That
+/// can take long if they are large.
 #[derive(Debug)]
 pub(crate) struct PurgeJob {
     disk: Arc<dyn Disk>,

@@ -173,7 +173,10 @@ fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::R
         };
         let Err(error) = restore_with_db(&disk, &options, restore_steps(), make_db) else {
             warnings.extend(routes.find_loss(&plan).map(|(run, time)| {
-                format!("the cluster came back with less data at {time}; the run {run} has the data before that")
+                format!(
+                    "the cluster came back with less data at {time}; the run {run} has the \
+                     data before that"
+                )
             }));
             return Ok(Restored { plan, warnings, has_v2_keys });
         };

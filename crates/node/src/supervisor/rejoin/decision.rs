@@ -393,8 +393,8 @@ impl Round<'_> {
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }
 
-    /// Returns the own entry if this member is a voter that has never served, so that the others may
-    /// have no quorum without it.
+    /// Returns the own entry if this member is a voter that has never served, so that the others
+    /// may have no quorum without it.
     ///
     /// It starts with its log, as in etcd. Without one, it must be the second voter: only then has
     /// the first one every committed entry.
@@ -430,8 +430,8 @@ impl Round<'_> {
         } else if has_keys && !self.policy.restores_snapshot {
             Some("was restored from a snapshot: restore this member from it, too".to_owned())
         } else if cluster_id.is_some_and(|id| Some(id) != self.policy.initial_cluster_id()) {
-            let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot or \
-                           --initial-backup";
+            let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot \
+                           or --initial-backup";
             Some(format!("forms another cluster: give all members the same {options}"))
         } else {
             None
