@@ -16,7 +16,8 @@
 //! - Apply only adds to a bounded buffer; it never waits for a target.
 //! - A name has one content: a retry sends the same bytes.
 //! - The log of a run has no holes. A member that misses an entry begins a new run.
-//! - Runs are ordered by their origin and by indexes. Clocks decide only where an origin is missing.
+//! - Runs are ordered by their origin and by indexes. Clocks decide only where an origin is
+//!   missing.
 //! - Cluster id, term and index do not identify an entry: after a wipe or a restore they repeat. So
 //!   a replay goes from one run to another only where they have the same request.
 //!

@@ -40,7 +40,7 @@ pub enum OwnFile {
     AnotherHistory,
     /// The progress of a member that replaces itself.
     Rejoin,
-    /// The record that the newest snapshot file has keys of the v2 API that others rely on.
+    /// The record that the snapshot files have keys of the v2 API.
     V2Keys,
     /// The remaining times of leases at the stop of a sole voter.
     UnrenewedLeases,

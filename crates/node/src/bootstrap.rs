@@ -125,14 +125,20 @@ impl Bootstrapper<'_> {
         self.remove_leftovers();
         let has_log =
             Wal::exists(disk, &self.wal_dir).map_err(Fatal::io("look into", &self.wal_dir))?;
-        let snapshot = if has_log { self.find_snapshot()? } else { SnapshotId::default() };
+        let (snapshot, unreadable) =
+            if has_log { self.find_snapshot()? } else { Default::default() };
         let mut state = self.open_state(snapshot)?;
+        // Other members might copy its state without the keys.
+        if let Some(error) = unreadable.filter(|_| state.views().members.list().len() > 1) {
+            return Err(Fatal::V2Snapshot(error));
+        }
         let revision = state.views().reader.current_revision();
         lifecycle_log::state_loaded(state.applied().index, revision);
         lifecycle_log::quota_set(self.options.quota_bytes, state.views().quota().limit());
         let log =
             if has_log { self.restart(snapshot, &mut state)? } else { self.create_log(&state)? };
         StateOpener::keep_checksums(&state)?;
+        self.mark_v2_keys(snapshot, &state);
         let member_log = MemberLog { cluster_id: log.cluster_id, member_id: log.member_id };
         // With `--force-new-cluster`, the restart has already logged this.
         if !(has_log && self.options.force_new_cluster) {
@@ -144,24 +150,43 @@ impl Bootstrapper<'_> {
         Ok(built)
     }
 
-    /// Returns the newest snapshot of the log. With the v2 API, its file must be readable, because
-    /// it has the only copy of keys whose log entries are gone.
-    fn find_snapshot(&self) -> Result<SnapshotId, Fatal> {
+    /// Returns the newest snapshot of the log. With the v2 API or its keys, that is the newest one
+    /// whose file is readable, because it has the only copy of keys whose log entries are gone. If
+    /// there is none, this fails with `--enable-v2`, and otherwise also returns the reason.
+    fn find_snapshot(&self) -> Result<(SnapshotId, Option<wal::Error>), Fatal> {
         let disk = &*self.environment.disk;
         let valid = Wal::valid_snapshots(disk, &self.wal_dir)?;
         let newest = valid.last().map(SnapshotId::from).unwrap_or_default();
-        let has_v2_keys = v2_keys_marker::names(disk, &self.member_dir, newest.index);
-        if !(self.options.enable_v2 || has_v2_keys) || newest.index == 0 {
-            return Ok(newest);
+        let needs_file = self.options.enable_v2 || v2_keys_marker::exists(disk, &self.member_dir);
+        if !needs_file || newest.index == 0 {
+            return Ok((newest, None));
         }
         let mut first_error = None;
         for snapshot in valid.iter().rev().map(SnapshotId::from) {
-            let path = self.snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index));
-            let Err(error) = wal::snap::read(disk, &path) else { return Ok(snapshot) };
+            let path = self.snapshot_path(snapshot);
+            let Err(error) = wal::snap::read(disk, &path) else { return Ok((snapshot, None)) };
             tracing::warn!(path = %path.display(), %error, "cannot read a snapshot file");
             first_error.get_or_insert(error);
         }
-        Err(Fatal::V2Snapshot(first_error.expect("the log has a snapshot")))
+        match first_error {
+            Some(error) if self.options.enable_v2 => Err(Fatal::V2Snapshot(error)),
+            error => Ok((newest, error)),
+        }
+    }
+
+    fn snapshot_path(&self, snapshot: SnapshotId) -> PathBuf {
+        self.snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index))
+    }
+
+    /// Marks the keys of the v2 API in a snapshot file that another program has written.
+    fn mark_v2_keys(&self, snapshot: SnapshotId, state: &State) {
+        let disk = &*self.environment.disk;
+        if v2_keys_marker::has_v2_keys(state)
+            && disk.exists(&self.snapshot_path(snapshot)).unwrap_or(false)
+            && let Err(error) = v2_keys_marker::set(disk, &self.member_dir, true)
+        {
+            tracing::warn!(%error, "cannot record that the snapshot file has keys of the v2 API");
+        }
     }
 
     /// Creates a directory and syncs its parents, so that it survives a power failure: a synced log

@@ -497,7 +497,7 @@ impl RaftLoop {
             let index = record.index();
             self.parts.log.queue_snapshot(record);
             self.write_now()?;
-            self.parts.snapshots.finish(index, &self.parts.state).run()?;
+            self.parts.snapshots.finish(index).run()?;
         }
         self.parts.log.sync()?;
         self.stop_lessor();

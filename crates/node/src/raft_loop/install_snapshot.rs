@@ -73,7 +73,7 @@ impl RaftLoop {
         self.sync_now()?;
         self.write_now()?;
         let record = wire::snapshot_to_pb(&snapshot);
-        self.parts.snapshots.save_received(&record, &mut self.parts.log.wal())?;
+        self.parts.snapshots.save_received(&record, &state, &mut self.parts.log.wal())?;
         self.queue_append(&[]);
         self.write_now()?;
         self.parts.log.sync()?;

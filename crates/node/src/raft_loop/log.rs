@@ -297,7 +297,7 @@ impl RaftLoop {
     /// Sends waiting snapshots, and begins to save a snapshot of the log if one is due, once the db
     /// file is committed.
     pub(super) fn snapshot_if_due(&mut self) -> Result<(), Fatal> {
-        if let Some(job) = self.parts.snapshots.due_purge(&self.parts.state, self.now) {
+        if let Some(job) = self.parts.snapshots.due_purge(self.now) {
             self.follow_up.purge = Some(job);
         }
         if self.parts.state.views().backend.commits() != self.seals {
@@ -324,8 +324,7 @@ impl RaftLoop {
     }
 
     fn on_snapshot_recorded(&mut self, written: &WrittenSnapshot) -> Result<(), Fatal> {
-        self.follow_up.purge =
-            Some(self.parts.snapshots.finish(written.record.index(), &self.parts.state));
+        self.follow_up.purge = Some(self.parts.snapshots.finish(written.record.index()));
         // The older etcd cannot read all entries before the snapshot, so this comes after it.
         let lower = self.parts.state.storage_downgrade_target().filter(|_| written.forced);
         if let Some(version) = lower {

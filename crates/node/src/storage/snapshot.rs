@@ -11,13 +11,13 @@ use std::time::Duration;
 use datadir::MemberDir;
 use env::{Disk, RemovedFiles};
 use proto::{raftpb, walpb};
-use state::{MemberId, SnapshotInfo, State, Views};
+use state::{MemberId, SnapshotInfo, State};
 use wal::Wal;
 
 use crate::Fatal;
 use crate::observability::metrics::Metrics;
 use crate::storage::damage::remove_checksums;
-use crate::storage::v2_keys_marker;
+use crate::storage::v2_keys_marker::{self, has_v2_keys};
 
 /// Decides when a snapshot is due, and when old snapshot files and log segments are deleted.
 #[derive(Debug)]
@@ -94,6 +94,7 @@ impl SnapshotMessage {
 #[derive(Debug)]
 pub(crate) struct DueSnapshot {
     info: SnapshotInfo,
+    has_v2_keys: bool,
     /// Whether it is made early, so that the db file can be downgraded to an older version after
     /// it.
     pub(crate) forced: bool,
@@ -111,16 +112,17 @@ pub(crate) struct WrittenSnapshot {
 #[derive(Debug)]
 pub(crate) struct SnapshotJob {
     disk: Arc<dyn Disk>,
-    snap_dir: PathBuf,
+    member_dir: MemberDir,
     metrics: Arc<Metrics>,
     due: DueSnapshot,
 }
 
 impl SnapshotJob {
     pub(crate) fn run(self) -> Result<WrittenSnapshot, Fatal> {
-        let DueSnapshot { info, forced } = self.due;
+        let DueSnapshot { info, has_v2_keys, forced } = self.due;
         let snapshot = info.to_snapshot();
-        write_file(&*self.disk, &self.snap_dir, &snapshot, &self.metrics)?;
+        write_file(&*self.disk, &self.member_dir.snap_dir(), &snapshot, &self.metrics)?;
+        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys)?;
         Ok(WrittenSnapshot { record: to_record(&snapshot), forced })
     }
 }
@@ -139,9 +141,8 @@ impl Snapshots {
         let applied = state.applied();
         let forced = state.storage_downgrade_target().is_some();
         // etcd 3.7 cannot take over keys of the v2 API anyway.
-        let covers_v2_request = self.has_uncovered_v2_request()
-            && now >= self.next_v2_snapshot
-            && !state.views().v2_tree.reader().has_client_nodes();
+        let covers_v2_request =
+            self.has_uncovered_v2_request() && now >= self.next_v2_snapshot && !has_v2_keys(state);
         if applied.index.saturating_sub(self.last_index) <= self.snapshot_count
             && !forced
             && !covers_v2_request
@@ -160,7 +161,7 @@ impl Snapshots {
             "snapshot-forced" = forced || covers_v2_request,
             "triggering snapshot"
         );
-        Some(DueSnapshot { info, forced })
+        Some(DueSnapshot { info, has_v2_keys: has_v2_keys(state), forced })
     }
 
     /// Returns a snapshot for an orderly stop, if etcd 3.7 could not replay the log since the last
@@ -168,7 +169,7 @@ impl Snapshots {
     pub(crate) fn due_snapshot_at_stop(&self, state: &State) -> Option<DueSnapshot> {
         let info =
             if self.has_uncovered_v2_request() { SnapshotInfo::of(state)? } else { return None };
-        Some(DueSnapshot { info, forced: false })
+        Some(DueSnapshot { info, has_v2_keys: has_v2_keys(state), forced: false })
     }
 
     fn has_uncovered_v2_request(&self) -> bool {
@@ -180,7 +181,7 @@ impl Snapshots {
         self.is_writing = true;
         SnapshotJob {
             disk: Arc::clone(&self.disk),
-            snap_dir: self.member_dir.snap_dir(),
+            member_dir: self.member_dir.clone(),
             metrics: Arc::clone(&self.metrics),
             due,
         }
@@ -188,20 +189,20 @@ impl Snapshots {
 
     /// Ends the saving of a snapshot, which the log has recorded. Returns a job that deletes the
     /// files that it makes obsolete.
-    pub(crate) fn finish(&mut self, index: u64, state: &State) -> PurgeJob {
+    pub(crate) fn finish(&mut self, index: u64) -> PurgeJob {
         self.is_writing = false;
         self.last_index = index;
         tracing::info!("snapshot-index" = index, "saved snapshot to disk");
-        self.purge_job(state)
+        self.purge_job()
     }
 
     /// Returns a job that deletes old files, every [`PURGE_INTERVAL`].
-    pub(crate) fn due_purge(&mut self, state: &State, now: Duration) -> Option<PurgeJob> {
+    pub(crate) fn due_purge(&mut self, now: Duration) -> Option<PurgeJob> {
         if now < self.next_purge {
             return None;
         }
         self.next_purge = now + PURGE_INTERVAL;
-        Some(self.purge_job(state))
+        Some(self.purge_job())
     }
 
     /// Writes a snapshot that was received. It is valid once the log has a hard state whose commit
@@ -209,9 +210,11 @@ impl Snapshots {
     pub(crate) fn save_received(
         &self,
         snapshot: &raftpb::Snapshot,
+        state: &State,
         wal: &mut Wal,
     ) -> Result<(), Fatal> {
         write_file(&*self.disk, &self.member_dir.snap_dir(), snapshot, &self.metrics)?;
+        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys(state))?;
         Ok(wal.save_snapshot(&to_record(snapshot))?)
     }
 
@@ -224,12 +227,10 @@ impl Snapshots {
         replaced.map_err(Fatal::io("rename", received))
     }
 
-    fn purge_job(&self, state: &State) -> PurgeJob {
-        let Views { v2_tree, members, .. } = state.views();
+    fn purge_job(&self) -> PurgeJob {
         PurgeJob {
             disk: Arc::clone(&self.disk),
-            member_dir: self.member_dir.clone(),
-            shares_v2_keys: v2_tree.reader().has_client_nodes() && members.list().len() > 1,
+            snap_dir: self.member_dir.snap_dir(),
             wal_dir: self.wal_dir.clone(),
             max_snapshots: self.max_snapshots,
             max_wals: self.max_wals,
@@ -239,14 +240,11 @@ impl Snapshots {
     }
 }
 
-/// Deletes old snapshot files and log segments, and marks the snapshot file that must stay. That
-/// can take long if they are large.
+/// Deletes old snapshot files and log segments. That can take long if they are large.
 #[derive(Debug)]
 pub(crate) struct PurgeJob {
     disk: Arc<dyn Disk>,
-    member_dir: MemberDir,
-    /// Whether there are keys of the v2 API, and other members that may copy them from this one.
-    shares_v2_keys: bool,
+    snap_dir: PathBuf,
     wal_dir: PathBuf,
     max_snapshots: usize,
     max_wals: usize,
@@ -256,21 +254,13 @@ pub(crate) struct PurgeJob {
 
 impl PurgeJob {
     pub(crate) fn run(self) -> Result<(), Fatal> {
-        if self.shares_v2_keys
-            && self.last_index > 0
-            && let Err(error) =
-                v2_keys_marker::write(&*self.disk, &self.member_dir, self.last_index)
-        {
-            tracing::warn!(%error, "cannot record that the snapshot file has keys of the v2 API");
-        }
-        let snap_dir = self.member_dir.snap_dir();
         if self.max_wals > 0 {
             wal::purge(&*self.disk, &self.wal_dir, self.max_wals)?;
         }
         if self.max_snapshots > 0 {
-            wal::snap::purge(&*self.disk, &snap_dir, self.max_snapshots, self.last_index)?;
+            wal::snap::purge(&*self.disk, &self.snap_dir, self.max_snapshots, self.last_index)?;
         }
-        wal::snap::release_dbs(&*self.disk, &snap_dir, self.last_index)?;
+        wal::snap::release_dbs(&*self.disk, &self.snap_dir, self.last_index)?;
         self.removed_files.free();
         Ok(())
     }

@@ -1,37 +1,33 @@
-//! The file `member/pintle/v2-keys`, which says that a snapshot file must not be missing.
+//! The file `member/pintle/v2-keys`, which says that the snapshot files have keys of the v2 API.
 //!
-//! A member without `--enable-v2` needs no snapshot file, since etcd 3.7 writes none. But if it had
-//! keys of the v2 API and started without them, it would pass that loss on to each member that gets
-//! a snapshot from it.
+//! A member without `--enable-v2` starts without a snapshot file, as etcd 3.7 does. But if it lost
+//! keys that way, it would pass the loss on to each member that gets a snapshot from it.
 //!
-//! It is text: `pintle v2-keys 1`, and a line with the index of the snapshot. It counts only while
-//! that is the newest one in the log.
-
-use std::io;
+//! Only its existence counts. Its text is `pintle v2-keys 1`.
 
 use datadir::{MemberDir, OwnFile};
 use env::Disk;
+use state::State;
 
 use super::marker_file;
+use crate::Fatal;
 
-fn text(snapshot_index: u64) -> String {
-    format!("pintle v2-keys 1\n{snapshot_index}\n")
+pub(crate) fn has_v2_keys(state: &State) -> bool {
+    state.views().v2_tree.reader().has_client_nodes()
 }
 
-/// Returns whether the marker exists, and names this snapshot.
-pub(crate) fn names(disk: &dyn Disk, member_dir: &MemberDir, snapshot_index: u64) -> bool {
-    let found = marker_file::read(disk, &member_dir.own_file(OwnFile::V2Keys));
-    found.is_ok_and(|found| found == text(snapshot_index))
+pub(crate) fn exists(disk: &dyn Disk, member_dir: &MemberDir) -> bool {
+    // A directory that cannot be used must not keep a member from starting.
+    disk.exists(&member_dir.own_file(OwnFile::V2Keys)).unwrap_or(false)
 }
 
-/// Lets the marker name this snapshot.
-pub(crate) fn write(
-    disk: &dyn Disk,
-    member_dir: &MemberDir,
-    snapshot_index: u64,
-) -> io::Result<()> {
-    if names(disk, member_dir, snapshot_index) {
-        return Ok(());
+/// Creates or deletes the marker. This must come before the log records a new snapshot.
+pub(crate) fn set(disk: &dyn Disk, member_dir: &MemberDir, has_keys: bool) -> Result<(), Fatal> {
+    let path = member_dir.own_file(OwnFile::V2Keys);
+    match (exists(disk, member_dir), has_keys) {
+        (false, true) => marker_file::write(disk, &path, "pintle v2-keys 1\n"),
+        (true, false) => env::remove_file(disk, &path),
+        _ => Ok(()),
     }
-    marker_file::write(disk, &member_dir.own_file(OwnFile::V2Keys), &text(snapshot_index))
+    .map_err(Fatal::io("update", &path))
 }

@@ -256,10 +256,14 @@ fn a_member_without_the_v2_api_does_not_start_without_keys_that_others_may_copy(
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     let (leader, marker) =
         (cluster.leader().unwrap(), Path::new("/srv/data/member/pintle/v2-keys"));
-    while !cluster.members[0].disk.exists(marker).unwrap() {
+    while snapshot_files(&cluster.members[0].disk) < 3 {
         run(&mut cluster, leader, request("PUT", "/1/k", "v"));
         cluster.step();
     }
+    // A directory of an earlier build gets the marker at its first start.
+    cluster.kill(0);
+    cluster.members[0].disk.remove_file(marker).unwrap();
+    cluster.start(0);
     cluster.kill(0);
     let (member, directory) = (&cluster.members[0], Path::new("/srv/data/member/snap"));
     for name in member.disk.list(directory).unwrap().iter().filter(|it| it.ends_with(".snap")) {

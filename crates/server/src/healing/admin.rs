@@ -23,6 +23,7 @@ use super::questions::member_list;
 
 /// The gRPC status code of a user without the needed role.
 const PERMISSION_DENIED: u32 = 7;
+const UNIMPLEMENTED: u32 = 12;
 
 /// A client with the credentials of the `--join-*` options.
 pub(super) struct Admin {
@@ -105,14 +106,10 @@ impl Admin {
             if let Some(list) = stand_in {
                 return Ok(list);
             }
-            // Old versions of etcd do not have this call, or allow it only to root.
-            let header = anonymous.unary(&AuthStatusRequest {}).await.ok().and_then(|it| it.header);
-            match header.zip(cluster_id).filter(|(header, own)| header.cluster_id != *own) {
-                Some((other, _)) => {
-                    Err(format!("it is of another cluster, {:x}", other.cluster_id))
-                }
-                None => list(&mut logged_in?, false).await.map_err(explain),
+            if let Some(own) = cluster_id {
+                check_cluster_id(&mut anonymous, own).await?;
             }
+            list(&mut logged_in?, false).await.map_err(explain)
         }
     }
 
@@ -218,6 +215,19 @@ async fn confirm(
         return Err("it leads to this member: correct --advertise-client-urls of the others".into());
     }
     Ok(list)
+}
+
+/// Checks without a login that a client reaches this cluster. etcd 3.5 and older do not tell that.
+async fn check_cluster_id(client: &mut Client, own: u64) -> Result<(), String> {
+    match client.unary(&AuthStatusRequest {}).await {
+        Ok(reply) => match reply.header.unwrap_or_default().cluster_id {
+            other if other != own => Err(format!("it is of another cluster, {other:x}")),
+            _ => Ok(()),
+        },
+        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(()),
+        Err(error) if error.needs_new_token() => Ok(()),
+        Err(error) => Err(explain(error)),
+    }
 }
 
 async fn list(client: &mut Client, linearizable: bool) -> Result<MemberList, Error> {

@@ -14,6 +14,7 @@ use env::{Clock as _, ManualClock, Random};
 use node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
 
 use super::event_queue::HostIndex;
+use super::supervision::STEP_INTERVAL;
 use super::{Cluster, ClusterBug};
 use crate::member_clock::{MemberClock, WALL_CLOCK_START};
 use crate::violation::CheckResult;
@@ -252,7 +253,11 @@ impl Cluster {
         }
         // Its faults also meet a cluster that has just recovered from its own.
         let is_calm = now > self.plan.time + Duration::from_secs(3);
-        let checked = backups.check_and_disturb(&mut process, member, is_calm);
+        // A member reports the health that its supervisor has last seen.
+        let checked = match machine.next_supervision == now + STEP_INTERVAL {
+            true => backups.check_and_disturb(&mut process, member, is_calm),
+            false => Ok(()),
+        };
         backups.processes.insert(host, process);
         checked
     }

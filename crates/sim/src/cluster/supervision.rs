@@ -13,7 +13,7 @@ use super::event_queue::HostIndex;
 use crate::violation::{CheckResult, Checker, ensure};
 
 /// The interval of the steps of a supervisor that follow a timer.
-const STEP_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The connections of a member, as far as it has looked at them.
 #[derive(Debug, Default)]

@@ -164,12 +164,9 @@ impl Round<'_> {
     fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
-            _ => {
-                let reason = format!(
-                    "its files have never served with their id {}, which has since been used or \
-                     removed",
-                    MemberId(id)
-                );
+            Some(own) => self.replace(own, quorum, "its files have never served with their id"),
+            None => {
+                let reason = format!("its id {} was removed before it has served", MemberId(id));
                 let ids = Some((quorum.list.cluster_id, id));
                 Ok(Step::Record(Marker::lost(ids, self.local.time, reason)))
             }

@@ -276,6 +276,8 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
                 case.corrupt.clear();
             }
             assert_says(&case.act(&mut rejoin), action, "");
+            // After a refusal, its log can still start without the options of healing.
+            assert_eq!(case.start(&Case::options()).is_ok(), !auto_rejoin);
         }
     }
     // An operator has promoted it, and there is no quorum without it.
