@@ -139,8 +139,9 @@ impl Catalog {
     pub fn undone_runs(&self, cluster_id: u64) -> Vec<(RunId, BaseName)> {
         let runs = self.runs.iter().filter(|run| run.id.cluster_id == cluster_id);
         let undone = runs.filter_map(|run| {
-            let next = self.successor(run)?;
-            run.is_undone_by(next).then_some((run, next.bases[0]))
+            self.successors(run)
+                .find(|next| run.is_undone_by(next))
+                .map(|next| (run, next.bases[0]))
         });
         let mut undone: Vec<_> = undone.collect();
         let history = |run: &Run| run.origin.map(|origin| origin.history);
@@ -148,11 +149,22 @@ impl Catalog {
         undone.into_iter().map(|(run, base)| (run.id, base)).collect()
     }
 
-    /// Returns the first run of the same cluster that began after the end of a run, and has a base.
-    pub(crate) fn successor(&self, run: &Run) -> Option<&Run> {
+    /// Returns the first runs of the same cluster that began after the end of a run, and have a
+    /// base: the first with an origin, and the first without one. Nothing tells the order of these
+    /// two.
+    pub(crate) fn successors(&self, run: &Run) -> impl Iterator<Item = &Run> {
         let same_cluster = self.runs.iter().filter(|it| it.id.cluster_id == run.id.cluster_id);
         let later = same_cluster.filter(|it| !it.bases.is_empty() && it.begins_after(run));
-        later.min_by_key(|it| it.origin.or(run.origin).map(|origin| origin.history))
+        let (with, without): (Vec<_>, Vec<_>) = later.partition(|it| it.origin.is_some());
+        let first = with.into_iter().min_by_key(|it| it.origin.map(|origin| origin.history));
+        first.into_iter().chain(without.into_iter().next())
+    }
+
+    /// Returns whether another run of the same cluster has later data than this one.
+    pub(crate) fn has_more_than(&self, run: &Run) -> bool {
+        let end = |run: &Run| run.origin.map(|it| Origin { index: run.highest_index(), ..it });
+        let mut others = self.runs.iter().filter(|it| it.id.cluster_id == run.id.cluster_id);
+        run.origin.is_some() && others.any(|other| end(other) > end(run))
     }
 
     /// Returns the time of an upload by the target's clock, or else `own`.

@@ -1,8 +1,10 @@
 //! The choice of the base and the entries for a point.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::buffer::MAX_CLOCK_LEAD;
 use crate::routes::History;
 use crate::segment::{self, Record};
 use crate::{BaseName, Error, Position, Route, Routes, Run, RunId, SegmentName, UnixMillis};
@@ -110,18 +112,21 @@ impl Routes<'_> {
     }
 
     fn plan_newest(&self, routes: &[&Route], only: Option<RunId>) -> Result<Option<Plan>, Error> {
-        let by_time = routes.iter().max_by_key(|route| (route.end.time, route.end.index));
-        let Some(mut best) = by_time.copied() else { return Ok(None) };
-        let ends = routes.iter().copied().filter(|route| route.next.is_none());
-        for other in ends.clone() {
-            // The member with the later clock may have been behind.
-            if other.end.index > best.end.index && self.leads_to(best, other)? {
-                best = other;
-            }
+        let mut newest = BTreeMap::new();
+        for cluster_id in BTreeSet::from_iter(routes.iter().map(|it| it.base.run.cluster_id)) {
+            newest.insert(cluster_id, self.newest_of_cluster(routes, cluster_id)?);
         }
+        let Some(best) = newest.values().copied().max_by_key(|it| (it.end.time, it.end.index))
+        else {
+            return Ok(None);
+        };
         let mut rivals = vec![best];
-        for other in ends.filter(|other| other.last_run() != best.last_run()) {
-            let is_at_same_time = other.end.time > best.last_run().start;
+        for other in
+            routes.iter().filter(|it| it.next.is_none() && it.last_run() != best.last_run())
+        {
+            // An earlier run of a former cluster may have had a clock that was ahead.
+            let end = other.end.time.min(newest[&other.base.run.cluster_id].end.time);
+            let is_at_same_time = end > best.last_run().start;
             let origins = self.run(other.last_run()).origins(self.run(best.last_run()));
             let is_later = origins.is_some_and(|(theirs, own)| theirs.history > own.history);
             let is_rival = is_later || other.has_more_than(best);
@@ -140,6 +145,30 @@ impl Routes<'_> {
         match incomplete {
             Some(incomplete) => Err(Error::NewerData { incomplete, run, nearest }),
             None => Ok(Some(plan)),
+        }
+    }
+
+    /// Returns the route of a cluster that ends last, or one that continues it. There must be one.
+    fn newest_of_cluster<'r>(&self, routes: &[&'r Route], id: u64) -> Result<&'r Route, Error> {
+        let own = routes.iter().copied().filter(|route| route.base.run.cluster_id == id);
+        let by_time = own.clone().max_by_key(|route| (route.end.time, route.end.index));
+        let mut best = by_time.expect("the cluster has a route");
+        for other in own.filter(|route| route.next.is_none()) {
+            // The member with the later clock may have been behind.
+            if other.end.index > best.end.index && self.leads_to(best, other)? {
+                best = other;
+            }
+        }
+        Ok(best)
+    }
+
+    /// Fails if a plan for the newest state ends in the future, and the target has other clusters.
+    /// Only their clocks tell which of them is the newest.
+    pub fn check_clock(&self, plan: &Plan, now: UnixMillis) -> Result<(), Error> {
+        let ends: BTreeMap<_, _> = self.all.iter().map(|it| (it.base.run.cluster_id, it)).collect();
+        match ends.len() > 1 && plan.end.time.minus(MAX_CLOCK_LEAD) > now {
+            true => Err(ambiguous(Point::Newest, &Vec::from_iter(ends.into_values()))),
+            false => Ok(()),
         }
     }
 
@@ -162,7 +191,7 @@ impl Routes<'_> {
                     theirs.history > own.history
                 }
                 _ if run.id.cluster_id == own.id.cluster_id => run.highest_index() > end.index,
-                _ => run.id.start > end.time,
+                _ => run.id.start > end.time && !self.catalog.has_more_than(run),
             };
             has_more || run.end().is_some_and(|last| last.revision > end.revision)
         };

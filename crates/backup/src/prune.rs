@@ -153,7 +153,7 @@ fn is_continued(
         return Ok(false);
     }
     let has_later_base = run.bases.last().is_some_and(|it| it.position.index > route.end.index);
-    if has_later_base || routes.catalog.successor(run).is_some() {
+    if has_later_base || routes.catalog.successors(run).next().is_some() {
         return Ok(true);
     }
     for other in routes.catalog.runs.iter().filter(|other| other.id != run.id) {

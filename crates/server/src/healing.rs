@@ -154,7 +154,7 @@ impl Healer {
         let mut data = InitialData::of(config, cluster);
         let mut token = data.as_ref().map(InitialData::token);
         let mut policy = policy(member, cluster, token.as_ref(), self.is_joining()).await?;
-        let questions = self.questions(config, cluster, dialer)?;
+        let questions = self.questions(config, cluster, dialer.clone())?;
         if let Some(reason) = self.rejoin.reason() {
             let message = "this member has lost data or its id, and replaces itself";
             logger.warn(message).error(reason).send();
@@ -192,7 +192,7 @@ impl Healer {
                     self.waiting_room = Some(room.keep_client_urls());
                     if let Some(data) = data {
                         let forms_cluster = matches!(bootstrap, Bootstrap::New { .. });
-                        data.restore_if(forms_cluster, config, logger).await?;
+                        data.restore_if(forms_cluster, config, dialer, logger).await?;
                     }
                     return Ok(bootstrap);
                 }

@@ -10,8 +10,9 @@ use crate::{BaseName, Error, SegmentName, Store, segment};
 
 /// The time between two checks, for each page that they have to list.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Uploads wait for a check, so a slow one is followed by a pause that is this many times as long.
+/// Uploads wait for a check, so after two slow ones comes a pause that is this many times as long.
 const PAUSE_PER_CHECK_TIME: u32 = 20;
+const MAX_PAUSE: Duration = Duration::from_secs(300);
 const OBJECTS_PER_PAGE: usize = 1000;
 /// The time for which the listings of some stores may lack a new object.
 const LISTING_DELAY: Duration = Duration::from_secs(60);
@@ -26,6 +27,8 @@ pub(super) struct Inventory {
     uploaded: u64,
     /// The latest of them, each with the time of its upload.
     recent: VecDeque<(SegmentName, Duration)>,
+    /// The duration of the last check, and the time of the next one.
+    check_time: Duration,
     due: Duration,
 }
 
@@ -67,7 +70,8 @@ impl Inventory {
         let pages = 1 + log.as_ref().map_or(0, Vec::len) / OBJECTS_PER_PAGE;
         let loss = find_lost_part(store, start)
             .or_else(|| self.find_lost_segment(store, start, log.ok()?));
-        let pause = (now() - begun) * PAUSE_PER_CHECK_TIME;
+        let before = std::mem::replace(&mut self.check_time, now() - begun);
+        let pause = (self.check_time.min(before) * PAUSE_PER_CHECK_TIME).min(MAX_PAUSE);
         self.due = now() + pause.max(CHECK_INTERVAL * pages as u32);
         loss
     }

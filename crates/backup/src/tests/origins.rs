@@ -156,3 +156,43 @@ fn a_member_that_has_just_started_begins_no_new_history() {
     let histories = place.catalog().runs.into_iter().map(|run| run.origin.unwrap().history);
     assert_eq!(Vec::from_iter(histories), [0, 0]);
 }
+
+#[test]
+fn a_run_without_an_origin_hides_no_wipe() {
+    for without_origin in 0..3 {
+        let mut place = Place::new();
+        place.start(1, 1).work(2);
+        let mut wiped = place.start(1, 2);
+        wiped.work(10);
+        place.restart(&mut wiped, 1);
+        let runs = place.catalog().runs;
+        let Run { id, origin, .. } = runs[without_origin];
+        place.store.delete(&[vec![id.origin_object(origin.unwrap())]], &|_| {}).unwrap();
+        let undone = place.catalog().undone_runs(1);
+        assert_eq!(undone, [(runs[0].id, runs[1].bases[0])], "{without_origin}");
+    }
+}
+
+#[test]
+fn a_clock_that_was_ahead_does_not_make_a_former_cluster_the_newest() {
+    for was_corrected in [true, false] {
+        let mut place = Place::new();
+        place.clock.hours_ahead.store(30 * 24, Ordering::Relaxed);
+        let mut former = place.start(1, 1);
+        former.put(2);
+        former.ship(Duration::from_secs(1));
+        place.clock.hours_ahead.store(0, Ordering::Relaxed);
+        if was_corrected {
+            former.put(1);
+            place.restart(&mut former, 1);
+        }
+        place.clock.monotonic.advance(HOUR);
+        place.start(2, 2).work(if was_corrected { 10 } else { 0 });
+        let catalog = place.catalog();
+        let routes = Routes::find(&place.store, &catalog).unwrap();
+        let plan = routes.plan(Point::Newest, None).unwrap();
+        let checked = routes.check_clock(&plan, UnixMillis::new(place.clock.unix()));
+        let cluster_id = checked.ok().map(|()| plan.base.run.cluster_id);
+        assert_eq!(cluster_id, was_corrected.then_some(2));
+    }
+}

@@ -14,6 +14,9 @@ use super::{Action, CHECK_INTERVAL, DiskState, Observations, Question, Superviso
 
 /// The time for which no member must have uploaded before another one begins.
 const QUIET_TIME: Duration = Duration::from_secs(3);
+/// The time after its start for which a member leaves the uploads to others. Their buffers continue
+/// the last run, and its own does not.
+const START_TIME: Duration = Duration::from_secs(6);
 /// The time beyond the log interval after which uploads count as hanging, if entries wait and the
 /// target has taken nothing. It is the time limit of a request to a bucket.
 const STALL_TIME: Duration = Duration::from_secs(15);
@@ -33,7 +36,8 @@ pub enum BackupRole {
     Standby,
     /// It has uploaded since this time in milliseconds, and its last upload has succeeded.
     Shipping(u64),
-    /// It has no data or no leader, has a stalled disk or an alarm, or its uploads fail or hang.
+    /// It has no data or no leader, has a stalled disk or an alarm, has just started, or its
+    /// uploads fail or hang.
     Unable,
 }
 
@@ -77,6 +81,8 @@ pub(super) struct BackupTarget {
     /// The last time at which another member was seen to upload, the leader changed, or this member
     /// started.
     last_seen: Duration,
+    /// The end of [`START_TIME`].
+    ready_at: Duration,
     log_interval: Duration,
     /// The highest index that a restore reaches by the current uploads of this member.
     own_index: Option<u64>,
@@ -105,6 +111,7 @@ impl Supervisor {
             role: BackupRole::Unable,
             uploads_since: None,
             last_seen: now,
+            ready_at: now + START_TIME,
             log_interval,
             own_index: None,
             progress_at: None,
@@ -253,6 +260,7 @@ impl BackupTarget {
         self.role = match self.uploads_since {
             _ if !is_able => BackupRole::Unable,
             Some(since) => BackupRole::Shipping(since),
+            None if now < self.ready_at => BackupRole::Unable,
             None => BackupRole::Standby,
         };
     }
@@ -302,6 +310,7 @@ mod tests {
             let mut supervisor = Supervisor::new(Settings::of_test(2));
             let target =
                 supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true, SECOND);
+            supervisor.backups[0].ready_at = Duration::ZERO;
             Self {
                 supervisor,
                 target,
@@ -360,6 +369,16 @@ mod tests {
         assert!(!begins(2, DiskState::Healthy, &[]));
         assert!(!begins(9, DiskState::Healthy, &[(1, Standby)]));
         assert!(!begins(9, DiskState::Stalled, &[]));
+    }
+
+    #[test]
+    fn a_member_that_has_just_started_lets_the_others_go_first() {
+        let mut case = Case::new();
+        case.supervisor.backups.clear();
+        case.supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true, SECOND);
+        assert!(!case.run(5, &[(3, Standby)]));
+        assert_eq!(case.supervisor.backup_roles()["place"], Unable);
+        assert!(case.run(1, &[(3, Standby)]));
     }
 
     #[test]

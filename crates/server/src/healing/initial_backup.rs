@@ -8,14 +8,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use backup::{Catalog, DbFile, Detours, Keys, Plan, Point, Replay, Routes, Store};
+use anyhow::{Context as _, bail, ensure};
+use backup::{Catalog, DbFile, Detours, Keys, Plan, Point, Replay, Routes, Store, UnixMillis};
 use config::MemberConfig;
-use env::{Disk, RealDisk};
+use env::{Clock as _, Disk, RealClock, RealDisk};
 use logging::Logger;
 use node::Member;
+use peer::{Dialer, cluster_info};
 use restore::{RestoreOptions, restore_with_db, shared_revision};
 use targets::TargetUrl;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::subscriber::{NoSubscriber, with_default};
@@ -26,6 +28,8 @@ use crate::bootstrap::ClusterSpec;
 /// The time after which the newest point is looked for again. The last member of the former cluster
 /// may have uploaded more since.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
+/// The time for which a member of the former cluster is asked whether it runs.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct InitialBackup {
     url: TargetUrl,
@@ -88,15 +92,22 @@ impl InitialBackup {
     pub(super) async fn restore(
         &self,
         config: &MemberConfig,
+        dialer: Dialer,
         logger: &Logger,
     ) -> anyhow::Result<()> {
         let store = self.store.clone().map_err(anyhow::Error::msg)?;
         let (given, url) = (self.cluster.token.clone(), self.url.to_string());
         let options = restore_options(config, &self.cluster, self.token());
         logger.info("restoring the initial backup").text("target", &url).send();
+        let runtime = Handle::current();
+        let cluster_at = move |url: &str| {
+            let asked = runtime.block_on(cluster_info::fetch_members_at(&dialer, url, ANSWER_TIME));
+            asked.ok().map(|(cluster_id, _)| cluster_id)
+        };
         // The log lines of a replay would only confuse.
-        let restored =
-            spawn(move || with_default(NoSubscriber::new(), || restore(&store, &given, options)));
+        let restored = spawn(move || {
+            with_default(NoSubscriber::new(), || restore(&store, &given, options, &cluster_at))
+        });
         let restored = restored.await.context("its thread has ended").flatten();
         let Restored { plan, mut warnings, has_v2_keys } =
             restored.with_context(|| format!("cannot restore --initial-backup {url}"))?;
@@ -130,6 +141,7 @@ fn find_token(store: &Store, given: &str) -> Result<String, backup::Error> {
     let catalog = Catalog::read(store)?;
     let routes = Routes::find(store, &catalog)?;
     let plan = routes.plan(Point::Newest, None)?;
+    routes.check_clock(&plan, UnixMillis::new(RealClock::new().unix()))?;
     // A wrong key is noticed before any member restores. For other errors there may be a detour.
     if let Err(error @ backup::Error::UnknownKey(_)) = routes.check_base(&plan.base) {
         return Err(error);
@@ -153,8 +165,14 @@ struct Restored {
     has_v2_keys: bool,
 }
 
-/// Restores the newest point, which must be the one in the token of the options.
-fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::Result<Restored> {
+/// Restores the newest point, which must be the one in the token of the options. `cluster_at`
+/// returns the id of the cluster that answers at a peer URL.
+fn restore(
+    store: &Store,
+    given: &str,
+    mut options: RestoreOptions,
+    cluster_at: &dyn Fn(&str) -> Option<u64>,
+) -> anyhow::Result<Restored> {
     let (mut catalog, disk) = (Catalog::read(store)?, Arc::new(RealDisk) as Arc<dyn Disk>);
     let (mut detours, mut warnings) = (Detours::new(Point::Newest, None), Vec::new());
     loop {
@@ -167,7 +185,8 @@ fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::R
         let make_db = |path: &Path| -> anyhow::Result<_> {
             let db = DbFile { disk: &disk, path, is_scratch: false };
             let state = Replay::begin(store, &plan, db, &|_, _| {})?.finish_without_alarms()?;
-            check_former_voters(&state.views().members.list(), &options)?;
+            let runs_at = |url: &str| cluster_at(url) == Some(plan.base.run.cluster_id);
+            check_former_voters(&state.views().members.list(), &options, runs_at)?;
             has_v2_keys = state.views().v2_tree.reader().has_client_nodes();
             Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
         };
@@ -185,13 +204,20 @@ fn restore(store: &Store, given: &str, mut options: RestoreOptions) -> anyhow::R
 }
 
 /// Fails if the new cluster takes the place of the former one, but lacks voters of that. Nobody has
-/// asked these whether they are empty.
-fn check_former_voters(former: &[Member], options: &RestoreOptions) -> anyhow::Result<()> {
+/// asked these whether they are empty. In another place, it fails if the former cluster still runs.
+fn check_former_voters(
+    former: &[Member],
+    options: &RestoreOptions,
+    runs_at: impl Fn(&str) -> bool,
+) -> anyhow::Result<()> {
     let urls = options.initial_cluster.members().values().flatten();
     let urls: Vec<_> = urls.map(ToString::to_string).collect();
     let voters = former.iter().filter(|member| !member.is_learner);
     let (kept, missing): (Vec<_>, Vec<_>) =
         voters.partition(|member| net::have_common_url(&member.peer_urls, &urls));
+    if let Some(url) = missing.iter().flat_map(|it| &it.peer_urls).find(|url| runs_at(url)) {
+        bail!("its cluster still runs at {url}: to join that one, start this member with --join");
+    }
     let missing: Vec<_> = missing.iter().map(|member| member.peer_urls.join(",")).collect();
     ensure!(
         kept.is_empty() || missing.is_empty(),

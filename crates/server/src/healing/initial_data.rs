@@ -2,6 +2,7 @@
 
 use config::MemberConfig;
 use logging::Logger;
+use peer::Dialer;
 
 use super::initial_backup::InitialBackup;
 use super::initial_snapshot::InitialSnapshot;
@@ -36,11 +37,14 @@ impl InitialData {
         self,
         forms_cluster: bool,
         config: &MemberConfig,
+        dialer: Dialer,
         logger: &Logger,
     ) -> anyhow::Result<()> {
         match self {
             Self::Snapshot(snapshot) if forms_cluster => return snapshot.restore(config, logger),
-            Self::Backup(backup) if forms_cluster => return backup.restore(config, logger).await,
+            Self::Backup(backup) if forms_cluster => {
+                return backup.restore(config, dialer, logger).await;
+            }
             Self::Snapshot(_) => {
                 logger.warn("--initial-snapshot is not used: there is a cluster").send()
             }

@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use backup::{DbFile, Detours, Plan, Point, Replay, Routes, RunId};
-use env::{Access, Random};
+use backup::{DbFile, Detours, Plan, Point, Replay, Routes, RunId, UnixMillis};
+use env::{Access, Clock as _, Random, RealClock};
 use net::InitialCluster;
 use print::backup::Report;
 use print::finding::{Finding, Findings};
@@ -63,6 +63,9 @@ pub(crate) fn restore(
     loop {
         let routes = Routes::find(&backup.store, &backup.catalog)?;
         let plan = detours.plan(&routes)?;
+        if (request.point, request.run) == (Point::Newest, None) {
+            routes.check_clock(&plan, UnixMillis::new(RealClock::new().unix()))?;
+        }
         let revision = match request.keeps_revision {
             true => plan.end.revision,
             false => raise(routes.highest_revision(), &request.destination),
