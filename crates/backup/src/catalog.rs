@@ -214,7 +214,7 @@ impl Run {
     }
 
     /// Returns whether it began after another run had ended.
-    fn begins_after(&self, other: &Run) -> bool {
+    pub(crate) fn begins_after(&self, other: &Run) -> bool {
         let Some(end) = other.end().filter(|_| self.id != other.id) else { return false };
         match self.origins(other) {
             Some((own, theirs)) => {

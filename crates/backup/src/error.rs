@@ -63,6 +63,13 @@ pub enum Error {
     /// Runs of different clusters or histories have the point.
     #[error("these runs have different data for {point}; choose one with --run: {}", join(runs))]
     Ambiguous { point: Point, runs: Vec<String> },
+    /// A clock was wrong, and only clocks tell which of several clusters is the newest.
+    #[error(
+        "the backup ends at {end}, but it is {now} here, so the newest of its clusters is not \
+         known; correct this clock, or choose one with --run: {}",
+        join(runs)
+    )]
+    EndsInFuture { end: UnixMillis, now: UnixMillis, runs: Vec<String> },
     /// A local file cannot be written.
     #[error("cannot write {}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },

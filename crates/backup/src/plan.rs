@@ -167,7 +167,10 @@ impl Routes<'_> {
     pub fn check_clock(&self, plan: &Plan, now: UnixMillis) -> Result<(), Error> {
         let ends: BTreeMap<_, _> = self.all.iter().map(|it| (it.base.run.cluster_id, it)).collect();
         match ends.len() > 1 && plan.end.time.minus(MAX_CLOCK_LEAD) > now {
-            true => Err(ambiguous(Point::Newest, &Vec::from_iter(ends.into_values()))),
+            true => {
+                let runs = describe_ends(&Vec::from_iter(ends.into_values()));
+                Err(Error::EndsInFuture { end: plan.end.time, now, runs })
+            }
             false => Ok(()),
         }
     }
@@ -175,10 +178,15 @@ impl Routes<'_> {
     /// Returns the run with the data that a cluster had lost before the end of a plan, and the time
     /// at which it came back without it.
     pub fn find_loss(&self, plan: &Plan) -> Option<(RunId, UnixMillis)> {
-        let undone = self.catalog.undone_runs(plan.base.run.cluster_id).into_iter();
-        undone
-            .map(|(run, base)| (run, base.position.time))
-            .rfind(|(_, time)| *time <= plan.end.time)
+        let mut undone = self.catalog.undone_runs(plan.base.run.cluster_id);
+        undone.retain(|(_, base)| base.position.time <= plan.end.time);
+        // Beside runs without an origin, earlier runs of the lost history may count as undone too.
+        let is_continued = |run: &Run| {
+            let mut others = undone.iter().map(|(other, _)| self.run(*other));
+            others.any(|other| other.begins_after(run) && !run.is_undone_by(other))
+        };
+        let last = undone.iter().rfind(|(run, _)| !is_continued(self.run(*run)));
+        last.or(undone.last()).map(|(run, base)| (*run, base.position.time))
     }
 
     /// Returns the runs whose objects show data that is newer than the end of a plan. Only the
@@ -348,10 +356,13 @@ impl Routes<'_> {
 }
 
 fn ambiguous(point: Point, routes: &[&Route]) -> Error {
+    Error::Ambiguous { point, runs: describe_ends(routes) }
+}
+
+fn describe_ends(routes: &[&Route]) -> Vec<String> {
     let mut ends: Vec<_> = routes.iter().map(|route| (route.last_run(), route.end)).collect();
     ends.sort_by_key(|(_, end)| Reverse(end.time));
-    let runs = ends.iter().map(|(run, end)| format!("{run}, up to {end}"));
-    Error::Ambiguous { point, runs: runs.collect() }
+    ends.iter().map(|(run, end)| format!("{run}, up to {end}")).collect()
 }
 
 /// Returns the last restorable point before this one, and the first one after it.

@@ -128,6 +128,7 @@ impl Bootstrapper<'_> {
         let (snapshot, unreadable) =
             if has_log { self.find_snapshot()? } else { Default::default() };
         let mut state = self.open_state(snapshot)?;
+        let has_lost_v2_keys = unreadable.is_some();
         // Other members might copy its state without the keys.
         if let Some(error) = unreadable.filter(|_| state.views().members.list().len() > 1) {
             return Err(Fatal::V2Snapshot(error));
@@ -138,7 +139,7 @@ impl Bootstrapper<'_> {
         let log =
             if has_log { self.restart(snapshot, &mut state)? } else { self.create_log(&state)? };
         StateOpener::keep_checksums(&state)?;
-        self.mark_v2_keys(snapshot, &state);
+        self.mark_v2_keys(snapshot, &state, has_lost_v2_keys);
         let member_log = MemberLog { cluster_id: log.cluster_id, member_id: log.member_id };
         // With `--force-new-cluster`, the restart has already logged this.
         if !(has_log && self.options.force_new_cluster) {
@@ -178,14 +179,16 @@ impl Bootstrapper<'_> {
         self.snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index))
     }
 
-    /// Marks the keys of the v2 API in a snapshot file that another program has written.
-    fn mark_v2_keys(&self, snapshot: SnapshotId, state: &State) {
+    /// Marks the keys of the v2 API in a snapshot file that another program has written, or records
+    /// that a sole member goes on without them.
+    fn mark_v2_keys(&self, snapshot: SnapshotId, state: &State, are_lost: bool) {
         let disk = &*self.environment.disk;
-        if v2_keys_marker::has_v2_keys(state)
-            && disk.exists(&self.snapshot_path(snapshot)).unwrap_or(false)
-            && let Err(error) = v2_keys_marker::set(disk, &self.member_dir, true)
-        {
-            tracing::warn!(%error, "cannot record that the snapshot file has keys of the v2 API");
+        let has_file = || disk.exists(&self.snapshot_path(snapshot)).unwrap_or(false);
+        if are_lost {
+            tracing::warn!("the keys of the v2 API are lost, because no snapshot file can be read");
+            v2_keys_marker::set(disk, &self.member_dir, false);
+        } else if v2_keys_marker::has_v2_keys(state) && has_file() {
+            v2_keys_marker::set(disk, &self.member_dir, true);
         }
     }
 

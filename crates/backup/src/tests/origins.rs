@@ -196,3 +196,23 @@ fn a_clock_that_was_ahead_does_not_make_a_former_cluster_the_newest() {
         assert_eq!(cluster_id, was_corrected.then_some(2));
     }
 }
+
+#[test]
+fn the_advice_after_a_wipe_names_the_last_run_before_it_whichever_lacks_its_origin() {
+    for without_origin in 0..4 {
+        let mut place = Place::new();
+        for (name, hours) in [(1, 2), (2, 10)] {
+            let mut cluster = place.start(1, name);
+            cluster.work(hours);
+            place.restart(&mut cluster, 1);
+            cluster.work(hours);
+        }
+        let runs = place.catalog().runs;
+        let Run { id, origin, .. } = runs[without_origin];
+        place.store.delete(&[vec![id.origin_object(origin.unwrap())]], &|_| {}).unwrap();
+        let catalog = place.catalog();
+        let routes = Routes::find(&place.store, &catalog).unwrap();
+        let loss = routes.find_loss(&routes.plan(Point::Newest, None).unwrap());
+        assert_eq!(loss.map(|(run, _)| run), Some(runs[1].id), "{without_origin}");
+    }
+}

@@ -122,7 +122,7 @@ impl SnapshotJob {
         let DueSnapshot { info, has_v2_keys, forced } = self.due;
         let snapshot = info.to_snapshot();
         write_file(&*self.disk, &self.member_dir.snap_dir(), &snapshot, &self.metrics)?;
-        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys)?;
+        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys);
         Ok(WrittenSnapshot { record: to_record(&snapshot), forced })
     }
 }
@@ -214,7 +214,7 @@ impl Snapshots {
         wal: &mut Wal,
     ) -> Result<(), Fatal> {
         write_file(&*self.disk, &self.member_dir.snap_dir(), snapshot, &self.metrics)?;
-        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys(state))?;
+        v2_keys_marker::set(&*self.disk, &self.member_dir, has_v2_keys(state));
         Ok(wal.save_snapshot(&to_record(snapshot))?)
     }
 

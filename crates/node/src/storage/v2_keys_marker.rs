@@ -10,7 +10,6 @@ use env::Disk;
 use state::State;
 
 use super::marker_file;
-use crate::Fatal;
 
 pub(crate) fn has_v2_keys(state: &State) -> bool {
     state.views().v2_tree.reader().has_client_nodes()
@@ -21,13 +20,16 @@ pub(crate) fn exists(disk: &dyn Disk, member_dir: &MemberDir) -> bool {
     disk.exists(&member_dir.own_file(OwnFile::V2Keys)).unwrap_or(false)
 }
 
-/// Creates or deletes the marker. This must come before the log records a new snapshot.
-pub(crate) fn set(disk: &dyn Disk, member_dir: &MemberDir, has_keys: bool) -> Result<(), Fatal> {
+/// Creates or deletes the marker, before the log records a new snapshot. A failure stops no member,
+/// since etcd needs no such file. The next snapshot tries again.
+pub(crate) fn set(disk: &dyn Disk, member_dir: &MemberDir, has_keys: bool) {
     let path = member_dir.own_file(OwnFile::V2Keys);
-    match (exists(disk, member_dir), has_keys) {
+    let updated = match (exists(disk, member_dir), has_keys) {
         (false, true) => marker_file::write(disk, &path, "pintle v2-keys 1\n"),
         (true, false) => env::remove_file(disk, &path),
         _ => Ok(()),
+    };
+    if let Err(error) = updated {
+        tracing::warn!(path = %path.display(), %error, "cannot record whether there are v2 keys");
     }
-    .map_err(Fatal::io("update", &path))
 }

@@ -194,6 +194,12 @@ impl Supervisor {
                 Some(OtherRole { id, time: *time, role, restorable_index })
             });
             let others: Vec<_> = others.collect();
+            let none_can =
+                !others.is_empty() && others.iter().all(|it| it.role == BackupRole::Unable);
+            if seen.has_leader && none_can {
+                // All may have just started.
+                target.ready_at = now;
+            }
             target.update_health(now, seen, &others);
             target.update_role(now, seen);
             if !target.is_shared
@@ -373,9 +379,14 @@ mod tests {
 
     #[test]
     fn a_member_that_has_just_started_lets_the_others_go_first() {
-        let mut case = Case::new();
-        case.supervisor.backups.clear();
-        case.supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true, SECOND);
+        let started = || {
+            let mut case = Case::new();
+            case.supervisor.backups.clear();
+            case.supervisor.add_backup_target(Duration::ZERO, "place".to_owned(), true, SECOND);
+            case
+        };
+        assert!(started().run(3, &[(1, Unable), (3, Unable)]));
+        let mut case = started();
         assert!(!case.run(5, &[(3, Standby)]));
         assert_eq!(case.supervisor.backup_roles()["place"], Unable);
         assert!(case.run(1, &[(3, Standby)]));

@@ -248,6 +248,12 @@ fn with_the_v2_api_a_damaged_snapshot_file_is_an_error_or_replaced_by_the_one_be
     is_refused_as_damage();
     files().iter().for_each(|path| disk.remove_file(path).unwrap());
     is_refused_as_damage();
+    // A sole member may give its keys up, and is not asked again when others have joined.
+    let marker = Path::new("/srv/data/member/pintle/v2-keys");
+    assert!(disk.exists(marker).unwrap());
+    cluster.members[0].options.enable_v2 = false;
+    cluster.start(0);
+    assert!(!cluster.members[0].disk.exists(marker).unwrap());
 }
 
 #[test]

@@ -14,6 +14,7 @@ use config::MemberConfig;
 use env::{Clock as _, Disk, RealClock, RealDisk};
 use logging::Logger;
 use node::Member;
+use node::rejoin::Policy;
 use peer::{Dialer, cluster_info};
 use restore::{RestoreOptions, restore_with_db, shared_revision};
 use targets::TargetUrl;
@@ -23,7 +24,7 @@ use tokio::time::Instant;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::initial_snapshot::{restore_options, restore_steps};
-use crate::bootstrap::ClusterSpec;
+use crate::bootstrap::{self, ClusterSpec};
 
 /// The time after which the newest point is looked for again. The last member of the former cluster
 /// may have uploaded more since.
@@ -99,14 +100,13 @@ impl InitialBackup {
         let (given, url) = (self.cluster.token.clone(), self.url.to_string());
         let options = restore_options(config, &self.cluster, self.token());
         logger.info("restoring the initial backup").text("target", &url).send();
-        let runtime = Handle::current();
-        let cluster_at = move |url: &str| {
-            let asked = runtime.block_on(cluster_info::fetch_members_at(&dialer, url, ANSWER_TIME));
-            asked.ok().map(|(cluster_id, _)| cluster_id)
-        };
+        let founders = bootstrap::initial_members(config, logger, &self.cluster, &given).await?;
+        let founded_id = Policy { initial_members: Some(founders), ..super::identity(config, 0) }
+            .initial_cluster_id();
+        let former = FormerCluster { founded_id, dialer, runtime: Handle::current() };
         // The log lines of a replay would only confuse.
         let restored = spawn(move || {
-            with_default(NoSubscriber::new(), || restore(&store, &given, options, &cluster_at))
+            with_default(NoSubscriber::new(), || restore(&store, &given, options, &former))
         });
         let restored = restored.await.context("its thread has ended").flatten();
         let Restored { plan, mut warnings, has_v2_keys } =
@@ -171,7 +171,7 @@ fn restore(
     store: &Store,
     given: &str,
     mut options: RestoreOptions,
-    cluster_at: &dyn Fn(&str) -> Option<u64>,
+    former: &FormerCluster,
 ) -> anyhow::Result<Restored> {
     let (mut catalog, disk) = (Catalog::read(store)?, Arc::new(RealDisk) as Arc<dyn Disk>);
     let (mut detours, mut warnings) = (Detours::new(Point::Newest, None), Vec::new());
@@ -185,8 +185,7 @@ fn restore(
         let make_db = |path: &Path| -> anyhow::Result<_> {
             let db = DbFile { disk: &disk, path, is_scratch: false };
             let state = Replay::begin(store, &plan, db, &|_, _| {})?.finish_without_alarms()?;
-            let runs_at = |url: &str| cluster_at(url) == Some(plan.base.run.cluster_id);
-            check_former_voters(&state.views().members.list(), &options, runs_at)?;
+            former.check(plan.base.run.cluster_id, &state.views().members.list(), &options)?;
             has_v2_keys = state.views().v2_tree.reader().has_client_nodes();
             Ok((state.views().backend.clone(), Some(state.views().v2_tree.clone())))
         };
@@ -203,27 +202,39 @@ fn restore(
     }
 }
 
-/// Fails if the new cluster takes the place of the former one, but lacks voters of that. Nobody has
-/// asked these whether they are empty. In another place, it fails if the former cluster still runs.
-fn check_former_voters(
-    former: &[Member],
-    options: &RestoreOptions,
-    runs_at: impl Fn(&str) -> bool,
-) -> anyhow::Result<()> {
-    let urls = options.initial_cluster.members().values().flatten();
-    let urls: Vec<_> = urls.map(ToString::to_string).collect();
-    let voters = former.iter().filter(|member| !member.is_learner);
-    let (kept, missing): (Vec<_>, Vec<_>) =
-        voters.partition(|member| net::have_common_url(&member.peer_urls, &urls));
-    if let Some(url) = missing.iter().flat_map(|it| &it.peer_urls).find(|url| runs_at(url)) {
-        bail!("its cluster still runs at {url}: to join that one, start this member with --join");
+/// The means to tell whether the cluster of a backup may still run.
+struct FormerCluster {
+    /// The id of the cluster that the options form without a backup.
+    founded_id: Option<u64>,
+    dialer: Dialer,
+    runtime: Handle,
+}
+
+impl FormerCluster {
+    /// Fails if the new cluster takes the place of the former one, but lacks voters of that. Nobody
+    /// has asked these whether they are empty. In another place, it fails if one of them answers.
+    fn check(&self, id: u64, members: &[Member], options: &RestoreOptions) -> anyhow::Result<()> {
+        let urls = options.initial_cluster.members().values().flatten();
+        let urls: Vec<_> = urls.map(ToString::to_string).collect();
+        let voters = members.iter().filter(|member| !member.is_learner);
+        let (kept, missing): (Vec<_>, Vec<_>) =
+            voters.partition(|member| net::have_common_url(&member.peer_urls, &urls));
+        let missing: Vec<_> = missing.iter().flat_map(|member| member.peer_urls.clone()).collect();
+        for url in &missing {
+            let asked = cluster_info::fetch_members_at(&self.dialer, url, ANSWER_TIME);
+            if self.runtime.block_on(asked).is_ok_and(|(cluster_id, _)| cluster_id == id) {
+                bail!(
+                    "its cluster still runs at {url}: to join that, start this member with --join"
+                );
+            }
+        }
+        let is_same_place = !kept.is_empty() || Some(id) == self.founded_id;
+        ensure!(
+            missing.is_empty() || !is_same_place,
+            "its cluster also had voters at {}, which may still run. Add them to \
+             --initial-cluster, or if they are gone for good, use `pintle utl backup restore`",
+            missing.join(" and ")
+        );
+        Ok(())
     }
-    let missing: Vec<_> = missing.iter().map(|member| member.peer_urls.join(",")).collect();
-    ensure!(
-        kept.is_empty() || missing.is_empty(),
-        "its cluster also had voters at {}, which may still run. Add them to --initial-cluster, or \
-         if they are gone for good, use `pintle utl backup restore`",
-        missing.join(" and ")
-    );
-    Ok(())
 }
