@@ -16,7 +16,7 @@ fn no_member_heals_while_a_corrupt_alarm_names_one_that_runs() {
 
 #[test]
 fn a_clone_does_not_remove_its_original() {
-    passes(0, Case::CloneBesideOriginal);
+    passes(2, Case::CloneBesideOriginal);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not
 
 #[test]
 fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
-    passes(0, Case::PriorityTransfer);
+    passes(8, Case::PriorityTransfer);
 }
 
 #[test]
