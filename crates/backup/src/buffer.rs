@@ -104,6 +104,15 @@ impl Buffer {
         self.queue().stamp(&*self.clock)
     }
 
+    /// Returns the last time at which the member had the state at this index: that of the next
+    /// entry if the buffer has it, or else this moment.
+    pub(crate) fn last_time_at(&self, index: u64) -> UnixMillis {
+        let mut queue = self.queue();
+        let next =
+            queue.taken.iter().chain(&queue.records).rfind(|it| it.entry.index() == index + 1);
+        next.map(|record| record.time).unwrap_or_else(|| queue.stamp(&*self.clock))
+    }
+
     pub(crate) fn now(&self) -> Duration {
         self.clock.now()
     }

@@ -249,7 +249,7 @@ impl Shipper {
         let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
-        let (time, now) = (self.buffer.stamp(), self.buffer.now());
+        let (time, now) = (self.buffer.last_time_at(image.applied().index), self.buffer.now());
         // The image has all entries from before the run's start. If the start were later, an entry
         // that another member has applied meanwhile would make the run look like a rollback.
         let start = confirmed_at.min(time);
@@ -326,7 +326,8 @@ impl Shipper {
             && run.next_index > run.begun.index + 1
             && let Some(image) = member.poll_image()
         {
-            self.begin_base(run, image, self.buffer.stamp());
+            let time = self.buffer.last_time_at(image.applied().index);
+            self.begin_base(run, image, time);
             return Ok(Duration::ZERO);
         }
         Ok(run.log_due.saturating_sub(self.buffer.now()).min(POLL_INTERVAL))

@@ -216,3 +216,34 @@ fn the_advice_after_a_wipe_names_the_last_run_before_it_whichever_lacks_its_orig
         assert_eq!(loss.map(|(run, _)| run), Some(runs[1].id), "{without_origin}");
     }
 }
+
+#[test]
+fn a_base_has_no_later_time_than_the_writes_after_its_image() {
+    struct Late(u64, Option<state::Image>);
+    impl Member for Late {
+        fn applied(&self) -> u64 {
+            self.0
+        }
+
+        fn is_up_to_date(&mut self) -> bool {
+            true
+        }
+
+        fn poll_image(&mut self) -> Option<state::Image> {
+            self.1.take()
+        }
+    }
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let buffer = cluster.stand_by(4000);
+    let image = cluster.state.poll_image();
+    cluster.put(2);
+    let written_at = UnixMillis::new(place.clock.unix());
+    place.clock.monotonic.advance(Duration::from_secs(1));
+    let mut member = Late(cluster.state.applied().index, image);
+    let mut shipper = place.shipper(buffer, 1);
+    while shipper.status().bases == 0 {
+        shipper.step(&mut member).unwrap();
+    }
+    assert!(place.catalog().runs[1].bases[0].position.time <= written_at);
+}
