@@ -292,6 +292,9 @@ impl Routes<'_> {
                 }
             };
             let Some(known) = known else { continue };
+            // The route may go through several runs, and only one of them has that entry.
+            let segment = route.segments.iter().find(|it| it.end.index >= known.index);
+            let own = segment.map_or(own, |segment| self.run(segment.run));
             let index = known.index.min(own.end().map_or(0, |end| end.index));
             if run.id == own.id || matches!(self.compare(own, run, index)?, History::Same(_)) {
                 (end, witness) = (known, run);

@@ -99,6 +99,13 @@ impl Backups {
                 {
                     self.report.refusals += 1;
                 }
+                // A run whose origin is lost has only its clock. The user must then choose the run.
+                Err(Error::Ambiguous { point: Point::Newest, .. })
+                    if self.faults.has_wrong_clocks && self.has_lost_origin()? =>
+                {
+                    let newest = routes.all.iter().max_by_key(|route| route.end.index);
+                    plans.extend(newest.map(|route| (point, route.whole())));
+                }
                 Err(error) => return Err(failure(format!("{point}: {error}"))),
             }
         }
@@ -113,6 +120,11 @@ impl Backups {
                 .map_err(|(it, text)| (it, format!("{point}: {text}")))?;
         }
         Ok(())
+    }
+
+    fn has_lost_origin(&self) -> CheckResult<bool> {
+        let runs = self.read_catalog()?.runs;
+        Ok(self.faults.lost_at.is_some() && runs.iter().any(|run| run.origin.is_none()))
     }
 
     /// Checks that a plan ends at its point.
