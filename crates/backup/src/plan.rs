@@ -153,7 +153,10 @@ impl Routes<'_> {
         let own = routes.iter().copied().filter(|route| route.base.run.cluster_id == id);
         let by_time = own.clone().max_by_key(|route| (route.end.time, route.end.index));
         let mut best = by_time.expect("the cluster has a route");
-        for other in own.filter(|route| route.next.is_none()) {
+        // The highest comes first: a route in between may end in a base, which cannot be compared.
+        let mut ends: Vec<_> = own.filter(|route| route.next.is_none()).collect();
+        ends.sort_by_key(|route| Reverse(route.end.index));
+        for other in ends {
             // The member with the later clock may have been behind.
             if other.end.index > best.end.index && self.leads_to(best, other)? {
                 best = other;
