@@ -108,8 +108,9 @@ impl Buffer {
     /// entry if the buffer has it, or else this moment.
     pub(crate) fn last_time_at(&self, index: u64) -> UnixMillis {
         let mut queue = self.queue();
+        let mut records = queue.taken.iter().chain(&queue.records);
         let next =
-            queue.taken.iter().chain(&queue.records).rfind(|it| it.entry.index() == index + 1);
+            records.rfind(|it| it.entry.index() <= index + 1).filter(|it| it.entry.index() > index);
         next.map(|record| record.time).unwrap_or_else(|| queue.stamp(&*self.clock))
     }
 

@@ -156,10 +156,11 @@ impl Routes<'_> {
         // The highest comes first: a route in between may end in a base, which cannot be compared.
         let mut ends: Vec<_> = own.filter(|route| route.next.is_none()).collect();
         ends.sort_by_key(|route| Reverse(route.end.index));
-        for other in ends {
+        let mut candidates = ends.iter();
+        while let Some(other) = candidates.next() {
             // The member with the later clock may have been behind.
             if other.end.index > best.end.index && self.leads_to(best, other)? {
-                best = other;
+                (best, candidates) = (other, ends.iter());
             }
         }
         Ok(best)
@@ -299,7 +300,9 @@ impl Routes<'_> {
             let segment = route.segments.iter().find(|it| it.end.index >= known.index);
             let own = segment.map_or(own, |segment| self.run(segment.run));
             let index = known.index.min(own.end().map_or(0, |end| end.index));
-            if run.id == own.id || matches!(self.compare(own, run, index)?, History::Same(_)) {
+            let mut later = route.segments.iter().filter(|it| it.end.index >= known.index);
+            let is_on_route = run.id == own.id || later.any(|it| it.run == run.id);
+            if is_on_route || matches!(self.compare(own, run, index)?, History::Same(_)) {
                 (end, witness) = (known, run);
             } else if self.unread_reason(run.id).is_some() {
                 return Err(Error::Behind { time, nearest: route.end });
