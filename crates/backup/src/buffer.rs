@@ -20,7 +20,8 @@ use crate::segment::Record;
 const OVERLAP_ENTRIES: usize = 16;
 /// The memory of an entry beside its data.
 const OVERHEAD_BYTES: usize = 128;
-/// A clock that is set back by more than this ends the run, whose times cannot follow it.
+/// The most by which the times of a run may be ahead of a clock. A clock that is set back by more
+/// ends the run, whose times cannot follow it.
 pub(crate) const MAX_CLOCK_LEAD: Duration = Duration::from_secs(60);
 
 /// A queue of at most `max_bytes`, plus one entry and those that a run has just taken. Clones refer

@@ -161,7 +161,7 @@ impl Catalog {
     }
 
     /// Returns whether another run of the same cluster has later data than this one.
-    pub(crate) fn has_more_than(&self, run: &Run) -> bool {
+    pub(crate) fn is_superseded(&self, run: &Run) -> bool {
         let end = |run: &Run| run.origin.map(|it| Origin { index: run.highest_index(), ..it });
         let mut others = self.runs.iter().filter(|it| it.id.cluster_id == run.id.cluster_id);
         run.origin.is_some() && others.any(|other| end(other) > end(run))

@@ -203,7 +203,7 @@ impl Routes<'_> {
                     theirs.history > own.history
                 }
                 _ if run.id.cluster_id == own.id.cluster_id => run.highest_index() > end.index,
-                _ => run.id.start > end.time && !self.catalog.has_more_than(run),
+                _ => run.id.start > end.time && !self.catalog.is_superseded(run),
             };
             has_more || run.end().is_some_and(|last| last.revision > end.revision)
         };

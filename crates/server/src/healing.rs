@@ -173,7 +173,8 @@ impl Healer {
             {
                 backup.refresh(config);
                 obstacle = backup.obstacle().map(str::to_owned);
-                if token.replace(backup.token()) != token {
+                if token != Some(backup.token()) {
+                    token = Some(backup.token());
                     policy = self::policy(member, cluster, token.as_ref(), false).await?;
                 }
             }

@@ -70,7 +70,7 @@ fn count_back(periods: &[Range<UnixMillis>], time: Duration) -> UnixMillis {
 }
 
 /// Returns the oldest point, by history and index, after which the uploads cover at most this time.
-/// Where runs overlap, only one of them counts.
+/// The time in which runs overlap counts only once.
 fn count_back_by_index(runs: &[&Run], time: Duration) -> Origin {
     let mut logs: Vec<_> = runs.iter().filter_map(|run| points_of(run)).collect();
     logs.sort_by_key(|points| Reverse(points.last().map(|(point, _)| *point)));

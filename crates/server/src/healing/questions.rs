@@ -100,7 +100,7 @@ impl<'a> Questions<'a> {
         let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();
         at_urls.extend(self.ask(admin, listed).await.0);
         let quorum = match choose_cluster(&at_urls, cluster_id, &errors) {
-            // That one must not get the password.
+            // Another cluster must not get the password.
             Ok((other, _)) if cluster_id.is_some_and(|own| own != other) => {
                 Err(format!("the URLs in its options lead only to another cluster, {other:x}"))
             }
