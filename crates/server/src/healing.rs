@@ -100,7 +100,7 @@ impl Healer {
     ) -> anyhow::Result<bool> {
         let Some(ids) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
         let questions = Questions::new(config, dialer, urls_in_options(config).await.into_iter());
-        let questions = questions.about_removal_of(Some(ids)).without_login(MemberList::default());
+        let questions = questions.about_removal_of(Some(ids)).with_stand_in(MemberList::default());
         let answers = questions.ask_others(&self.admin).await;
         let joins_again = self.rejoin.note_answers_at_start(ids, &own_peer_urls(config), &answers);
         joins_again.map_err(anyhow::Error::msg)
@@ -117,7 +117,8 @@ impl Healer {
             return false;
         }
         let urls = urls_in_options(config).await.into_iter().chain(self.seen_urls.clone());
-        let questions = Questions::new(config, dialer, urls).without_login(MemberList::default());
+        let questions = Questions::new(config, dialer, urls).with_stand_in(MemberList::default());
+        let questions = questions.in_cluster(self.rejoin.cluster_id_in_log());
         let mut log = WaitLog::new(logger, "waiting to learn whether this member was replaced");
         loop {
             let answers = questions.ask_others(&self.admin).await;
@@ -125,6 +126,9 @@ impl Healer {
                 return true;
             }
             if self.rejoin.shows_removal(&answers) || questions.knows_no_other_member() {
+                let line = logger.warn("this member was removed from the cluster, and stays out");
+                line.text("remedy", "to let it join again, start it with --rejoin-if-removed")
+                    .send();
                 return false;
             }
             log.pause("no member has sent a list from after its removal".to_owned()).await;
@@ -154,7 +158,7 @@ impl Healer {
         let mut data = InitialData::of(config, cluster);
         let mut token = data.as_ref().map(InitialData::token);
         let mut policy = policy(member, cluster, token.as_ref(), self.is_joining()).await?;
-        let questions = self.questions(config, cluster, dialer.clone())?;
+        let mut questions = self.questions(config, cluster, dialer.clone())?;
         if let Some(reason) = self.rejoin.reason() {
             let message = "this member has lost data or its id, and replaces itself";
             logger.warn(message).error(reason).send();
@@ -163,8 +167,8 @@ impl Healer {
         let room = WaitingRoom::open(listeners, self.status(config, &policy))?;
         let mut log = WaitLog::new(logger, "waiting to join the cluster");
         loop {
-            let answers = questions.ask_all(&mut self.admin, self.rejoin.cluster_id()).await;
-            let answers = room.add_requests(answers);
+            questions = questions.in_cluster(self.rejoin.cluster_id());
+            let answers = room.add_requests(questions.ask_all(&mut self.admin).await);
             let may_form = !self.is_joining() && policy.initial_members.is_some();
             let mut obstacle = None;
             if let Some(InitialData::Backup(backup)) = &mut data
@@ -233,7 +237,7 @@ impl Healer {
                 self.rejoin.reason().unwrap_or("there is no log")
             );
         }
-        let questions = questions.by_process(self.process_id).in_cluster(self.rejoin.cluster_id());
+        let questions = questions.by_process(self.process_id);
         Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
     }
 

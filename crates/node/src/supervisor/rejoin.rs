@@ -144,7 +144,12 @@ impl Rejoin {
         self.marker.is_some()
     }
 
-    /// Returns the id of the member's cluster, if its files tell it.
+    /// Returns the id of the cluster to which the member's log belongs.
+    pub fn cluster_id_in_log(&self) -> Option<u64> {
+        self.files.ids_in_log().map(|(cluster_id, _)| cluster_id)
+    }
+
+    /// Returns the id of the cluster that the member has begun to join.
     pub fn cluster_id(&self) -> Option<u64> {
         self.marker.as_ref().and_then(|marker| marker.cluster_id)
     }

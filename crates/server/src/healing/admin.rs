@@ -86,8 +86,8 @@ impl Admin {
 
     /// Returns the member list at a URL of `--join`, which may be outdated. The URL may lead to
     /// any program, so this member logs in only after an answer that asks for that as etcd does.
-    /// With a `stand_in` it never does, and returns that list for such an answer. Nor does it if it
-    /// knows the id of its cluster, and the URL leads to another one.
+    /// It never logs in to another cluster than `cluster_id`. If the URL does not tell its cluster,
+    /// a `stand_in` is returned instead of a login.
     pub(super) fn list_at(
         &self,
         url: String,
@@ -103,13 +103,14 @@ impl Admin {
                 Err(error) if error.needs_new_token() => {}
                 listed => return listed.map_err(explain),
             }
-            if let Some(list) = stand_in {
-                return Ok(list);
+            let is_own_cluster = match cluster_id {
+                Some(own) => check_cluster_id(&mut anonymous, own).await?,
+                None => false,
+            };
+            match stand_in {
+                Some(list) if !is_own_cluster => Ok(list),
+                _ => list(&mut logged_in?, false).await.map_err(explain),
             }
-            if let Some(own) = cluster_id {
-                check_cluster_id(&mut anonymous, own).await?;
-            }
-            list(&mut logged_in?, false).await.map_err(explain)
         }
     }
 
@@ -217,15 +218,16 @@ async fn confirm(
     Ok(list)
 }
 
-/// Checks without a login that a client reaches this cluster. etcd 3.5 and older do not tell that.
-async fn check_cluster_id(client: &mut Client, own: u64) -> Result<(), String> {
+/// Checks without a login that a client reaches no other cluster. Returns whether the server has
+/// told its cluster, which etcd 3.5 and older do not.
+async fn check_cluster_id(client: &mut Client, own: u64) -> Result<bool, String> {
     match client.unary(&AuthStatusRequest {}).await {
         Ok(reply) => match reply.header.unwrap_or_default().cluster_id {
             other if other != own => Err(format!("it is of another cluster, {other:x}")),
-            _ => Ok(()),
+            _ => Ok(true),
         },
-        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(()),
-        Err(error) if error.needs_new_token() => Ok(()),
+        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(false),
+        Err(error) if error.needs_new_token() => Ok(false),
         Err(error) => Err(explain(error)),
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Questions<'a> {
     own_ids: Option<(u64, u64)>,
     /// The id of this member's cluster, if it knows that.
     cluster_id: Option<u64>,
-    /// The list that stands for a URL of `--join` that asks for a login.
+    /// The list that stands for a URL of `--join` that asks for a login and names no cluster.
     stand_in: Option<MemberList>,
 }
 
@@ -75,9 +75,10 @@ impl<'a> Questions<'a> {
         Self { cluster_id, ..self }
     }
 
-    /// Sends no password to the URLs of `--join`, and takes this list for the answer of one that
-    /// asks for it. These URLs may be long outdated in a member that has its data.
-    pub(super) fn without_login(self, stand_in: MemberList) -> Self {
+    /// Sends the password to a URL of `--join` only if that names the own cluster, and takes this
+    /// list for the answer of one that names none. These URLs may be long outdated in a member that
+    /// has its data.
+    pub(super) fn with_stand_in(self, stand_in: MemberList) -> Self {
         Self { stand_in: Some(stand_in), ..self }
     }
 
@@ -86,7 +87,7 @@ impl<'a> Questions<'a> {
     }
 
     /// Asks the known URLs, then those of the members that they list, then a quorum.
-    pub(super) async fn ask_all(&self, admin: &mut Admin, cluster_id: Option<u64>) -> Answers {
+    pub(super) async fn ask_all(&self, admin: &mut Admin) -> Answers {
         let mut asked: BTreeSet<_> =
             self.other_urls.iter().chain(&self.own_urls).cloned().collect();
         let (mut at_urls, errors) = self.ask(admin, asked.clone()).await;
@@ -99,9 +100,9 @@ impl<'a> Questions<'a> {
         let listed = lists.flat_map(|list| &list.members).flat_map(|member| &member.peer_urls);
         let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();
         at_urls.extend(self.ask(admin, listed).await.0);
-        let quorum = match choose_cluster(&at_urls, cluster_id, &errors) {
+        let quorum = match choose_cluster(&at_urls, self.cluster_id, &errors) {
             // Another cluster must not get the password.
-            Ok((other, _)) if cluster_id.is_some_and(|own| own != other) => {
+            Ok((other, _)) if self.cluster_id.is_some_and(|own| own != other) => {
                 Err(format!("the URLs in its options lead only to another cluster, {other:x}"))
             }
             Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,

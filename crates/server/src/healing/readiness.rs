@@ -126,12 +126,12 @@ impl Healer {
         } else {
             check_initial_members(config).await.map_err(|error| error.to_string())?;
         }
-        let questions =
-            Questions::new(config, dialer.clone(), urls.into_iter()).without_login(own_list(node));
+        let questions = Questions::new(config, dialer.clone(), urls.into_iter());
+        let questions = questions.in_cluster(Some(node.cluster_id())).with_stand_in(own_list(node));
         if questions.knows_no_other_member() {
             return Err("its options name no other member: set --join".to_owned());
         }
-        let answers = questions.ask_all(&mut self.admin, Some(node.cluster_id())).await;
+        let answers = questions.ask_all(&mut self.admin).await;
         // The next connection checks the credentials again.
         self.admin.disconnect();
         let (to, callers) = (MemberId(node.member_id()), node.membership().callers());

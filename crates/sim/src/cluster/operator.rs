@@ -102,15 +102,6 @@ impl Cluster {
     /// Handles a process that has refused to go on.
     pub(super) fn handle_refusal(&mut self, host: HostIndex, answers: &Answers) -> CheckResult {
         let healer = &self.healers[host];
-        let list = answers.quorum.iter().map(|quorum| &quorum.list);
-        let mut entry = list.filter_map(|list| list.member_at(&healer.policy.peer_urls));
-        let is_own_learner = entry.any(|it| it.is_learner && Some(it.id.0) == healer.files_id);
-        if is_own_learner && !self.hosts[host].options.auto_rejoin {
-            // It was killed just as it began to serve, or another disk has served with its id.
-            self.report.cases.record(Case::OperatorRepair);
-            self.hosts[host].options.auto_rejoin = true;
-            return self.crash_host(host, false);
-        }
         self.check_refusal(host, answers)?;
         if healer.is_dismissed {
             self.switch_off(host)

@@ -209,3 +209,32 @@ fn a_member_with_client_tls_sends_the_password_only_over_tls() {
     cluster.restart_without_waiting(0).unwrap();
     wait_for_log(&cluster, 0, "this member has replaced itself");
 }
+
+#[test]
+fn a_url_of_join_gets_the_password_only_if_it_leads_to_the_own_cluster() {
+    let mut cluster = start("own", 3, &[AT_ONCE, QUICK_PASSWORDS]);
+    let other = Cluster::start("other", &[&Server::pintle()], &[QUICK_PASSWORDS]).unwrap();
+    for command in ["user add root:secret", "auth enable"] {
+        let command: Vec<_> = command.split(' ').collect();
+        [&cluster, &other].into_iter().for_each(|it| _ = ctl(it, 0, &command));
+    }
+    let logins = || {
+        let (_, metrics) = other.member(0).get("/metrics").unwrap();
+        let lines = metrics.lines().filter(|line| line.contains("\"Authenticate\""));
+        lines.filter(|line| !line.ends_with(" 0")).count()
+    };
+    let file = cluster.temp_dir().join("password");
+    std::fs::write(&file, "secret").unwrap();
+    let [own, foreign] = [cluster.member(1).endpoint(), other.member(0).endpoint()];
+    let foreign_peer = other.member(0).peer_address();
+    cluster.add_flag(0, &format!("--join=http://{own},http://{foreign},http://{foreign_peer}"));
+    cluster.add_flag(0, "--join-user=root");
+    cluster.add_flag(0, &format!("--join-password-file={}", file.display()));
+    cluster.stop(0).unwrap();
+    cluster.restart_without_waiting(0).unwrap();
+    wait_for_log(&cluster, 0, "ready to serve client requests");
+    wait_for_metric(&cluster, 0, CAN_REJOIN, 1);
+    assert_eq!(logins(), 0);
+    ctl(&other, 0, &["--user=root:secret", "member", "list"]);
+    assert_ne!(logins(), 0);
+}

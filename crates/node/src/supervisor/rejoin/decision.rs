@@ -236,7 +236,7 @@ impl Round<'_> {
     /// Checks that the entry is this member's, and that it could be added again afterwards.
     fn check_replacement(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
         let (id, Policy { name, peer_urls, .. }) = (entry.id, self.policy);
-        if !self.local.may_replace {
+        if !self.local.may_replace && !self.is_unfinished_join(entry) {
             return Err(Action::Refuse(format!(
                 "member {id} has already been bootstrapped (it has lost its data directory, or was \
                  given another one: bring that back, or start it with --auto-rejoin)"
@@ -253,6 +253,16 @@ impl Round<'_> {
         }
         self.check_addition(quorum, &entry.peer_urls)?;
         self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
+    }
+
+    /// Returns whether an entry is the learner that this member became, and with which its files have
+    /// never served. A learner has no vote, so the member may begin its join again.
+    fn is_unfinished_join(&self, entry: &Member) -> bool {
+        let id = Some(entry.id.0);
+        let removes_it =
+            |it: &Marker| it.phase == Phase::Removing && it.old_id == id && !it.was_voter;
+        (entry.is_learner && self.local.unserved_id == id)
+            || self.local.marker.is_some_and(removes_it)
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
@@ -297,14 +307,19 @@ impl Round<'_> {
                 urls.join(",")
             )));
         }
-        self.check_no_obstacle(quorum)?;
+        check_no_obstacle(quorum)?;
+        self.check_no_alarm(quorum)?;
         self.answers.check_learner_places(&quorum.list, urls, 1).map_err(Action::Wait)
     }
 
     /// Checks that this member may have the id of an entry that has never served. The others must
     /// look for it here, or a copy of a machine would take the id that its original has just added.
     fn check_unused(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
-        self.check_no_obstacle(quorum)?;
+        // A learner that goes on with its log changes no members, and already uses its disk space.
+        if self.local.unserved_id.is_none() {
+            check_no_obstacle(quorum)?;
+        }
+        self.check_no_alarm(quorum)?;
         self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
     }
 
@@ -460,15 +475,9 @@ impl Round<'_> {
         }
     }
 
-    /// Checks that this member may change the members, and would get data that nobody doubts. Two
-    /// equal copies of wrong data could outvote the last right one.
-    fn check_no_obstacle(&self, quorum: &Quorum) -> Result<(), Action> {
-        // A learner that goes on with its log changes no members, and already uses its disk space.
-        if let Some(obstacle) =
-            quorum.obstacle.as_ref().filter(|_| self.local.unserved_id.is_none())
-        {
-            return Err(Action::Wait(obstacle.clone()));
-        }
+    /// Checks that this member would get data that nobody doubts. Two equal copies of wrong data
+    /// could outvote the last right one.
+    fn check_no_alarm(&self, quorum: &Quorum) -> Result<(), Action> {
         // A member that waits, as this one does, has a status but no list.
         let waits = |member: &Member| {
             let answers = || self.answers.at(&member.peer_urls);
@@ -485,4 +494,9 @@ impl Round<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// Checks that this member may change the members, and has room for the data.
+fn check_no_obstacle(quorum: &Quorum) -> Result<(), Action> {
+    quorum.obstacle.clone().map_or(Ok(()), |obstacle| Err(Action::Wait(obstacle)))
 }

@@ -262,23 +262,28 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     case.open().note_serving().unwrap();
     assert!(case.open().can_restart().unwrap());
 
-    // Another disk has served with the id.
-    for is_learner in [true, false] {
-        for (auto_rejoin, action) in [(true, "Remove"), (false, "Refuse")] {
-            let mut case = stopped_learner();
-            let own = &mut case.list.members[0];
-            (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
-            let options = Options { auto_rejoin, ..Case::options() };
-            let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
-            if auto_rejoin {
-                case.corrupt = vec![MemberId(0)];
-                assert_says(&case.act(&mut rejoin), "Wait", "CORRUPT alarm");
-                case.corrupt.clear();
-            }
-            assert_says(&case.act(&mut rejoin), action, "");
-            // After a refusal, its log can still start without the options of healing.
-            assert_eq!(case.start(&Case::options()).is_ok(), !auto_rejoin);
+    // It was killed just as it began to serve, or another disk has served with the id.
+    for (is_learner, auto_rejoin) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut case = stopped_learner();
+        let own = &mut case.list.members[0];
+        (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
+        let options = Options { auto_rejoin, ..Case::options() };
+        let open = |case: &Case| Rejoin::open(&case.environment(), options.clone()).unwrap();
+        if !is_learner && !auto_rejoin {
+            assert_says(&case.act(&mut open(&case)), "Refuse", "");
+            assert!(case.start(&Case::options()).is_ok(), "its log starts without healing");
+            continue;
         }
+        case.corrupt = vec![MemberId(0)];
+        assert_says(&case.act(&mut open(&case)), "Wait", "CORRUPT alarm");
+        case.corrupt.clear();
+        let mut answers = case.answers();
+        answers.quorum.as_mut().unwrap().obstacle = Some("no rights".to_owned());
+        assert_says(&open(&case).next_action(&case.policy, &answers).unwrap(), "Wait", "no rights");
+        assert_eq!(open(&case).old_ids(), [0; 0]);
+        (0..2).for_each(|_| assert_says(&case.act(&mut open(&case)), "Remove", ""));
+        case.list.members.remove(0);
+        assert_eq!(case.act(&mut open(&case)), Action::AddLearner);
     }
     // An operator has promoted it, and there is no quorum without it.
     for (voters, has_served, action) in
