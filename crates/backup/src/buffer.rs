@@ -105,13 +105,11 @@ impl Buffer {
         self.queue().stamp(&*self.clock)
     }
 
-    /// Returns the last time at which the member had the state at this index: that of the next
-    /// entry if the buffer has it, or else this moment.
-    pub(crate) fn last_time_at(&self, index: u64) -> UnixMillis {
+    /// Returns the time for a base at this index: that of the first later entry in the buffer, or
+    /// else this moment. The log of the run reaches that time, so no gap lies before the base.
+    pub(crate) fn time_of_base(&self, index: u64) -> UnixMillis {
         let mut queue = self.queue();
-        let mut records = queue.taken.iter().chain(&queue.records);
-        let next =
-            records.rfind(|it| it.entry.index() <= index + 1).filter(|it| it.entry.index() > index);
+        let next = queue.taken.iter().chain(&queue.records).find(|it| it.entry.index() > index);
         next.map(|record| record.time).unwrap_or_else(|| queue.stamp(&*self.clock))
     }
 

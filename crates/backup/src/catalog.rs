@@ -1,4 +1,4 @@
-//! The objects of a target, by run. It is made from their names alone.
+//! The objects of a target, by run. It is made from their names, except for a lost origin.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -62,7 +62,10 @@ impl Catalog {
             }
             ControlFlow::Continue(())
         })?;
-        runs.values_mut().for_each(Run::sort);
+        for run in runs.values_mut() {
+            run.sort();
+            run.recover_origin(store)?;
+        }
         catalog.unknown.sort();
         Ok(Self { runs: runs.into_values().collect(), ..catalog })
     }
@@ -191,6 +194,18 @@ impl Run {
             later.replaces(segment)
         });
         self.segments.reverse();
+    }
+
+    /// Takes the origin from the newest manifest that can be read, if its own object is missing.
+    fn recover_origin(&mut self, store: &Store) -> Result<(), Error> {
+        if self.origin.is_some() {
+            return Ok(());
+        }
+        let is_unreadable = |error: &Error| error.unreadable_object().is_some();
+        let mut manifests = self.bases.iter().rev().map(|base| Manifest::read(store, base));
+        let manifest = manifests.find(|read| !read.as_ref().is_err_and(is_unreadable));
+        self.origin = manifest.transpose()?.and_then(|manifest| manifest.origin);
+        Ok(())
     }
 
     /// Checks that the manifest of a base can be read, and that all its parts are listed.

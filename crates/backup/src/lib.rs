@@ -22,8 +22,8 @@
 //!   a replay goes from one run to another only where they have the same request.
 //!
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
-//! `manifest`, `origin`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `detours`,
-//! `replay`, `verify`, `prune`.
+//! `manifest`, `origin`; `secrets`, `buffer`, `shipper`; `catalog`, `routes`, `plan`, `times`,
+//! `detours`, `replay`, `verify`, `prune`.
 
 mod buffer;
 mod catalog;
@@ -46,6 +46,7 @@ mod store;
 mod target;
 #[cfg(test)]
 mod tests;
+mod times;
 mod verify;
 
 pub use buffer::{Buffer, tap};
@@ -59,8 +60,11 @@ pub use origin::Origin;
 pub use plan::{Plan, Point};
 pub use prune::{Retention, find_expired, find_objects_of_run};
 pub use replay::{DbFile, Progress, Replay};
-pub use routes::{Range, Route, Routes};
-pub use shipper::{Member, Shipper, ShipperOptions, ShipperStatus, Spool};
+pub use routes::{Route, Routes};
+pub use shipper::{
+    LossSearch, Member, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool,
+};
 pub use store::Store;
 pub use target::{ListedObject, Target, Visitor};
+pub use times::Range;
 pub use verify::{Verification, verify};

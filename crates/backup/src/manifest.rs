@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BaseName, Error, Store};
+use crate::{BaseName, Error, Origin, Store};
 
 /// The description of a base. Its parts are the db file, followed by a raft snapshot with the keys
 /// of the v2 API; each of the two is cut into pieces of `part_bytes`.
@@ -19,6 +19,9 @@ pub(crate) struct Manifest {
     pub(crate) max_learners: usize,
     pub(crate) persist_checkpoints: bool,
     pub(crate) v2_history_len: usize,
+    /// A copy of the origin of its run, in case that object is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 impl Manifest {

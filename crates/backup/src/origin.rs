@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use serde::{Deserialize, Serialize};
+
 use crate::names::{Name, ROOT};
 use crate::{Error, ListedObject, RunId, Store};
 
@@ -15,7 +17,7 @@ use crate::{Error, ListedObject, RunId, Store};
 const MAX_LISTED_OBJECTS: usize = 50_000;
 
 /// The newest data that the target had of a cluster when a run began.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Origin {
     /// The number of times that the cluster has come back with less data.
     pub history: u64,

@@ -65,7 +65,7 @@ impl Route {
     }
 
     /// Returns the plan up to a point, if it has that.
-    fn until(&self, end: Position) -> Option<Plan> {
+    pub(crate) fn until(&self, end: Position) -> Option<Plan> {
         let count = match end.index.checked_sub(self.base.position.index)? {
             0 => 0,
             _ => self.segments.iter().position(|segment| segment.end.index >= end.index)? + 1,
@@ -271,80 +271,6 @@ impl Routes<'_> {
         Ok(Some(plan))
     }
 
-    fn plan_time(&self, routes: &[&Route], time: UnixMillis) -> Result<Option<Plan>, Error> {
-        let has_time =
-            |route: &&&Route| (route.base.position.time..=route.end.time).contains(&time);
-        let mut spanning = routes.iter().rev().filter(has_time);
-        let Some(route) = spanning.next() else { return Ok(None) };
-        for other in spanning.clone() {
-            if other.last_run() != route.last_run() && self.differ(route, other)? {
-                return Err(ambiguous(Point::Time(time), &[route, other]));
-            }
-        }
-        let (route, in_log) = self.last_point_or_copy(route, spanning.copied(), time)?;
-        let own = self.run(route.last_run());
-        let base = route.base.position;
-        let (mut end, mut witness) =
-            (in_log.filter(|it| it.index > base.index).unwrap_or(base), own);
-        // Its member may have been behind at that time, and another one not.
-        for run in self.catalog.runs.iter().filter(|run| run.id.cluster_id == own.id.cluster_id) {
-            let known = match self.last_point(&run.segments, time) {
-                Err(error) if error.bad_object().is_some() => None,
-                // A later entry from before the start of the route has a wrong time.
-                known => {
-                    known?.filter(|it| it.index > end.index && it.time >= route.base.run.start)
-                }
-            };
-            let Some(known) = known else { continue };
-            // The route may go through several runs, and only one of them has that entry.
-            let segment = route.segments.iter().find(|it| it.end.index >= known.index);
-            let own = segment.map_or(own, |segment| self.run(segment.run));
-            let index = known.index.min(own.end().map_or(0, |end| end.index));
-            let mut later = route.segments.iter().filter(|it| it.end.index >= known.index);
-            let is_on_route = run.id == own.id || later.any(|it| it.run == run.id);
-            if is_on_route || matches!(self.compare(own, run, index)?, History::Same(_)) {
-                (end, witness) = (known, run);
-            } else if self.unread_reason(run.id).is_some() {
-                return Err(Error::Behind { time, nearest: route.end });
-            }
-        }
-        let next = |route: &&Route| self.all.iter().find(|it| Some(it.base) == route.next);
-        let of_witness = routes.iter().rev().copied().filter(|it| it.has_run(witness.id));
-        let mut ways = std::iter::successors(Some(route), next).chain(of_witness);
-        let plan = ways.find_map(|route| route.until(Position { time, ..end }));
-        plan.map(Some).ok_or(Error::Behind { time, nearest: route.end })
-    }
-
-    /// Returns a route with its [`Self::last_point`]: the first one, or another one with the same
-    /// history if that cannot be read.
-    fn last_point_or_copy<'r>(
-        &self,
-        first: &'r Route,
-        others: impl Iterator<Item = &'r Route>,
-        time: UnixMillis,
-    ) -> Result<(&'r Route, Option<Position>), Error> {
-        let error = match self.last_point(&first.segments, time) {
-            Err(error) if error.unreadable_object().is_some() => error,
-            point => return Ok((first, point?)),
-        };
-        for other in others {
-            if self.is_same(first, other)?
-                && let Ok(point) = self.last_point(&other.segments, time)
-            {
-                return Ok((other, point));
-            }
-        }
-        Err(error)
-    }
-
-    /// Returns the last point in these segments that is not after a time.
-    fn last_point(&self, log: &[SegmentName], time: UnixMillis) -> Result<Option<Position>, Error> {
-        let at = log.iter().position(|segment| segment.end.time > time).unwrap_or(log.len());
-        let records = log.get(at).map(|name| segment::read(self.store, name)).transpose()?;
-        let within = records.iter().flatten().map(Record::position).filter(|it| it.time <= time);
-        Ok(log[..at].last().map(|it| it.end).into_iter().chain(within).max_by_key(|it| it.index))
-    }
-
     /// Checks that the manifest of a base can be read, and that all its parts are listed.
     pub fn check_base(&self, base: &BaseName) -> Result<(), Error> {
         self.run(base.run).check_base(self.store, base)
@@ -355,16 +281,16 @@ impl Routes<'_> {
         self.compare(self.run(one.last_run()), self.run(other.last_run()), index)
     }
 
-    fn is_same(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+    pub(crate) fn is_same(&self, one: &Route, other: &Route) -> Result<bool, Error> {
         Ok(matches!(self.history(one, other)?, History::Same(_)))
     }
 
-    fn differ(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+    pub(crate) fn differ(&self, one: &Route, other: &Route) -> Result<bool, Error> {
         Ok(self.history(one, other)? == History::Different)
     }
 }
 
-fn ambiguous(point: Point, routes: &[&Route]) -> Error {
+pub(crate) fn ambiguous(point: Point, routes: &[&Route]) -> Error {
     Error::Ambiguous { point, runs: describe_ends(routes) }
 }
 

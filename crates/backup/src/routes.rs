@@ -20,16 +20,6 @@ pub struct Route {
     pub(crate) evidence: Vec<SegmentName>,
 }
 
-/// Points that can all be restored: those of routes that each reach the next one.
-#[derive(Debug, Clone)]
-pub struct Range {
-    /// The run of the first base, and those that continue it.
-    pub runs: Vec<RunId>,
-    pub start: Position,
-    pub end: Position,
-    pub bases: usize,
-}
-
 /// The routes of a target.
 #[derive(Debug)]
 pub struct Routes<'a> {
@@ -63,27 +53,6 @@ impl<'a> Routes<'a> {
         }
         routes.all.sort_by_key(|route| (route.base.position.time, route.base.position.index));
         Ok(routes)
-    }
-
-    /// Returns the restorable ranges, the oldest first.
-    pub fn ranges(&self) -> Vec<Range> {
-        let mut ranges: Vec<(Range, Option<BaseName>)> = Vec::new();
-        for Route { base, segments, end, next, .. } in &self.all {
-            let at =
-                ranges.iter().position(|(_, next)| *next == Some(*base)).unwrap_or_else(|| {
-                    let start = base.position;
-                    ranges.push((Range { runs: Vec::new(), start, end: *end, bases: 0 }, None));
-                    ranges.len() - 1
-                });
-            let (range, awaited) = &mut ranges[at];
-            range.runs.extend([base.run].into_iter().chain(segments.iter().map(|it| it.run)));
-            range.runs.sort();
-            range.runs.dedup();
-            // The log may end between its last entry before a base and the time of that base.
-            *awaited = next.filter(|next| next.position.time <= end.time);
-            (range.end, range.bases) = (*end, range.bases + 1);
-        }
-        ranges.into_iter().map(|(range, _)| range).collect()
     }
 
     /// Returns the reason why a segment of a run could not be read, such as a missing key.
@@ -163,7 +132,7 @@ impl<'a> Routes<'a> {
     }
 
     /// Returns the entries of a segment; `None` if it is unreadable. That must hide no route.
-    fn read(&self, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
+    pub(crate) fn read(&self, name: &SegmentName) -> Result<Option<Vec<Record>>, Error> {
         match segment::read(self.store, name) {
             Err(error) if error.bad_object().is_some() => Ok(None),
             Err(error) if error.unreadable_object().is_some() => {

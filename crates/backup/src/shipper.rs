@@ -21,6 +21,7 @@ use crate::{
 use base_upload::BaseUpload;
 pub use base_upload::Spool;
 use inventory::Inventory;
+pub use inventory::{LossSearch, SearchResult};
 use merge::{Frame, Merger};
 
 /// The interval in which an idle run records that nothing has changed.
@@ -120,6 +121,7 @@ enum Preparation {
 #[derive(Debug)]
 struct Run {
     id: RunId,
+    origin: Option<Origin>,
     /// The objects that describe the run, until they are uploaded.
     notes: Vec<Sealed>,
     first_index: u64,
@@ -172,13 +174,6 @@ impl Shipper {
         self.status.shipped = run.newest_point().or(self.status.shipped);
         let logged_index = run.log_end.map_or(run.first_index - 1, |end| end.index);
         self.status.logged_index = run.complete.map(|_| logged_index).or(self.status.logged_index);
-        if stepped.is_ok()
-            && let Some(error) = run.inventory.find_loss(&self.store, || self.buffer.now())
-        {
-            tracing::warn!(%error, "the target has lost a part of the backup");
-            (self.status.shipped, self.status.logged_index) = (None, None);
-            (run.has_ended, run.base) = (true, None);
-        }
         if run.has_ended && run.unsent.is_none() && run.base.is_none() {
             self.end_run();
             return stepped.map(|_| Duration::ZERO);
@@ -196,6 +191,22 @@ impl Shipper {
         Ok(self.run.as_ref().is_none_or(|run| {
             run.next_index > member.applied() && (run.base.is_none() || run.complete.is_some())
         }))
+    }
+
+    /// Returns a search for lost objects if one is due. It may run on another thread, so that no
+    /// upload waits for a listing.
+    pub fn begin_search(&mut self) -> Option<LossSearch> {
+        self.run.as_mut()?.inventory.begin_search(&self.store, self.buffer.now())
+    }
+
+    /// Takes the result of a search. If the newest point needs a lost object, the run ends.
+    pub fn end_search(&mut self, result: SearchResult) {
+        let Some(run) = &mut self.run else { return };
+        if let Some(error) = run.inventory.end_search(result, self.buffer.now()) {
+            tracing::warn!(%error, "the target has lost a part of the backup");
+            (self.run, self.status.shipped, self.status.logged_index) = (None, None, None);
+            self.end_run();
+        }
     }
 
     fn end_run(&mut self) {
@@ -249,7 +260,7 @@ impl Shipper {
         let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
-        let (time, now) = (self.buffer.last_time_at(image.applied().index), self.buffer.now());
+        let (time, now) = (self.buffer.time_of_base(image.applied().index), self.buffer.now());
         // The image has all entries from before the run's start. If the start were later, an entry
         // that another member has applied meanwhile would make the run look like a rollback.
         let start = confirmed_at.min(time);
@@ -260,6 +271,7 @@ impl Shipper {
         let object_bytes = self.options.object_bytes.get() as usize;
         let mut run = Run {
             id,
+            origin,
             notes: notes.map(|name| self.store.seal(name, b"")).collect(),
             first_index: next_index,
             next_sequence: 0,
@@ -285,7 +297,7 @@ impl Shipper {
         assert!(run.base.is_none(), "a run uploads one base at a time");
         run.begun = Position { index: image.applied().index, revision: image.revision(), time };
         let (name, now) = (BaseName { run: run.id, position: run.begun }, self.buffer.now());
-        let base = run.base.insert(BaseUpload::new(name, image, &self.options, now));
+        let base = run.base.insert(BaseUpload::new(name, run.origin, image, &self.options, now));
         run.inventory.note_begun(name, base.parts());
         run.base_due = now.saturating_add(self.options.full_interval);
         run.log_bytes_since_base = 0;
@@ -326,7 +338,7 @@ impl Shipper {
             && run.next_index > run.begun.index + 1
             && let Some(image) = member.poll_image()
         {
-            let time = self.buffer.last_time_at(image.applied().index);
+            let time = self.buffer.time_of_base(image.applied().index);
             self.begin_base(run, image, time);
             return Ok(Duration::ZERO);
         }

@@ -21,7 +21,9 @@ use super::*;
 mod bad_days;
 mod merges;
 mod origins;
+mod times;
 
+const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 
 type Tap = Box<dyn FnMut(Entry, &State)>;
@@ -106,6 +108,10 @@ impl Place {
 
     fn shipper(&mut self, buffer: Buffer, cluster_id: u64) -> Shipper {
         Shipper::new(self.store.clone(), buffer, Self::options(cluster_id), self.random.split())
+    }
+
+    fn lose(&self, name: &impl ToString) {
+        self.store.delete(&[vec![name.to_string()]], &|_| {}).unwrap();
     }
 
     fn catalog(&self) -> Catalog {
@@ -194,6 +200,9 @@ impl Cluster {
     fn ship(&mut self, time: Duration) {
         self.clock.monotonic.advance(time);
         let shipper = self.shipper.as_mut().unwrap();
+        if let Some(search) = shipper.begin_search() {
+            shipper.end_search(search.run());
+        }
         while shipper.step(&mut self.state).is_ok_and(|pause| pause.is_zero()) {}
     }
 
@@ -258,22 +267,6 @@ fn a_wipe_is_noticed_by_the_index_too_and_each_run_with_more_data_is_named() {
     place.start(1, 2);
     let error = place.find(Point::Newest, None).unwrap_err();
     assert!(place.catalog().runs.iter().all(|run| error.contains(&run.id.to_string())), "{error}");
-}
-
-#[test]
-fn a_time_has_the_entries_of_any_member_although_another_one_was_behind() {
-    for is_first_behind in [false, true] {
-        let mut place = Place::new();
-        let (mut current, mut behind) = (place.start(1, 1), place.start(1, 1));
-        if is_first_behind {
-            std::mem::swap(&mut current, &mut behind);
-        }
-        current.put(5);
-        current.ship(Duration::from_secs(10));
-        behind.put(6);
-        behind.ship(Duration::from_secs(1));
-        assert_eq!(place.find(Point::Time(UnixMillis(5000)), None), Ok((7, 1)));
-    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Continuous backups: two threads for each target. One uploads, the other prunes and rehearses.
 //! The supervisor of the member decides when they upload and prune. One more thread uploads the
-//! backups that users ask for.
+//! backups that users ask for, and each search for lost objects has a short-lived one.
 //!
 //! The guarantee: a target that is slow, full or unreachable never stops or slows the member, and
 //! delays its stop by at most [`FLUSH_TIME`] and a second.

@@ -11,7 +11,7 @@ use state::Image;
 use super::ShipperOptions;
 use crate::manifest::Manifest;
 use crate::store::Sealed;
-use crate::{BaseName, Directory, Error, Store, Target as _};
+use crate::{BaseName, Directory, Error, Origin, Store, Target as _};
 
 /// The time for which an upload may keep the pages of the db file from being used again.
 const MAX_HOLD_TIME: Duration = Duration::from_secs(30);
@@ -50,6 +50,7 @@ struct Source {
 impl BaseUpload {
     pub(super) fn new(
         name: BaseName,
+        origin: Option<Origin>,
         image: Image,
         options: &ShipperOptions,
         now: Duration,
@@ -64,6 +65,7 @@ impl BaseUpload {
             max_learners: state.max_learners,
             persist_checkpoints: state.persist_checkpoints,
             v2_history_len: state.v2_history_len,
+            origin,
         };
         let (source, spool) = (Some(Source { image, snapshot }), options.spool.clone());
         let (spool_at, progress_at) = (Some(now + MAX_HOLD_TIME), now);

@@ -8,11 +8,8 @@ use std::time::Duration;
 
 use crate::{BaseName, Error, SegmentName, Store, segment};
 
-/// The time between two checks, for each page that they have to list.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Uploads wait for a check, so after two slow ones comes a pause that is this many times as long.
-const PAUSE_PER_CHECK_TIME: u32 = 20;
-const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// The time between two searches, for each page that they have to list.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 const OBJECTS_PER_PAGE: usize = 1000;
 /// The time for which the listings of some stores may lack a new object.
 const LISTING_DELAY: Duration = Duration::from_secs(60);
@@ -27,9 +24,25 @@ pub(super) struct Inventory {
     uploaded: u64,
     /// The latest of them, each with the time of its upload.
     recent: VecDeque<(SegmentName, Duration)>,
-    /// The duration of the last check, and the time of the next one.
-    check_time: Duration,
+    /// The time of the next search.
     due: Duration,
+}
+
+/// A search for the objects that a run had uploaded when the search began.
+#[derive(Debug)]
+pub struct LossSearch {
+    store: Store,
+    start: Start,
+    uploaded: u64,
+    recent: Vec<SegmentName>,
+}
+
+/// The result of a [`LossSearch`].
+#[derive(Debug)]
+pub struct SearchResult {
+    base: BaseName,
+    pages: u32,
+    loss: Option<Error>,
 }
 
 /// A base, with the number of its parts and that of the first segment after it.
@@ -48,7 +61,7 @@ impl Inventory {
     }
 
     pub(super) fn note_complete(&mut self, now: Duration) {
-        (self.complete, self.due) = (self.begun.take(), now + CHECK_INTERVAL);
+        (self.complete, self.due) = (self.begun.take(), now + SEARCH_INTERVAL);
     }
 
     pub(super) fn note_segment(&mut self, name: SegmentName, now: Duration) {
@@ -62,26 +75,36 @@ impl Inventory {
         self.recent.push_back((name, now));
     }
 
-    /// Returns the object that the target has lost, if a check is due and finds one.
-    pub(super) fn find_loss(&mut self, store: &Store, now: impl Fn() -> Duration) -> Option<Error> {
-        let begun = now();
-        let start = self.complete.filter(|_| begun >= self.due)?;
-        let log = segment::list(store, start.base.run, start.sequence);
-        let pages = 1 + log.as_ref().map_or(0, Vec::len) / OBJECTS_PER_PAGE;
-        let loss = find_lost_part(store, start)
-            .or_else(|| self.find_lost_segment(store, start, log.ok()?));
-        let before = std::mem::replace(&mut self.check_time, now() - begun);
-        let pause = (self.check_time.min(before) * PAUSE_PER_CHECK_TIME).min(MAX_PAUSE);
-        self.due = now() + pause.max(CHECK_INTERVAL * pages as u32);
-        loss
+    pub(super) fn begin_search(&mut self, store: &Store, now: Duration) -> Option<LossSearch> {
+        let start = self.complete.filter(|_| now >= self.due)?;
+        self.due = now + SEARCH_INTERVAL;
+        let recent = self.recent.iter().map(|(name, _)| *name).collect();
+        Some(LossSearch { store: store.clone(), start, uploaded: self.uploaded, recent })
     }
 
-    fn find_lost_segment(
-        &self,
-        store: &Store,
-        start: Start,
-        mut log: Vec<SegmentName>,
-    ) -> Option<Error> {
+    /// Returns the loss that a search has found, unless there is a newer base by now.
+    pub(super) fn end_search(&mut self, result: SearchResult, now: Duration) -> Option<Error> {
+        if self.complete?.base != result.base {
+            return None;
+        }
+        self.due = now + SEARCH_INTERVAL * result.pages;
+        result.loss
+    }
+}
+
+impl LossSearch {
+    /// Lists the objects. This blocks for as long as the target takes.
+    pub fn run(self) -> SearchResult {
+        let Start { base, sequence, .. } = self.start;
+        let log = segment::list(&self.store, base.run, sequence);
+        let pages = 1 + (log.as_ref().map_or(0, Vec::len) / OBJECTS_PER_PAGE) as u32;
+        let loss =
+            find_lost_part(&self.store, self.start).or_else(|| self.find_lost_segment(log.ok()?));
+        SearchResult { base, pages, loss }
+    }
+
+    fn find_lost_segment(&self, mut log: Vec<SegmentName>) -> Option<Error> {
+        let Self { store, start, .. } = self;
         log.sort_by_key(|name| name.first_sequence);
         let mut next = start.sequence;
         for name in log {
@@ -90,8 +113,8 @@ impl Inventory {
         if next >= self.uploaded {
             return None;
         }
-        match self.recent.iter().rfind(|(name, _)| name.has_sequence(next)) {
-            Some((name, _)) => only_loss(segment::read(store, name)),
+        match self.recent.iter().rfind(|name| name.has_sequence(next)) {
+            Some(name) => only_loss(segment::read(store, name)),
             None => Some(Error::MissingSegments { run: start.base.run, first: next, last: next }),
         }
     }

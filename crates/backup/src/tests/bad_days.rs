@@ -2,8 +2,6 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 impl Place {
     fn damage(&self, name: &impl ToString) {
         self.disk.flip_bit(&Path::new("/backup").join(name.to_string()), 100).unwrap();

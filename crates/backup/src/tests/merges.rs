@@ -2,8 +2,6 @@
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 impl Cluster {
     /// Makes one put in each of these seconds.
     fn write_each_second(&mut self, seconds: usize) {
@@ -79,5 +77,22 @@ fn each_lost_object_of_the_newest_point_is_noticed_within_seconds_also_by_an_idl
         place.disk.set_capacity(None);
         cluster.ship(SECOND);
         assert_eq!(place.find(Point::Newest, None), Ok((25, 1)), "{lost}");
+    }
+}
+
+#[test]
+fn a_slow_search_takes_neither_a_merge_nor_a_prune_for_a_loss() {
+    for hours in [0, 20] {
+        let mut place = Place::new();
+        let mut cluster = place.start(1, 1);
+        cluster.write_each_second(7);
+        place.clock.monotonic.advance(5 * SECOND);
+        let search = cluster.shipper.as_mut().unwrap().begin_search().unwrap();
+        cluster.write_each_second(20);
+        cluster.work(hours);
+        place.prune(1, 1, 0);
+        let shipper = cluster.shipper.as_mut().unwrap();
+        shipper.end_search(search.run());
+        assert_eq!(shipper.status().gaps, 0);
     }
 }

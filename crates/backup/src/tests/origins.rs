@@ -1,6 +1,7 @@
 //! The order of runs, whatever their clocks say, and bases with a name.
 
 use super::*;
+use crate::manifest::Manifest;
 
 impl Cluster {
     /// Applies entries that change no revision, and uploads them.
@@ -17,6 +18,15 @@ impl Cluster {
 }
 
 impl Place {
+    /// Makes a run look like one whose member could not list the target.
+    fn remove_origin(&self, run: &Run) {
+        self.lose(&run.id.origin_object(run.origin.unwrap()));
+        for base in &run.bases {
+            let manifest = Manifest { origin: None, ..Manifest::read(&self.store, base).unwrap() };
+            self.store.put(&self.store.seal(base.to_string(), &manifest.encode())).unwrap();
+        }
+    }
+
     /// Uploads only a base, as `backup now` does.
     fn upload_base(&mut self, cluster: &mut Cluster, label: Option<&str>) {
         let options = ShipperOptions { label: label.map(str::to_owned), ..Self::options(1) };
@@ -166,8 +176,7 @@ fn a_run_without_an_origin_hides_no_wipe() {
         wiped.work(10);
         place.restart(&mut wiped, 1);
         let runs = place.catalog().runs;
-        let Run { id, origin, .. } = runs[without_origin];
-        place.store.delete(&[vec![id.origin_object(origin.unwrap())]], &|_| {}).unwrap();
+        place.remove_origin(&runs[without_origin]);
         let undone = place.catalog().undone_runs(1);
         assert_eq!(undone, [(runs[0].id, runs[1].bases[0])], "{without_origin}");
     }
@@ -208,8 +217,7 @@ fn the_advice_after_a_wipe_names_the_last_run_before_it_whichever_lacks_its_orig
             cluster.work(hours);
         }
         let runs = place.catalog().runs;
-        let Run { id, origin, .. } = runs[without_origin];
-        place.store.delete(&[vec![id.origin_object(origin.unwrap())]], &|_| {}).unwrap();
+        place.remove_origin(&runs[without_origin]);
         let catalog = place.catalog();
         let routes = Routes::find(&place.store, &catalog).unwrap();
         let loss = routes.find_loss(&routes.plan(Point::Newest, None).unwrap());
@@ -218,32 +226,31 @@ fn the_advice_after_a_wipe_names_the_last_run_before_it_whichever_lacks_its_orig
 }
 
 #[test]
-fn a_base_has_no_later_time_than_the_writes_after_its_image() {
-    struct Late(u64, Option<state::Image>);
-    impl Member for Late {
-        fn applied(&self) -> u64 {
-            self.0
-        }
-
-        fn is_up_to_date(&mut self) -> bool {
-            true
-        }
-
-        fn poll_image(&mut self) -> Option<state::Image> {
-            self.1.take()
-        }
-    }
+fn a_run_with_a_wrong_clock_keeps_its_place_after_the_loss_of_its_origin() {
     let mut place = Place::new();
+    place.clock.hours_ahead.store(30 * 24, Ordering::Relaxed);
     let mut cluster = place.start(1, 1);
-    let buffer = cluster.stand_by(4000);
-    let image = cluster.state.poll_image();
-    cluster.put(2);
-    let written_at = UnixMillis::new(place.clock.unix());
-    place.clock.monotonic.advance(Duration::from_secs(1));
-    let mut member = Late(cluster.state.applied().index, image);
-    let mut shipper = place.shipper(buffer, 1);
-    while shipper.status().bases == 0 {
-        shipper.step(&mut member).unwrap();
+    cluster.work(2);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    cluster.put(1);
+    place.restart(&mut cluster, 1);
+    cluster.work(2);
+    for Run { id, origin, .. } in place.catalog().runs {
+        place.lose(&id.origin_object(origin.unwrap()));
+        assert_eq!(place.find(Point::Newest, None), Ok((7, 1)));
     }
-    assert!(place.catalog().runs[1].bases[0].position.time <= written_at);
+}
+
+#[test]
+fn the_newest_state_is_found_over_a_run_that_links_two_others() {
+    let mut place = Place::new();
+    let (mut first, mut second) = (place.start(1, 1), place.start(1, 1));
+    second.work(4);
+    second.put(1);
+    place.restart(&mut second, 1);
+    second.work(1);
+    // The run that ends last by the clock has the least data, and no request of the third one.
+    first.work(2);
+    place.remove_origin(&place.catalog().runs[0]);
+    assert_eq!(place.find(Point::Newest, None), Ok((8, 1)));
 }

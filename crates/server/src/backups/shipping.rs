@@ -2,9 +2,10 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use backup::{Error, Shipper, ShipperOptions, ShipperStatus, Spool};
+use backup::{Error, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool};
 use env::{Clock as _, Random, RealClock, RealDisk};
 use node::{BackupEvent, Image, Node, PendingImage};
 use proto::etcdserverpb::AlarmType;
@@ -33,6 +34,8 @@ struct Turn<'a> {
     target: &'a Target,
     shipper: Shipper,
     member: Member<'a>,
+    /// The search for lost objects that runs. Nothing waits for it.
+    search: Option<JoinHandle<SearchResult>>,
     reported: ShipperStatus,
     /// Set while uploads fail: the time at which that was last logged.
     failure_logged_at: Option<Duration>,
@@ -91,6 +94,7 @@ impl<'a> Turn<'a> {
             target,
             shipper: Shipper::new(store.clone(), buffer.clone(), options, Random::from_os()),
             member: Member::new(node, runtime),
+            search: None,
             reported: ShipperStatus::default(),
             failure_logged_at: None,
         }
@@ -100,8 +104,24 @@ impl<'a> Turn<'a> {
     fn step(&mut self, now: Duration) -> Duration {
         let stepped = self.shipper.step(&mut self.member);
         self.report_outcome(stepped.as_ref().err(), now);
+        if stepped.is_ok() {
+            self.look_for_losses();
+        }
         self.report_status();
         stepped.unwrap_or(RETRY_PAUSE)
+    }
+
+    fn look_for_losses(&mut self) {
+        if let Some(search) = self.search.take_if(|search| search.is_finished()) {
+            self.shipper.end_search(search.join().expect("no search panics"));
+        }
+        if self.search.is_none()
+            && let Some(search) = self.shipper.begin_search()
+        {
+            let thread = thread::Builder::new().name("backup-search".to_owned());
+            // If no thread can be started, the next search makes up for this one.
+            self.search = thread.spawn(|| search.run()).ok();
+        }
     }
 
     /// Uploads the rest before the run ends. A target that has been failing gets one attempt.

@@ -9,7 +9,7 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use backup::{Buffer, Keys, RunId, Shipper, ShipperOptions, Store, UnixMillis};
+use backup::{Buffer, Keys, LossSearch, RunId, Shipper, ShipperOptions, Store, UnixMillis};
 use env::{Clock as _, ManualClock, Random};
 use node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
 
@@ -74,6 +74,7 @@ struct Process {
     target: BackupTargetId,
     shipper: Option<Shipper>,
     image: Option<PendingImage>,
+    search: Option<LossSearch>,
     log_interval: Duration,
     next_step: Duration,
     /// The time until which the thread that uploads hangs.
@@ -147,6 +148,7 @@ impl Backups {
             target: member.add_backup_target(!self.is_shared_by_all, log_interval),
             shipper: None,
             image: None,
+            search: None,
             log_interval,
             next_step: Duration::ZERO,
             stalled_until: Duration::ZERO,
@@ -186,6 +188,13 @@ impl Backups {
         };
         let before = shipper.status();
         let pause = shipper.step(&mut Member { stepped, image: &mut process.image, committed });
+        if pause.is_ok() {
+            // A step lies between the start of a search and its listing, as with a thread.
+            if let Some(search) = process.search.take() {
+                shipper.end_search(search.run());
+            }
+            process.search = shipper.begin_search();
+        }
         let status = shipper.status();
         self.report.gaps += status.gaps - before.gaps;
         self.apply_times.extend(status.run.map(|run| (run, Arc::clone(&process.apply_times))));

@@ -15,7 +15,7 @@ use crate::Error;
 pub(crate) fn list(backup: &mut Backup) -> Result<Listing, Error> {
     let broken = backup.catalog.forget_broken_bases(&backup.store)?;
     let routes = Routes::find(&backup.store, &backup.catalog)?;
-    let ranges = routes.ranges();
+    let ranges = routes.ranges()?;
     let gaps = find_gaps(&ranges);
     let mut findings: Vec<_> = gaps.iter().map(|(from, to)| describe_gap(*from, *to)).collect();
     findings

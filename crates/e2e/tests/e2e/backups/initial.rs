@@ -68,3 +68,28 @@ fn a_founder_restores_no_second_cluster_beside_a_member_that_has_joined_it() {
     let log = cluster.member(0).log();
     assert!(log.contains(&format!("also had voters at {}", cluster.peer_url(other))), "{log}");
 }
+
+#[test]
+fn a_removed_founder_restores_no_second_cluster_whether_or_not_the_first_one_answers() {
+    let backup = Backup::in_directory();
+    let flags = [&backup.flag(), QUICK_UPLOADS, "--strict-reconfig-check=false"];
+    let mut cluster = Cluster::start("initial", &[&backup.pintle], &flags).unwrap();
+    let founder = cluster.peer_url(0).to_owned();
+    cluster.add_flag(0, &format!("--initial-cluster=m0={founder}"));
+    cluster.add_flag(0, &format!("--initial-backup={}", backup.url));
+    let other = cluster.join_member(&founder, &[]).unwrap();
+    cluster.wait_until_voter(other).unwrap();
+    cluster.remove(0).unwrap();
+    cluster.wait_for_exit(0).unwrap();
+    wait_for(cluster.member(other), "last_revision", write_keys(cluster.member(other), "a").0);
+    for (is_silent, reason) in [(false, "its cluster still runs at"), (true, "also had voters at")]
+    {
+        if is_silent {
+            cluster.kill(other).unwrap();
+        }
+        cluster.restart_empty(0).unwrap();
+        assert_eq!(cluster.wait_for_exit(0).unwrap().code(), Some(1));
+        let log = cluster.member(0).log();
+        assert!(log.contains(&format!("{reason} {}", cluster.peer_url(other))), "{log}");
+    }
+}

@@ -82,7 +82,13 @@ impl Backups {
 
     fn restore_points(&mut self, cluster: &Cluster, routes: &Routes<'_>) -> CheckResult {
         let committed = &cluster.committed_state;
-        let (ranges, mut points) = (routes.ranges(), vec![Point::Newest]);
+        let (ranges, mut points) = (routes.ranges().map_err(failure)?, vec![Point::Newest]);
+        // The ends of the ranges are the hardest points, and random ones seldom hit them.
+        for end in ranges.iter().flat_map(|range| [range.start, range.end]) {
+            for point in [Point::Time(end.time), Point::Revision(end.revision)] {
+                routes.plan(point, None).map_err(|error| failure(format!("{point}: {error}")))?;
+            }
+        }
         for _ in 0..POINTS {
             let since_start = self.random.below(cluster.plan.time.as_millis() as u64 + 5000);
             points.push(Point::Time(UnixMillis(UnixMillis::new(WALL_CLOCK_START).0 + since_start)));
@@ -94,17 +100,13 @@ impl Backups {
         for point in points {
             match routes.plan(point, None) {
                 Ok(plan) => plans.push((point, plan)),
+                Err(Error::Behind { .. }) if !is_listed(&ranges, point) => {
+                    self.report.refusals += 1
+                }
                 Err(Error::NotRestorable { nearest, .. })
                     if !nearest.is_empty() && !is_listed(&ranges, point) =>
                 {
                     self.report.refusals += 1;
-                }
-                // A run whose origin is lost has only its clock. The user must then choose the run.
-                Err(Error::Ambiguous { point: Point::Newest, .. })
-                    if self.faults.has_wrong_clocks && self.has_lost_origin()? =>
-                {
-                    let newest = routes.all.iter().max_by_key(|route| route.end.index);
-                    plans.extend(newest.map(|route| (point, route.whole())));
                 }
                 Err(error) => return Err(failure(format!("{point}: {error}"))),
             }
@@ -120,11 +122,6 @@ impl Backups {
                 .map_err(|(it, text)| (it, format!("{point}: {text}")))?;
         }
         Ok(())
-    }
-
-    fn has_lost_origin(&self) -> CheckResult<bool> {
-        let runs = self.read_catalog()?.runs;
-        Ok(self.faults.lost_at.is_some() && runs.iter().any(|run| run.origin.is_none()))
     }
 
     /// Checks that a plan ends at its point.

@@ -1,0 +1,214 @@
+//! The times that can be restored, and the state at each of them.
+//!
+//! A member may have been behind at a time. The runs of the other members are its *witnesses*: the
+//! state at a time has each entry that one of them had applied by then. A route has no time at
+//! which a witness had an entry that the route does not lead to.
+//!
+//! The guarantee: `ranges` and `plan_time` use the same rule, so no listed time is refused.
+
+use crate::buffer::MAX_CLOCK_LEAD;
+use crate::plan::ambiguous;
+use crate::routes::History;
+use crate::segment::{self, Record};
+use crate::{
+    BaseName, Error, Plan, Point, Position, Route, Routes, Run, RunId, SegmentName, UnixMillis,
+};
+
+/// Points that can all be restored: those of routes that each reach the next one.
+#[derive(Debug, Clone)]
+pub struct Range {
+    /// The run of the first base, and those that continue it.
+    pub runs: Vec<RunId>,
+    pub start: Position,
+    pub end: Position,
+    pub bases: usize,
+}
+
+impl Routes<'_> {
+    /// Returns the restorable ranges, the oldest first.
+    pub fn ranges(&self) -> Result<Vec<Range>, Error> {
+        let mut ranges: Vec<(Range, Option<BaseName>)> = Vec::new();
+        for route @ Route { base, segments, next, .. } in &self.all {
+            let end = self.last_current_point(route)?;
+            let at =
+                ranges.iter().position(|(_, next)| *next == Some(*base)).unwrap_or_else(|| {
+                    let start = base.position;
+                    ranges.push((Range { runs: Vec::new(), start, end, bases: 0 }, None));
+                    ranges.len() - 1
+                });
+            let (range, awaited) = &mut ranges[at];
+            range.runs.extend([base.run].into_iter().chain(segments.iter().map(|it| it.run)));
+            range.runs.sort();
+            range.runs.dedup();
+            // The log may end between its last entry before a base and the time of that base.
+            *awaited = next.filter(|next| next.position.time <= end.time);
+            (range.end, range.bases) = (end, range.bases + 1);
+        }
+        Ok(ranges.into_iter().map(|(range, _)| range).collect())
+    }
+
+    pub(crate) fn plan_time(
+        &self,
+        routes: &[&Route],
+        time: UnixMillis,
+    ) -> Result<Option<Plan>, Error> {
+        let has_time = |route: &&Route| (route.base.position.time..=route.end.time).contains(&time);
+        let spanning: Vec<_> = routes.iter().rev().copied().filter(has_time).collect();
+        let Some((newest, others)) = spanning.split_first() else { return Ok(None) };
+        for other in others {
+            if other.last_run() != newest.last_run() && self.differ(newest, other)? {
+                return Err(ambiguous(Point::Time(time), &[newest, other]));
+            }
+        }
+        let mut current = Vec::new();
+        for route in &spanning {
+            current.extend((time <= self.last_current_point(route)?.time).then_some(*route));
+        }
+        let Some((first, copies)) = current.split_first() else {
+            return Err(Error::Behind { time, nearest: self.last_current_point(newest)? });
+        };
+        let (route, in_log) = self.last_point_or_copy(first, copies.iter().copied(), time)?;
+        let own = in_log.filter(|it| it.index > route.base.position.index);
+        let end = self.last_witnessed_point(route, own.unwrap_or(route.base.position), time)?;
+        Ok(self.chain(route).find_map(|route| route.until(Position { time, ..end })))
+    }
+
+    /// Returns the newest point that a route leads to, and that any witness had at a time. `end` is
+    /// the point that its own member had then.
+    fn last_witnessed_point(
+        &self,
+        route: &Route,
+        mut end: Position,
+        time: UnixMillis,
+    ) -> Result<Position, Error> {
+        let reach = self.reach(route);
+        for run in self.runs_beside(route) {
+            let known = match self.last_point(&run.segments, time) {
+                Err(error) if error.bad_object().is_some() => None,
+                known => known?,
+            };
+            let is_later = |it: &Position| it.index > end.index && it.time >= route.base.run.start;
+            let Some(known) = known.filter(is_later) else { continue };
+            if self.is_witness(run, route, known.index)? {
+                end = if known.index <= reach.index { known } else { reach };
+            } else if self.unread_reason(run.id).is_some() {
+                return Err(Error::Behind { time, nearest: route.end });
+            }
+        }
+        Ok(end)
+    }
+
+    /// Returns the end of a route, with the last time at which no witness had an entry beyond its
+    /// reach. The time of its base always counts.
+    fn last_current_point(&self, route: &Route) -> Result<Position, Error> {
+        let (reach, mut time) = (self.reach(route).index, route.end.time);
+        // A later entry from before the start of the route has a wrong time.
+        let is_beyond = |it: &Position| it.index > reach && it.time >= route.base.run.start;
+        for run in self.runs_beside(route) {
+            let at = run.segments.partition_point(|segment| !is_beyond(&segment.end));
+            let Some(segment) = run.segments.get(at) else { continue };
+            // The names show that most segments are too late, which saves their download.
+            let begun = run.segments[..at].last().map_or(run.id.start, |before| before.end.time);
+            if begun.min(segment.end.time) > time {
+                continue;
+            }
+            let records = self.read(segment)?.unwrap_or_default();
+            let first = records.iter().map(Record::position).find(is_beyond).unwrap_or(segment.end);
+            if first.time <= time && self.is_witness(run, route, first.index)? {
+                time = UnixMillis(first.time.0.saturating_sub(1));
+            }
+        }
+        Ok(Position { time: time.max(route.base.position.time), ..route.end })
+    }
+
+    /// Returns a route, and those that follow it without a missing entry.
+    fn chain<'r>(&'r self, route: &'r Route) -> impl Iterator<Item = &'r Route> {
+        std::iter::successors(Some(route), |route| {
+            let next = route.next?;
+            let at = self.all.partition_point(|it| it.base.position.time < next.position.time);
+            self.all[at..].iter().find(|it| it.base == next)
+        })
+    }
+
+    /// Returns the newest point of a route and those that follow it.
+    fn reach(&self, route: &Route) -> Position {
+        self.chain(route).map(|it| it.end).max_by_key(|end| end.index).unwrap_or(route.end)
+    }
+
+    /// Returns the runs of the same cluster as a route.
+    fn runs_beside(&self, route: &Route) -> impl Iterator<Item = &Run> {
+        self.catalog.runs.iter().filter(|run| run.id.cluster_id == route.base.run.cluster_id)
+    }
+
+    /// Returns whether the entry of a run at this index belongs to the history of a route, and has a
+    /// time that can be compared with those of the route.
+    fn is_witness(&self, run: &Run, route: &Route, index: u64) -> Result<bool, Error> {
+        if self.has_slow_clock(run) && run.id != route.base.run {
+            return Ok(false);
+        }
+        // The route may go through several runs, and only some of them have that entry.
+        let segments = self.chain(route).flat_map(|route| &route.segments);
+        let mut later = segments.filter(|it| it.end.index >= index).map(|it| it.run).peekable();
+        let last_run = self.chain(route).last().unwrap_or(route).last_run();
+        let own = self.run(later.peek().copied().unwrap_or(last_run));
+        if run.id == own.id || later.any(|id| id == run.id) {
+            return Ok(true);
+        }
+        Ok(match self.compare(own, run, index.min(own.end().map_or(0, |end| end.index)))? {
+            History::Same(_) => true,
+            History::Different => false,
+            History::Unknown if run.begins_after(own) => false,
+            History::Unknown => {
+                let origins = run.origins(own);
+                origins.is_some_and(|(theirs, ours)| theirs.history == ours.history)
+            }
+        })
+    }
+
+    /// Returns whether the clock of a run was far behind: the target had its origin before it began,
+    /// but the runs that have this entry were still before it long after that time.
+    fn has_slow_clock(&self, run: &Run) -> bool {
+        let Some(origin) = run.origin else { return false };
+        let is_source = |other: &&Run| {
+            let origins = other.origins(run).filter(|_| other.id != run.id);
+            origins.is_some_and(|(theirs, _)| theirs.history == origin.history && theirs < origin)
+        };
+        let times = self.catalog.runs.iter().filter(is_source).filter_map(|other| {
+            let at = other.segments.partition_point(|it| it.end.index < origin.index);
+            let end = other.segments.get(at)?.end;
+            let before = other.segments[..at].last().map_or(other.id.start, |it| it.end.time);
+            Some(if end.index == origin.index { end.time } else { before })
+        });
+        times.min().is_some_and(|time| time.minus(MAX_CLOCK_LEAD) > run.id.start)
+    }
+
+    /// Returns a route with its [`Self::last_point`]: the first one, or another one with the same
+    /// history if that cannot be read.
+    fn last_point_or_copy<'r>(
+        &self,
+        first: &'r Route,
+        others: impl Iterator<Item = &'r Route>,
+        time: UnixMillis,
+    ) -> Result<(&'r Route, Option<Position>), Error> {
+        let error = match self.last_point(&first.segments, time) {
+            Err(error) if error.unreadable_object().is_some() => error,
+            point => return Ok((first, point?)),
+        };
+        for other in others {
+            if self.is_same(first, other)?
+                && let Ok(point) = self.last_point(&other.segments, time)
+            {
+                return Ok((other, point));
+            }
+        }
+        Err(error)
+    }
+
+    /// Returns the last point in these segments that is not after a time.
+    fn last_point(&self, log: &[SegmentName], time: UnixMillis) -> Result<Option<Position>, Error> {
+        let at = log.iter().position(|segment| segment.end.time > time).unwrap_or(log.len());
+        let records = log.get(at).map(|name| segment::read(self.store, name)).transpose()?;
+        let within = records.iter().flatten().map(Record::position).filter(|it| it.time <= time);
+        Ok(log[..at].last().map(|it| it.end).into_iter().chain(within).max_by_key(|it| it.index))
+    }
+}
