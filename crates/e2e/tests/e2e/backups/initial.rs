@@ -81,13 +81,14 @@ fn a_removed_founder_restores_no_second_cluster_whether_or_not_the_first_one_ans
     cluster.wait_until_voter(other).unwrap();
     cluster.remove(0).unwrap();
     cluster.wait_for_exit(0).unwrap();
+    cluster.wipe(0).unwrap();
     wait_for(cluster.member(other), "last_revision", write_keys(cluster.member(other), "a").0);
     for (is_silent, reason) in [(false, "its cluster still runs at"), (true, "also had voters at")]
     {
         if is_silent {
             cluster.kill(other).unwrap();
         }
-        cluster.restart_empty(0).unwrap();
+        cluster.restart_without_waiting(0).unwrap();
         assert_eq!(cluster.wait_for_exit(0).unwrap().code(), Some(1));
         let log = cluster.member(0).log();
         assert!(log.contains(&format!("{reason} {}", cluster.peer_url(other))), "{log}");
