@@ -23,6 +23,9 @@ pub(crate) type Body = BoxBody<Bytes, io::Error>;
 
 /// Upper limit of response bodies, except those of streams.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// The most that is kept of the text of an error. Members that wait for their cluster quote each
+/// other's texts in their own, which would otherwise grow with each round.
+const MAX_ERROR_BYTES: usize = 512;
 /// Write timeout of requests from the pool.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Upper limit of idle connections in a pool.
@@ -147,6 +150,7 @@ pub(crate) async fn read_response(
 }
 
 pub(crate) fn status_error(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> RequestError {
+    let body = &body[..body.len().min(MAX_ERROR_BYTES)];
     let text = String::from_utf8_lossy(body).trim_end().to_owned();
     let cluster = headers::get_id(headers, &headers::CLUSTER_ID);
     RequestError::Status { status: status.as_u16(), text, cluster }
@@ -213,5 +217,20 @@ impl ConnectionPool {
         if idle.len() < MAX_IDLE_CONNECTIONS && !sender.is_closed() {
             idle.push((url.to_owned(), sender));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_that_quote_each_other_stay_short() {
+        let quote = |text: String, _| {
+            let body = format!("it waits ({text}) ({text})");
+            status_error(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new(), body.as_bytes())
+                .to_string()
+        };
+        assert!((0..10).fold(String::new(), quote).len() < 2 * MAX_ERROR_BYTES);
     }
 }

@@ -131,7 +131,9 @@ impl Healer {
                     .send();
                 return false;
             }
-            log.pause("no member has sent a list from after its removal".to_owned()).await;
+            let reason = "no member has sent a list from after its removal: if the cluster has \
+                          moved, put one of its peer URLs into --join";
+            log.pause(reason.to_owned()).await;
         }
     }
 

@@ -86,8 +86,8 @@ impl Admin {
 
     /// Returns the member list at a URL of `--join`, which may be outdated. The URL may lead to
     /// any program, so this member logs in only after an answer that asks for that as etcd does.
-    /// It never logs in to another cluster than `cluster_id`. If the URL does not tell its cluster,
-    /// a `stand_in` is returned instead of a login.
+    /// It never logs in to another cluster than `cluster_id`, whose list is empty then. If the URL
+    /// does not tell its cluster, a `stand_in` is returned instead of a login.
     pub(super) fn list_at(
         &self,
         url: String,
@@ -103,12 +103,15 @@ impl Admin {
                 Err(error) if error.needs_new_token() => {}
                 listed => return listed.map_err(explain),
             }
-            let is_own_cluster = match cluster_id {
-                Some(own) => check_cluster_id(&mut anonymous, own).await?,
-                None => false,
+            let named = match cluster_id {
+                Some(_) => ask_cluster_id(&mut anonymous).await?,
+                None => None,
             };
-            match stand_in {
-                Some(list) if !is_own_cluster => Ok(list),
+            match (named, stand_in) {
+                (Some(other), _) if named != cluster_id => {
+                    Ok(MemberList { cluster_id: other, members: Vec::new() })
+                }
+                (None, Some(list)) => Ok(list),
                 _ => list(&mut logged_in?, false).await.map_err(explain),
             }
         }
@@ -218,16 +221,12 @@ async fn confirm(
     Ok(list)
 }
 
-/// Checks without a login that a client reaches no other cluster. Returns whether the server has
-/// told its cluster, which etcd 3.5 and older do not.
-async fn check_cluster_id(client: &mut Client, own: u64) -> Result<bool, String> {
+/// Returns the id of a server's cluster without a login. etcd 3.6 and older do not tell it.
+async fn ask_cluster_id(client: &mut Client) -> Result<Option<u64>, String> {
     match client.unary(&AuthStatusRequest {}).await {
-        Ok(reply) => match reply.header.unwrap_or_default().cluster_id {
-            other if other != own => Err(format!("it is of another cluster, {other:x}")),
-            _ => Ok(true),
-        },
-        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(false),
-        Err(error) if error.needs_new_token() => Ok(false),
+        Ok(reply) => Ok(Some(reply.header.unwrap_or_default().cluster_id)),
+        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(None),
+        Err(error) if error.needs_new_token() => Ok(None),
         Err(error) => Err(explain(error)),
     }
 }

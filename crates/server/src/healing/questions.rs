@@ -92,9 +92,7 @@ impl<'a> Questions<'a> {
             self.other_urls.iter().chain(&self.own_urls).cloned().collect();
         let (mut at_urls, errors) = self.ask(admin, asked.clone()).await;
         if self.stand_in.is_some() {
-            // The member runs. Without its data, it could not tell itself where the others are.
-            let own_answers = at_urls.iter_mut().filter(|it| self.own_urls.contains(&it.url));
-            own_answers.for_each(|answer| answer.list = None);
+            self.drop_own_lists(&mut at_urls);
         }
         let lists = at_urls.iter().filter_map(|answer| answer.list.as_ref());
         let listed = lists.flat_map(|list| &list.members).flat_map(|member| &member.peer_urls);
@@ -102,13 +100,36 @@ impl<'a> Questions<'a> {
         at_urls.extend(self.ask(admin, listed).await.0);
         let quorum = match choose_cluster(&at_urls, self.cluster_id, &errors) {
             // Another cluster must not get the password.
-            Ok((other, _)) if self.cluster_id.is_some_and(|own| own != other) => {
-                Err(format!("the URLs in its options lead only to another cluster, {other:x}"))
+            Ok((id, lists)) if self.cluster_id.is_none_or(|own| own == id) => {
+                self.ask_quorum(admin, id, &lists, &at_urls).await
             }
-            Ok((cluster_id, lists)) => self.ask_quorum(admin, cluster_id, &lists, &at_urls).await,
-            Err(reason) => Err(reason),
+            chosen => {
+                let reasons = chosen.err().into_iter().chain(self.find_other_cluster(&at_urls));
+                Err(Vec::from_iter(reasons).join("; "))
+            }
         };
         Answers { at_urls, quorum, stream_requests: Vec::new(), is_asked_by_others: false }
+    }
+
+    /// Drops the lists that this very process has sent, under whichever name. Without its data, it
+    /// could not tell itself where the others are.
+    fn drop_own_lists(&self, answers: &mut [Answer]) {
+        let process = |answer: &Answer| answer.status.map(|status| status.process_id);
+        let own = answers.iter().filter(|it| self.own_urls.contains(&it.url)).find_map(process);
+        for answer in answers {
+            if self.own_urls.contains(&answer.url) || (own.is_some() && process(answer) == own) {
+                answer.list = None;
+            }
+        }
+    }
+
+    /// Describes a URL that leads to another cluster than that of this member, if there is one.
+    pub(super) fn find_other_cluster(&self, answers: &[Answer]) -> Option<String> {
+        let own = self.cluster_id?;
+        answers.iter().find_map(|Answer { url, list, .. }| {
+            let other = list.as_ref().filter(|list| list.cluster_id != own)?.cluster_id;
+            Some(format!("{url} leads to another cluster, {other:x}"))
+        })
     }
 
     /// Returns the answers at the known URLs of other members.

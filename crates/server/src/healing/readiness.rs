@@ -134,6 +134,12 @@ impl Healer {
         let answers = questions.ask_all(&mut self.admin).await;
         // The next connection checks the credentials again.
         self.admin.disconnect();
+        // After a wipe, the member would not know which of two clusters is its own.
+        if !node.status().has_lost_log()
+            && let Some(problem) = questions.find_other_cluster(&answers.at_urls)
+        {
+            return Err(problem);
+        }
         let (to, callers) = (MemberId(node.member_id()), node.membership().callers());
         let stream_requests = callers.into_iter().map(|from| StreamRequest { from, to }).collect();
         check_replaceable(

@@ -218,10 +218,11 @@ fn a_url_of_join_gets_the_password_only_if_it_leads_to_the_own_cluster() {
         let command: Vec<_> = command.split(' ').collect();
         [&cluster, &other].into_iter().for_each(|it| _ = ctl(it, 0, &command));
     }
-    let logins = || {
+    let calls = |method: &str| {
         let (_, metrics) = other.member(0).get("/metrics").unwrap();
-        let lines = metrics.lines().filter(|line| line.contains("\"Authenticate\""));
-        lines.filter(|line| !line.ends_with(" 0")).count()
+        let mut lines = metrics.lines().filter(|it| it.starts_with("grpc_server_started_total"));
+        let line = lines.find(|line| line.contains(&format!("\"{method}\"")));
+        line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
     };
     let file = cluster.temp_dir().join("password");
     std::fs::write(&file, "secret").unwrap();
@@ -233,8 +234,9 @@ fn a_url_of_join_gets_the_password_only_if_it_leads_to_the_own_cluster() {
     cluster.stop(0).unwrap();
     cluster.restart_without_waiting(0).unwrap();
     wait_for_log(&cluster, 0, "ready to serve client requests");
+    e2e::wait_until(TIMEOUT, || (calls("AuthStatus") >= 3).then_some(())).expect("it asks again");
+    wait_for_metric(&cluster, 0, CAN_REJOIN, 0);
+    assert_eq!(calls("Authenticate"), 0);
+    drop(other);
     wait_for_metric(&cluster, 0, CAN_REJOIN, 1);
-    assert_eq!(logins(), 0);
-    ctl(&other, 0, &["--user=root:secret", "member", "list"]);
-    assert_ne!(logins(), 0);
 }

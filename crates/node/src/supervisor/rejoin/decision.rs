@@ -148,8 +148,8 @@ impl Round<'_> {
                 namesake.peer_urls.join(",")
             )));
         }
-        if let Some(id) = self.local.unserved_id {
-            return self.resume(id, entry, quorum);
+        if let Some((marker, id)) = self.local.marker.zip(self.local.unserved_id) {
+            return self.resume(marker, id, entry, quorum);
         }
         match (self.local.marker, entry) {
             (Some(marker), _) if marker.retires_id() => self.retire(marker, entry, quorum),
@@ -161,14 +161,36 @@ impl Round<'_> {
 
     /// Returns the step of a learner that was stopped before it had served with the id in its log.
     /// If that id has served since, another disk may have its votes and acknowledgements.
-    fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
+    ///
+    /// As long as the id has no vote, the member begins its join again. Its log stays usable until
+    /// the removal is committed, in case an operator promotes the id first.
+    fn resume(
+        &self,
+        marker: &Marker,
+        id: u64,
+        entry: Option<&Member>,
+        quorum: &Quorum,
+    ) -> Decision {
+        let (old_id, reason) = (Some(id), "its files have never served with their id");
+        let has_asked_for_removal = marker.old_id == old_id;
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
-            Some(own) => self.replace(own, quorum, "its files have never served with their id"),
+            Some(own) if own.is_learner => {
+                self.check_replacement(own, quorum)?;
+                Ok(match has_asked_for_removal {
+                    true => Step::Act(Action::Remove(own.id)),
+                    false => {
+                        Step::Record(Marker { old_id, reason: reason.into(), ..marker.clone() })
+                    }
+                })
+            }
+            Some(own) => self.replace(own, quorum, reason),
             None => {
                 let reason = format!("its id {} was removed before it has served", MemberId(id));
                 let ids = Some((quorum.list.cluster_id, id));
-                Ok(Step::Record(Marker::lost(ids, self.local.time, reason)))
+                let is_own_removal = has_asked_for_removal && entry.is_none();
+                let phase = if is_own_removal { Phase::Removing } else { Phase::Lost };
+                Ok(Step::Record(Marker { phase, ..Marker::lost(ids, self.local.time, reason) }))
             }
         }
     }
@@ -236,7 +258,8 @@ impl Round<'_> {
     /// Checks that the entry is this member's, and that it could be added again afterwards.
     fn check_replacement(&self, entry: &Member, quorum: &Quorum) -> Result<(), Action> {
         let (id, Policy { name, peer_urls, .. }) = (entry.id, self.policy);
-        if !self.local.may_replace && !self.is_unfinished_join(entry) {
+        let is_still_joining = entry.is_learner && self.local.unserved_id == Some(id.0);
+        if !self.local.may_replace && !is_still_joining {
             return Err(Action::Refuse(format!(
                 "member {id} has already been bootstrapped (it has lost its data directory, or was \
                  given another one: bring that back, or start it with --auto-rejoin)"
@@ -253,16 +276,6 @@ impl Round<'_> {
         }
         self.check_addition(quorum, &entry.peer_urls)?;
         self.answers.check_reached(&quorum.list, entry).map_err(Action::Wait)
-    }
-
-    /// Returns whether an entry is the learner that this member became, and with which its files have
-    /// never served. A learner has no vote, so the member may begin its join again.
-    fn is_unfinished_join(&self, entry: &Member) -> bool {
-        let id = Some(entry.id.0);
-        let removes_it =
-            |it: &Marker| it.phase == Phase::Removing && it.old_id == id && !it.was_voter;
-        (entry.is_learner && self.local.unserved_id == id)
-            || self.local.marker.is_some_and(removes_it)
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
@@ -401,6 +414,10 @@ impl Round<'_> {
         let initial = self.policy.initial_members.as_ref();
         if has_quorum || initial.is_some_and(|members| members.iter().all(has_no_data)) {
             return "";
+        }
+        if self.local.unserved_id.is_some() {
+            return ". If this member was promoted, the others need its vote, and it has never run \
+                    on another disk, start it once without --join, --auto-rejoin and the state auto";
         }
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }

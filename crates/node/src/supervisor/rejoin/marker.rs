@@ -38,7 +38,8 @@ pub(super) enum Phase {
 pub(super) struct Marker {
     pub(super) phase: Phase,
     pub(super) cluster_id: Option<u64>,
-    /// `None` for a new member, and if the log that tells it cannot be read.
+    /// `None` for a new member, and if the log that tells it cannot be read. While a learner is
+    /// unserved, its own id here means that it may have asked for its removal.
     pub(super) old_id: Option<u64>,
     /// The ids before the old one, if a replacement has begun before the previous one had ended.
     pub(super) earlier_ids: Vec<u64>,

@@ -282,6 +282,11 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
         assert_says(&open(&case).next_action(&case.policy, &answers).unwrap(), "Wait", "no rights");
         assert_eq!(open(&case).old_ids(), [0; 0]);
         (0..2).for_each(|_| assert_says(&case.act(&mut open(&case)), "Remove", ""));
+        assert_eq!(case.start(&Case::options()).is_ok(), is_learner, "it may still be promoted");
+        if !auto_rejoin {
+            case.list.members[0].is_learner = false;
+            assert_says(&case.act(&mut open(&case)), "Refuse", "--auto-rejoin");
+        }
         case.list.members.remove(0);
         assert_eq!(case.act(&mut open(&case)), Action::AddLearner);
     }
