@@ -64,7 +64,9 @@ impl Catalog {
         })?;
         for run in runs.values_mut() {
             run.sort();
-            run.recover_origin(store)?;
+            if run.origin.is_none() {
+                run.origin = Origin::read_copy(store, &run.bases)?;
+            }
         }
         catalog.unknown.sort();
         Ok(Self { runs: runs.into_values().collect(), ..catalog })
@@ -194,18 +196,6 @@ impl Run {
             later.replaces(segment)
         });
         self.segments.reverse();
-    }
-
-    /// Takes the origin from the newest manifest that can be read, if its own object is missing.
-    fn recover_origin(&mut self, store: &Store) -> Result<(), Error> {
-        if self.origin.is_some() {
-            return Ok(());
-        }
-        let is_unreadable = |error: &Error| error.unreadable_object().is_some();
-        let mut manifests = self.bases.iter().rev().map(|base| Manifest::read(store, base));
-        let manifest = manifests.find(|read| !read.as_ref().is_err_and(is_unreadable));
-        self.origin = manifest.transpose()?.and_then(|manifest| manifest.origin);
-        Ok(())
     }
 
     /// Checks that the manifest of a base can be read, and that all its parts are listed.

@@ -9,8 +9,9 @@ use std::ops::ControlFlow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::manifest::Manifest;
 use crate::names::{Name, ROOT};
-use crate::{Error, ListedObject, RunId, Store};
+use crate::{BaseName, Error, ListedObject, RunId, Store};
 
 /// The number of objects at which a listing would hold a run up for too long. Only a target whose
 /// segments are not merged has so many.
@@ -25,11 +26,19 @@ pub struct Origin {
     pub index: u64,
 }
 
+/// The names of a run, as far as they show its end.
+#[derive(Default)]
+struct ListedRun {
+    origin: Option<Origin>,
+    bases: Vec<BaseName>,
+    highest_index: u64,
+}
+
 impl Origin {
     /// Returns the newest data that a target has of a cluster; `None` if it has too many objects.
     pub(crate) fn find(store: &Store, cluster_id: u64) -> Result<Option<Self>, Error> {
         let prefix = format!("{ROOT}/{cluster_id:016x}-");
-        let (mut runs, mut count) = (BTreeMap::<RunId, (Option<u64>, u64)>::new(), 0);
+        let (mut runs, mut count) = (BTreeMap::<RunId, ListedRun>::new(), 0);
         store.list(ROOT, &prefix, &mut |ListedObject { name, .. }| {
             count += 1;
             let run = RunId::of_object(&name);
@@ -37,21 +46,31 @@ impl Origin {
                 return ControlFlow::Break(());
             }
             if let Some(run) = run.filter(|run| run.cluster_id == cluster_id) {
-                let (history, highest) = runs.entry(run).or_default();
-                *highest = (*highest).max(match Name::parse(&name) {
-                    Some(Name::Origin(origin)) => {
-                        *history = Some(origin.history);
-                        origin.index
-                    }
-                    Some(Name::Part { base_index, .. }) => base_index,
-                    Some(Name::Segment(segment)) => segment.end.index,
-                    _ => 0,
-                });
+                runs.entry(run).or_default().add(&name);
             }
             ControlFlow::Continue(())
         })?;
-        let ends = runs.values().filter_map(|&(it, index)| Some(Self { history: it?, index }));
-        Ok((count <= MAX_LISTED_OBJECTS).then(|| ends.max().unwrap_or_default()))
+        if count > MAX_LISTED_OBJECTS {
+            return Ok(None);
+        }
+        let mut newest = Self::default();
+        for run in runs.values() {
+            let origin = match run.origin {
+                None => Self::read_copy(store, &run.bases)?,
+                listed => listed,
+            };
+            let end = origin.map(|it| Self { index: it.index.max(run.highest_index), ..it });
+            newest = newest.max(end.unwrap_or_default());
+        }
+        Ok(Some(newest))
+    }
+
+    /// Returns the origin of a run from the manifest of any of its bases that can be read.
+    pub(crate) fn read_copy(store: &Store, bases: &[BaseName]) -> Result<Option<Self>, Error> {
+        let is_unreadable = |error: &Error| error.unreadable_object().is_some();
+        let mut manifests = bases.iter().rev().map(|base| Manifest::read(store, base));
+        let manifest = manifests.find(|read| !read.as_ref().is_err_and(is_unreadable));
+        Ok(manifest.transpose()?.and_then(|manifest| manifest.origin))
     }
 
     /// Returns the origin of a run whose member has caught up after this was found, and has then
@@ -60,6 +79,19 @@ impl Origin {
         match applied >= self.index {
             true => self,
             false => Self { history: self.history.saturating_add(1), index: 0 },
+        }
+    }
+}
+
+impl ListedRun {
+    fn add(&mut self, name: &str) {
+        let highest = &mut self.highest_index;
+        match Name::parse(name) {
+            Some(Name::Origin(origin)) => self.origin = Some(origin),
+            Some(Name::Base(base)) => self.bases.push(base),
+            Some(Name::Part { base_index, .. }) => *highest = base_index.max(*highest),
+            Some(Name::Segment(segment)) => *highest = segment.end.index.max(*highest),
+            Some(Name::Label(_)) | None => {}
         }
     }
 }

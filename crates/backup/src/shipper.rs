@@ -114,8 +114,15 @@ enum Preparation {
     List,
     /// The newest data in the target, if that is known.
     CatchUp(Option<Origin>),
-    /// The same, and a time at which the member was up to date.
-    TakeImage(Option<Origin>, UnixMillis),
+    TakeImage(CaughtUp),
+}
+
+/// A moment after the listing at which the member was up to date.
+#[derive(Debug, Clone, Copy)]
+struct CaughtUp {
+    newest: Option<Origin>,
+    time: UnixMillis,
+    applied: u64,
 }
 
 #[derive(Debug)]
@@ -219,12 +226,8 @@ impl Shipper {
         self.pause_after_short_run = (2 * pause).clamp(Duration::from_secs(1), SHORT_RUN);
     }
 
-    /// Takes the steps before a run as far as it can. Returns the newest data in the target, and a
-    /// later time at which the member was up to date.
-    fn prepare_run(
-        &mut self,
-        member: &mut dyn Member,
-    ) -> Result<Option<(Option<Origin>, UnixMillis)>, Error> {
+    /// Takes the steps before a run as far as it can.
+    fn prepare_run(&mut self, member: &mut dyn Member) -> Result<Option<CaughtUp>, Error> {
         loop {
             self.preparation = match self.preparation {
                 Preparation::List => match Origin::find(&self.store, self.options.cluster_id) {
@@ -237,13 +240,13 @@ impl Shipper {
                     }
                 },
                 Preparation::CatchUp(newest) => {
-                    let asked_at = self.buffer.stamp();
+                    let time = self.buffer.stamp();
                     if !member.is_up_to_date() {
                         return Ok(None);
                     }
-                    Preparation::TakeImage(newest, asked_at)
+                    Preparation::TakeImage(CaughtUp { newest, time, applied: member.applied() })
                 }
-                Preparation::TakeImage(newest, time) => return Ok(Some((newest, time))),
+                Preparation::TakeImage(caught_up) => return Ok(Some(caught_up)),
             }
         }
     }
@@ -252,18 +255,19 @@ impl Shipper {
         if self.buffer.now() < self.run_due {
             return Ok(None);
         }
-        let Some((newest, confirmed_at)) = self.prepare_run(member)? else { return Ok(None) };
-        let Some(image) = member.poll_image() else { return Ok(None) };
+        let Some(caught_up) = self.prepare_run(member)? else { return Ok(None) };
+        // An image that the previous run has asked for may be older, and would look like a rollback.
+        let image = member.poll_image().filter(|it| it.applied().index >= caught_up.applied);
+        let Some(image) = image else { return Ok(None) };
         self.preparation = Preparation::List;
-        let applied = member.applied().max(image.applied().index);
-        let origin = newest.map(|newest| newest.for_member(applied));
+        let origin = caught_up.newest.map(|newest| newest.for_member(image.applied().index));
         let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(image.applied().index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
         let (time, now) = (self.buffer.time_of_base(image.applied().index), self.buffer.now());
         // The image has all entries from before the run's start. If the start were later, an entry
         // that another member has applied meanwhile would make the run look like a rollback.
-        let start = confirmed_at.min(time);
+        let start = caught_up.time.min(time);
         let (cluster_id, random) = (self.options.cluster_id, self.random.next_u64());
         let id = RunId { start, cluster_id, random };
         let label = self.options.label.as_ref().map(|label| id.label_object(label));

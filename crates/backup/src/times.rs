@@ -64,13 +64,41 @@ impl Routes<'_> {
         for route in &spanning {
             current.extend((time <= self.last_current_point(route)?.time).then_some(*route));
         }
-        let Some((first, copies)) = current.split_first() else {
+        if current.is_empty() {
             return Err(Error::Behind { time, nearest: self.last_current_point(newest)? });
-        };
-        let (route, in_log) = self.last_point_or_copy(first, copies.iter().copied(), time)?;
-        let own = in_log.filter(|it| it.index > route.base.position.index);
-        let end = self.last_witnessed_point(route, own.unwrap_or(route.base.position), time)?;
-        Ok(self.chain(route).find_map(|route| route.until(Position { time, ..end })))
+        }
+        self.furthest_plan(&current, time).map(Some)
+    }
+
+    /// Returns the plan with the most entries among those of some routes, the newest route first. If
+    /// that one cannot be read, only a route with the same history can take its place.
+    fn furthest_plan(&self, routes: &[&Route], time: UnixMillis) -> Result<Plan, Error> {
+        let mut best = self.plan_on(routes[0], time);
+        for other in &routes[1..] {
+            let plan = match self.plan_on(other, time) {
+                Err(error) if error.unreadable_object().is_some() => continue,
+                plan => plan?,
+            };
+            let is_better = match &best {
+                Ok(best) => plan.end.index > best.end.index,
+                Err(error) => {
+                    error.unreadable_object().is_some() && self.is_same(routes[0], other)?
+                }
+            };
+            if is_better {
+                best = Ok(plan);
+            }
+        }
+        best
+    }
+
+    /// Returns the plan for a time that a route has.
+    fn plan_on(&self, route: &Route, time: UnixMillis) -> Result<Plan, Error> {
+        let (base, in_log) = (route.base.position, self.last_point(&route.segments, time)?);
+        let own = in_log.filter(|it| it.index > base.index).unwrap_or(base);
+        let end = Position { time, ..self.last_witnessed_point(route, own, time)? };
+        let plan = self.chain(route).find_map(|route| route.until(end));
+        plan.ok_or(Error::Behind { time, nearest: route.end })
     }
 
     /// Returns the newest point that a route leads to, and that any witness had at a time. `end` is
@@ -83,7 +111,14 @@ impl Routes<'_> {
     ) -> Result<Position, Error> {
         let reach = self.reach(route);
         for run in self.runs_beside(route) {
+            // A run that began later may have earlier entries from its time as a standby.
+            let began_later = run.id.start > time;
+            if began_later && run.segments.first().is_none_or(|it| it.first_index > route.end.index)
+            {
+                continue;
+            }
             let known = match self.last_point(&run.segments, time) {
+                Err(error) if began_later && error.unreadable_object().is_some() => None,
                 Err(error) if error.bad_object().is_some() => None,
                 known => known?,
             };
@@ -101,6 +136,9 @@ impl Routes<'_> {
     /// Returns the end of a route, with the last time at which no witness had an entry beyond its
     /// reach. The time of its base always counts.
     fn last_current_point(&self, route: &Route) -> Result<Position, Error> {
+        if route.segments.is_empty() {
+            return Ok(route.end);
+        }
         let (reach, mut time) = (self.reach(route).index, route.end.time);
         // A later entry from before the start of the route has a wrong time.
         let is_beyond = |it: &Position| it.index > reach && it.time >= route.base.run.start;
@@ -165,8 +203,9 @@ impl Routes<'_> {
         })
     }
 
-    /// Returns whether the clock of a run was far behind: the target had its origin before it began,
-    /// but the runs that have this entry were still before it long after that time.
+    /// Returns whether the clock of a run was far behind those of the runs before it: by their times,
+    /// the entry of its origin came long after its start. Either clock may be the wrong one, so such
+    /// a run counts only for the times of its own routes.
     fn has_slow_clock(&self, run: &Run) -> bool {
         let Some(origin) = run.origin else { return false };
         let is_source = |other: &&Run| {
@@ -180,28 +219,6 @@ impl Routes<'_> {
             Some(if end.index == origin.index { end.time } else { before })
         });
         times.min().is_some_and(|time| time.minus(MAX_CLOCK_LEAD) > run.id.start)
-    }
-
-    /// Returns a route with its [`Self::last_point`]: the first one, or another one with the same
-    /// history if that cannot be read.
-    fn last_point_or_copy<'r>(
-        &self,
-        first: &'r Route,
-        others: impl Iterator<Item = &'r Route>,
-        time: UnixMillis,
-    ) -> Result<(&'r Route, Option<Position>), Error> {
-        let error = match self.last_point(&first.segments, time) {
-            Err(error) if error.unreadable_object().is_some() => error,
-            point => return Ok((first, point?)),
-        };
-        for other in others {
-            if self.is_same(first, other)?
-                && let Ok(point) = self.last_point(&other.segments, time)
-            {
-                return Ok((other, point));
-            }
-        }
-        Err(error)
     }
 
     /// Returns the last point in these segments that is not after a time.

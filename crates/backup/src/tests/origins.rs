@@ -254,3 +254,20 @@ fn the_newest_state_is_found_over_a_run_that_links_two_others() {
     place.remove_origin(&place.catalog().runs[0]);
     assert_eq!(place.find(Point::Newest, None), Ok((8, 1)));
 }
+
+#[test]
+fn a_run_that_begins_after_the_loss_of_an_origin_has_the_right_history() {
+    let mut place = Place::new();
+    let lose_newest_origin = |place: &Place| {
+        let Run { id, origin, .. } = place.catalog().runs.pop().unwrap();
+        place.lose(&id.origin_object(origin.unwrap()));
+    };
+    place.start(1, 1).work(2);
+    lose_newest_origin(&place);
+    let mut wiped = place.start(1, 2);
+    wiped.work(5);
+    lose_newest_origin(&place);
+    place.restart(&mut wiped, 1);
+    let histories = place.catalog().runs.into_iter().map(|run| run.origin.unwrap().history);
+    assert_eq!(Vec::from_iter(histories), [0, 1, 1]);
+}

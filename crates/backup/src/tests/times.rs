@@ -108,6 +108,8 @@ fn a_base_has_no_later_time_than_the_writes_after_its_image() {
             cluster.work(1);
         }
         cluster.put(1);
+        let mut waiting = Late(cluster.state.applied().index, None);
+        cluster.shipper.as_mut().unwrap().step(&mut waiting).unwrap();
         let image = cluster.state.poll_image();
         cluster.put(100);
         let written_at = place.now();
@@ -118,4 +120,45 @@ fn a_base_has_no_later_time_than_the_writes_after_its_image() {
         assert_eq!(run.bases.len(), if is_first { 1 } else { 2 });
         assert!(run.bases.iter().all(|base| base.position.time <= written_at));
     }
+}
+
+#[test]
+fn a_run_whose_clock_was_ahead_does_not_stand_for_that_time_when_it_has_come() {
+    let mut place = Place::new();
+    place.clock.hours_ahead.store(5, Ordering::Relaxed);
+    let mut cluster = place.start(1, 1);
+    cluster.work(2);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    place.restart(&mut cluster, 1);
+    cluster.work(5);
+    assert_eq!(place.find(Point::Time(UnixMillis::new(5 * HOUR + HOUR / 2)), None), Ok((8, 1)));
+}
+
+#[test]
+fn a_time_needs_no_key_of_a_later_run() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let buffer = cluster.stand_by(4000);
+    place.take_over(&mut cluster, &buffer, 1);
+    cluster.work(3);
+    let target = Arc::new(Directory::new(Arc::new(place.disk.clone()), "/backup".into()));
+    let with_key = Store::new(target, Keys::parse(&[b'1'; 64]).unwrap());
+    let without_key = std::mem::replace(&mut place.store, with_key);
+    cluster.shipper = None;
+    place.take_over(&mut cluster, &buffer, 1);
+    cluster.work(1);
+    place.store = without_key;
+    assert_eq!(place.find(Point::Time(UnixMillis::new(HOUR)), None), Ok((3, 1)));
+}
+
+#[test]
+fn a_run_does_not_begin_with_an_image_that_the_previous_one_has_asked_for() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let outdated = cluster.state.poll_image();
+    cluster.work(2);
+    let mut shipper = place.shipper(cluster.stand_by(4000), 1);
+    shipper.step(&mut Late(cluster.state.applied().index, outdated)).unwrap();
+    while shipper.step(&mut cluster.state).unwrap().is_zero() {}
+    assert_eq!((place.catalog().runs.len(), place.catalog().undone_runs(1)), (2, vec![]));
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use backup::{
-    DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
+    Catalog, DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
 };
 use env::{Disk, SimDisk};
 use proto::Message as _;
@@ -29,7 +29,7 @@ impl Backups {
         let (store, disk) = (self.store.clone(), scratch_disk());
         let catalog = self.read_catalog()?;
         let routes = Routes::find(&store, &catalog).map_err(failure)?;
-        self.restore_points(cluster, &routes)?;
+        self.restore_points(cluster, &routes).map_err(with_runs(&catalog))?;
 
         let time = Duration::from_millis(1 + self.random.below(cluster.now().as_millis() as u64));
         let retention = Retention { time, daily_bases: self.random.index(2) };
@@ -44,7 +44,7 @@ impl Backups {
         let catalog = self.read_catalog()?;
         let pruned = Routes::find(&store, &catalog).map_err(failure)?;
         self.check_retention(&routes, &pruned, retention, cluster.now())?;
-        self.restore_points(cluster, &pruned)?;
+        self.restore_points(cluster, &pruned).map_err(with_runs(&catalog))?;
         let verified = backup::verify(&pruned, usize::MAX, None, scratch(&disk), &|_, _| {});
         let verified = verified.map_err(failure)?;
         self.report.compared_bases += verified.compared_bases as u64;
@@ -180,6 +180,18 @@ fn has_points_of(routes: &Routes<'_>, wanted: &Route, oldest: UnixMillis) -> boo
         }
     }
     missing > wanted.end.time && has_index(routes, wanted.end.index)
+}
+
+/// Returns a function that adds the origins, bases and segments of all runs to a failure.
+fn with_runs(catalog: &Catalog) -> impl FnOnce((Checker, String)) -> (Checker, String) {
+    move |(checker, text)| {
+        let runs = catalog.runs.iter().map(|run| {
+            let bases = Vec::from_iter(run.bases.iter().map(|base| base.position));
+            let log = run.segments.iter().map(|it| (it.first_index..=it.end.index, it.end.time.0));
+            format!("\n{}: {:?} {bases:?} {:?}", run.id, run.origin, Vec::from_iter(log))
+        });
+        (checker, text + &String::from_iter(runs))
+    }
 }
 
 fn has_index(routes: &Routes<'_>, index: u64) -> bool {
