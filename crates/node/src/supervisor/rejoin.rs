@@ -86,6 +86,9 @@ impl Rejoin {
         let is_unserved = marker.as_ref().is_some_and(|marker| marker.is_unserved);
         let waits_if_removed = is_unserved && options.rejoin_delay_at_start;
         let watched_ids = waits_if_removed.then(|| files.ids_in_log()).flatten();
+        // A removal that it has asked for is no sign of a scale-down.
+        let given_up = marker.as_ref().and_then(|marker| marker.old_id);
+        let watched_ids = watched_ids.filter(|(_, id)| Some(*id) != given_up);
         Ok(Self {
             environment: environment.clone(),
             options,
@@ -401,7 +404,8 @@ impl Rejoin {
         self.files.delete_older_copies(marker.time)?;
         self.files.delete_marker()?;
         self.marker = None;
-        Ok(marker.old_id.is_some())
+        let own_id = self.files.ids_in_log().map(|(_, id)| id);
+        Ok(marker.old_ids().any(|id| Some(id) != own_id))
     }
 }
 

@@ -417,7 +417,8 @@ impl Round<'_> {
         }
         if self.local.unserved_id.is_some() {
             return ". If this member was promoted, the others need its vote, and it has never run \
-                    on another disk, start it once without --join, --auto-rejoin and the state auto";
+                    on another disk, start it once without --join, --auto-rejoin and the state \
+                    auto";
         }
         ". Only if most members have lost their data for good, see `pintle utl recover`"
     }

@@ -339,11 +339,14 @@ fn a_second_replacement_before_the_end_of_the_first_keeps_both_ids() {
 
 #[test]
 fn a_learner_that_was_removed_before_it_has_served_keeps_the_delay_at_its_start() {
-    for (rejoin_delay_at_start, action) in [(false, "AddLearner"), (true, "Wait")] {
+    for (rejoin_delay_at_start, has_asked, action) in
+        [(false, false, "AddLearner"), (true, false, "Wait"), (true, true, "AddLearner")]
+    {
         let mut case = Case::new();
         case.start(&Case::options()).unwrap().close().unwrap();
-        case.write_marker("joining - - 0\n\nit has not served yet");
-        case.list.members.remove(0);
+        let own = case.list.members.remove(0);
+        let old_id = if has_asked { own.id.to_string() } else { "-".to_owned() };
+        case.write_marker(&format!("joining - {old_id} 0\n\nit has not served yet"));
         case.at_urls[1].knows_removal = true;
         let (rejoin_if_removed, rejoin_delay) = (true, Duration::from_secs(300));
         let options =
