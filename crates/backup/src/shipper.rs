@@ -256,7 +256,8 @@ impl Shipper {
             return Ok(None);
         }
         let Some(caught_up) = self.prepare_run(member)? else { return Ok(None) };
-        // An image that the previous run has asked for may be older, and would look like a rollback.
+        // An image that the previous run has asked for may be older, and would look like a
+        // rollback.
         let image = member.poll_image().filter(|it| it.applied().index >= caught_up.applied);
         let Some(image) = image else { return Ok(None) };
         self.preparation = Preparation::List;

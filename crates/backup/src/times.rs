@@ -24,6 +24,18 @@ pub struct Range {
     pub bases: usize,
 }
 
+impl Route {
+    fn spans(&self, time: UnixMillis) -> bool {
+        (self.base.position.time..=self.end.time).contains(&time)
+    }
+
+    /// Returns the index that it had reached at a time, as far as the names of its objects show.
+    fn least_index_at(&self, time: UnixMillis) -> u64 {
+        let earlier = self.segments.iter().take_while(|segment| segment.end.time <= time);
+        earlier.last().map_or(self.base.position.index, |segment| segment.end.index)
+    }
+}
+
 impl Routes<'_> {
     /// Returns the restorable ranges, the oldest first.
     pub fn ranges(&self) -> Result<Vec<Range>, Error> {
@@ -52,11 +64,10 @@ impl Routes<'_> {
         routes: &[&Route],
         time: UnixMillis,
     ) -> Result<Option<Plan>, Error> {
-        let has_time = |route: &&Route| (route.base.position.time..=route.end.time).contains(&time);
-        let spanning: Vec<_> = routes.iter().rev().copied().filter(has_time).collect();
+        let spanning: Vec<_> = routes.iter().rev().copied().filter(|it| it.spans(time)).collect();
         let Some((newest, others)) = spanning.split_first() else { return Ok(None) };
         for other in others {
-            if other.last_run() != newest.last_run() && self.differ(newest, other)? {
+            if other.last_run() != newest.last_run() && self.are_rivals(newest, other)? {
                 return Err(ambiguous(Point::Time(time), &[newest, other]));
             }
         }
@@ -70,13 +81,41 @@ impl Routes<'_> {
         self.furthest_plan(&current, time).map(Some)
     }
 
-    /// Returns the plan with the most entries among those of some routes, the newest route first. If
-    /// that one cannot be read, only a route with the same history can take its place.
+    /// Returns the earlier state that another run has for the time of a plan. That run had ended
+    /// before one began that has this time too, so one of their clocks was wrong.
+    pub fn find_other_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
+        let time = plan.end.time;
+        let spanning = || self.all.iter().filter(|route| route.spans(time));
+        spanning().find_map(|route| {
+            let run = self.run(route.base.run);
+            let has_successor = spanning().any(|it| self.run(it.base.run).begins_after(run));
+            if !has_successor || run.end()?.time < time {
+                return None;
+            }
+            let own = self.own_point(route, time).ok()?;
+            (own.index < plan.end.index).then_some((run.id, own))
+        })
+    }
+
+    /// Returns whether two routes have different histories, by their logs or else by their origins.
+    fn are_rivals(&self, one: &Route, other: &Route) -> Result<bool, Error> {
+        let origins = self.run(one.last_run()).origins(self.run(other.last_run()));
+        match origins.is_some_and(|(ours, theirs)| ours.history != theirs.history) {
+            true => Ok(!self.is_same(one, other)?),
+            false => self.differ(one, other),
+        }
+    }
+
+    /// Returns the plan with the most entries among those of some routes, the newest route first.
+    /// If that one cannot be read, only a route with the same history can take its place.
     fn furthest_plan(&self, routes: &[&Route], time: UnixMillis) -> Result<Plan, Error> {
-        let mut best = self.plan_on(routes[0], time);
+        let (mut best, mut unread) = (self.plan_on(routes[0], time), Vec::new());
         for other in &routes[1..] {
             let plan = match self.plan_on(other, time) {
-                Err(error) if error.unreadable_object().is_some() => continue,
+                Err(error) if error.unreadable_object().is_some() => {
+                    unread.push((other.least_index_at(time), error));
+                    continue;
+                }
                 plan => plan?,
             };
             let is_better = match &best {
@@ -89,13 +128,20 @@ impl Routes<'_> {
                 best = Ok(plan);
             }
         }
-        best
+        let best = best?;
+        let further = unread.into_iter().find(|(index, _)| *index > best.end.index);
+        further.map_or(Ok(best), |(_, error)| Err(error))
+    }
+
+    /// Returns the point that the member of a route had at a time.
+    fn own_point(&self, route: &Route, time: UnixMillis) -> Result<Position, Error> {
+        let (base, in_log) = (route.base.position, self.last_point(&route.segments, time)?);
+        Ok(in_log.filter(|it| it.index > base.index).unwrap_or(base))
     }
 
     /// Returns the plan for a time that a route has.
     fn plan_on(&self, route: &Route, time: UnixMillis) -> Result<Plan, Error> {
-        let (base, in_log) = (route.base.position, self.last_point(&route.segments, time)?);
-        let own = in_log.filter(|it| it.index > base.index).unwrap_or(base);
+        let own = self.own_point(route, time)?;
         let end = Position { time, ..self.last_witnessed_point(route, own, time)? };
         let plan = self.chain(route).find_map(|route| route.until(end));
         plan.ok_or(Error::Behind { time, nearest: route.end })
@@ -178,8 +224,8 @@ impl Routes<'_> {
         self.catalog.runs.iter().filter(|run| run.id.cluster_id == route.base.run.cluster_id)
     }
 
-    /// Returns whether the entry of a run at this index belongs to the history of a route, and has a
-    /// time that can be compared with those of the route.
+    /// Returns whether the entry of a run at this index belongs to the history of a route, and has
+    /// a time that can be compared with those of the route.
     fn is_witness(&self, run: &Run, route: &Route, index: u64) -> Result<bool, Error> {
         if self.has_slow_clock(run) && run.id != route.base.run {
             return Ok(false);
@@ -203,9 +249,9 @@ impl Routes<'_> {
         })
     }
 
-    /// Returns whether the clock of a run was far behind those of the runs before it: by their times,
-    /// the entry of its origin came long after its start. Either clock may be the wrong one, so such
-    /// a run counts only for the times of its own routes.
+    /// Returns whether the clock of a run was far behind those of the runs before it: by their
+    /// times, the entry of its origin came long after its start. Either clock may be the wrong one,
+    /// so such a run counts only for the times of its own routes.
     fn has_slow_clock(&self, run: &Run) -> bool {
         let Some(origin) = run.origin else { return false };
         let is_source = |other: &&Run| {

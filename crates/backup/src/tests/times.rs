@@ -131,7 +131,35 @@ fn a_run_whose_clock_was_ahead_does_not_stand_for_that_time_when_it_has_come() {
     place.clock.hours_ahead.store(0, Ordering::Relaxed);
     place.restart(&mut cluster, 1);
     cluster.work(5);
-    assert_eq!(place.find(Point::Time(UnixMillis::new(5 * HOUR + HOUR / 2)), None), Ok((8, 1)));
+    let point = Point::Time(UnixMillis::new(5 * HOUR + HOUR / 2));
+    assert_eq!(place.find(point, None), Ok((8, 1)));
+
+    let catalog = place.catalog();
+    let routes = Routes::find(&place.store, &catalog).unwrap();
+    let other_revision = |point| {
+        let other = routes.find_other_state_at_time(&routes.plan(point, None).unwrap());
+        other.map(|(_, position)| position.revision)
+    };
+    assert_eq!(other_revision(point), Some(3));
+    assert_eq!(other_revision(Point::Time(UnixMillis::new(3 * HOUR))), None);
+
+    let needed = catalog.runs[0].segments.last().unwrap();
+    place.lose(needed);
+    assert_eq!(routes.plan(point, None).unwrap_err().bad_object(), Some(&*needed.to_string()));
+}
+
+#[test]
+fn a_time_that_the_runs_before_and_after_a_wipe_both_claim_needs_a_choice() {
+    let mut place = Place::new();
+    place.clock.hours_ahead.store(5, Ordering::Relaxed);
+    let mut cluster = place.start(1, 1);
+    cluster.put(20);
+    place.restart(&mut cluster, 1);
+    cluster.work(2);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    place.start(1, 2).work(5);
+    let error = place.find(Point::Time(UnixMillis::new(5 * HOUR + HOUR / 2)), None).unwrap_err();
+    assert!(error.contains("choose one with --run"), "{error}");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use backup::{DbFile, Detours, Plan, Point, Replay, Routes, RunId, UnixMillis};
+use backup::{DbFile, Detours, Plan, Point, Position, Replay, Routes, RunId, UnixMillis};
 use env::{Access, Clock as _, Random, RealClock};
 use net::InitialCluster;
 use print::backup::Report;
@@ -118,7 +118,13 @@ fn describe_other_data(
     let newer = newer.map(|run| {
         Finding::warning(format!("the run {run} has newer data than this"), "see `backup list`")
     });
-    loss.into_iter().chain(newer).collect()
+    let wants_time = matches!(request.point, Point::Time(_));
+    let other = wants_time.then(|| routes.find_other_state_at_time(plan)).flatten();
+    let other = other.map(|(run, Position { revision, .. })| {
+        let text = format!("a clock was wrong: the run {run} has revision {revision} at this time");
+        Finding::warning(text, format!("for that state, use --to-revision {revision} --run {run}"))
+    });
+    loss.into_iter().chain(newer).chain(other).collect()
 }
 
 /// Writes the result with this revision, and returns the findings about it.
