@@ -29,10 +29,10 @@ impl Route {
         (self.base.position.time..=self.end.time).contains(&time)
     }
 
-    /// Returns the index that it had reached at a time, as far as the names of its objects show.
-    fn least_index_at(&self, time: UnixMillis) -> u64 {
+    /// Returns the point that it had reached at a time, as far as the names of its objects show.
+    fn named_point_at(&self, time: UnixMillis) -> Position {
         let earlier = self.segments.iter().take_while(|segment| segment.end.time <= time);
-        earlier.last().map_or(self.base.position.index, |segment| segment.end.index)
+        earlier.last().map_or(self.base.position, |segment| segment.end)
     }
 }
 
@@ -81,8 +81,9 @@ impl Routes<'_> {
         self.furthest_plan(&current, time).map(Some)
     }
 
-    /// Returns the earlier state that another run has for the time of a plan. That run had ended
-    /// before one began that has this time too, so one of their clocks was wrong.
+    /// Returns the earlier state that another run has for the time of a plan. All its entries were
+    /// uploaded before a run began that has this time too. So one of their clocks was wrong, or its
+    /// member was behind.
     pub fn find_other_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let time = plan.end.time;
         let spanning = || self.all.iter().filter(|route| route.spans(time));
@@ -92,7 +93,7 @@ impl Routes<'_> {
             if !has_successor || run.end()?.time < time {
                 return None;
             }
-            let own = self.own_point(route, time).ok()?;
+            let own = self.own_point(route, time).unwrap_or_else(|_| route.named_point_at(time));
             (own.index < plan.end.index).then_some((run.id, own))
         })
     }
@@ -113,7 +114,7 @@ impl Routes<'_> {
         for other in &routes[1..] {
             let plan = match self.plan_on(other, time) {
                 Err(error) if error.unreadable_object().is_some() => {
-                    unread.push((other.least_index_at(time), error));
+                    unread.push((other.named_point_at(time).index, error));
                     continue;
                 }
                 plan => plan?,

@@ -143,9 +143,12 @@ fn a_run_whose_clock_was_ahead_does_not_stand_for_that_time_when_it_has_come() {
     assert_eq!(other_revision(point), Some(3));
     assert_eq!(other_revision(Point::Time(UnixMillis::new(3 * HOUR))), None);
 
+    let plan = routes.plan(point, None).unwrap();
     let needed = catalog.runs[0].segments.last().unwrap();
     place.lose(needed);
     assert_eq!(routes.plan(point, None).unwrap_err().bad_object(), Some(&*needed.to_string()));
+    place.lose(catalog.runs[1].segments.last().unwrap());
+    assert!(routes.find_other_state_at_time(&plan).is_some(), "the names of its segments suffice");
 }
 
 #[test]

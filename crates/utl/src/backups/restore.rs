@@ -121,7 +121,10 @@ fn describe_other_data(
     let wants_time = matches!(request.point, Point::Time(_));
     let other = wants_time.then(|| routes.find_other_state_at_time(plan)).flatten();
     let other = other.map(|(run, Position { revision, .. })| {
-        let text = format!("a clock was wrong: the run {run} has revision {revision} at this time");
+        let text = format!(
+            "the run {run} has revision {revision} at this time: a clock was wrong, or its member \
+             was behind"
+        );
         Finding::warning(text, format!("for that state, use --to-revision {revision} --run {run}"))
     });
     loss.into_iter().chain(newer).chain(other).collect()
