@@ -215,10 +215,17 @@ impl Routes<'_> {
         let (ours, theirs) = (self.run(one.last_run()), self.run(other.last_run()));
         // The base of `backup now` has no log by which it could be compared.
         let lacks_log = ours.segments.is_empty() || theirs.segments.is_empty();
-        let follows_by_origin = ours.origins(theirs).is_some_and(|(own, later)| {
-            own.history == later.history && (later.index >= one.end.index || lacks_log)
-        });
-        Ok(ours.id == theirs.id || follows_by_origin || self.is_same(one, other)?)
+        let origins = ours.origins(theirs).filter(|(own, later)| own.history == later.history);
+        let has_seen = |index: u64| origins.is_some_and(|(_, later)| later.index >= index);
+        if ours.id == theirs.id || has_seen(one.end.index) || (origins.is_some() && lacks_log) {
+            return Ok(true);
+        }
+        Ok(match self.history(one, other)? {
+            History::Same(_) => true,
+            History::Different => false,
+            // The last segment may have been on its way while the other run listed the target.
+            History::Unknown => one.segments.last().is_some_and(|it| has_seen(it.first_index - 1)),
+        })
     }
 
     fn plan_revision(&self, routes: &[&Route], revision: i64) -> Result<Option<Plan>, Error> {

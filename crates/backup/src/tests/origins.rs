@@ -271,3 +271,20 @@ fn a_run_that_begins_after_the_loss_of_an_origin_has_the_right_history() {
     let histories = place.catalog().runs.into_iter().map(|run| run.origin.unwrap().history);
     assert_eq!(Vec::from_iter(histories), [0, 1, 1]);
 }
+
+#[test]
+fn a_run_follows_one_whose_last_segment_came_after_its_listing_but_none_that_went_on() {
+    for late_segments in [1, 2] {
+        let mut place = Place::new();
+        place.clock.hours_ahead.store(10, Ordering::Relaxed);
+        let mut former = place.start(1, 1);
+        former.work(2);
+        // Its clock is behind, and its log has no entry in common with the other one.
+        let mut next = Place::new().start(1, 1);
+        next.put(10);
+        place.restart(&mut next, 1);
+        next.work(1);
+        former.work(late_segments);
+        assert_eq!(place.find(Point::Newest, None).ok(), (late_segments == 1).then_some((13, 1)));
+    }
+}
