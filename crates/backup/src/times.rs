@@ -81,20 +81,21 @@ impl Routes<'_> {
         self.furthest_plan(&current, time).map(Some)
     }
 
-    /// Returns the earlier state that another run has for the time of a plan. All its entries were
-    /// uploaded before a run began that has this time too. So one of their clocks was wrong, or its
-    /// member was behind.
+    /// Returns the last readable point that another run has for the time of a plan, if that state
+    /// was over when a run began that has this time too. One of their clocks was wrong then, or
+    /// the member was behind.
     pub fn find_other_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let time = plan.end.time;
         let spanning = || self.all.iter().filter(|route| route.spans(time));
         spanning().find_map(|route| {
             let run = self.run(route.base.run);
-            let has_successor = spanning().any(|it| self.run(it.base.run).begins_after(run));
-            if !has_successor || run.end()?.time < time {
-                return None;
-            }
             let own = self.own_point(route, time).unwrap_or_else(|_| route.named_point_at(time));
-            (own.index < plan.end.index).then_some((run.id, own))
+            let began_later = |other: &Run| {
+                other.begins_after(run) || other.origin.is_some_and(|it| it.index > own.index)
+            };
+            let is_earlier = own.index < plan.end.index && run.end()?.time >= time;
+            let is_over = spanning().any(|other| began_later(self.run(other.base.run)));
+            (is_earlier && is_over).then_some((run.id, own))
         })
     }
 

@@ -95,6 +95,13 @@ fn a_member_whose_clock_is_far_behind_for_a_while_changes_no_earlier_time() {
     wrong.work(1);
     right.work(2);
     assert_eq!(place.find(point, None), Ok(before));
+
+    // Both claim the time at which it has run.
+    let catalog = place.catalog();
+    let routes = Routes::find(&place.store, &catalog).unwrap();
+    let plan = routes.plan(Point::Time(catalog.runs[1].bases[0].position.time), None).unwrap();
+    let other = routes.find_other_state_at_time(&plan);
+    assert_eq!(other.map(|(run, _)| run), Some(catalog.runs[0].id));
 }
 
 #[test]

@@ -121,11 +121,12 @@ fn describe_other_data(
     let wants_time = matches!(request.point, Point::Time(_));
     let other = wants_time.then(|| routes.find_other_state_at_time(plan)).flatten();
     let other = other.map(|(run, Position { revision, .. })| {
+        let options = format!("--to-revision {revision} --run {run}");
         let text = format!(
-            "the run {run} has revision {revision} at this time: a clock was wrong, or its member \
+            "the run {run} has an earlier state at this time: a clock was wrong, or its member \
              was behind"
         );
-        Finding::warning(text, format!("for that state, use --to-revision {revision} --run {run}"))
+        Finding::warning(text, format!("its last readable point by then is {options}"))
     });
     loss.into_iter().chain(newer).chain(other).collect()
 }
