@@ -111,6 +111,8 @@ pub struct Shipper {
 /// The steps before the next run, in their order.
 #[derive(Debug, Clone, Copy)]
 enum Preparation {
+    /// The member could not catch up. Others may upload until it can, so it lists again then.
+    Wait,
     List,
     /// The newest data in the target, if that is known.
     CatchUp(Option<Origin>),
@@ -230,6 +232,8 @@ impl Shipper {
     fn prepare_run(&mut self, member: &mut dyn Member) -> Result<Option<CaughtUp>, Error> {
         loop {
             self.preparation = match self.preparation {
+                Preparation::Wait if member.is_up_to_date() => Preparation::List,
+                Preparation::Wait => return Ok(None),
                 Preparation::List => match Origin::find(&self.store, self.options.cluster_id) {
                     Ok(newest) => Preparation::CatchUp(newest),
                     // Uploads must not depend on the right to list.
@@ -242,6 +246,7 @@ impl Shipper {
                 Preparation::CatchUp(newest) => {
                     let time = self.buffer.stamp();
                     if !member.is_up_to_date() {
+                        self.preparation = Preparation::Wait;
                         return Ok(None);
                     }
                     Preparation::TakeImage(CaughtUp { newest, time, applied: member.applied() })

@@ -288,3 +288,28 @@ fn a_run_follows_one_whose_last_segment_came_after_its_listing_but_none_that_wen
         assert_eq!(place.find(Point::Newest, None).ok(), (late_segments == 1).then_some((13, 1)));
     }
 }
+
+#[test]
+fn an_origin_has_what_others_have_uploaded_while_the_member_was_cut_off() {
+    struct CutOff;
+    impl Member for CutOff {
+        fn applied(&self) -> u64 {
+            0
+        }
+
+        fn is_up_to_date(&mut self) -> bool {
+            false
+        }
+
+        fn poll_image(&mut self) -> Option<state::Image> {
+            None
+        }
+    }
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    let mut shipper = place.shipper(Buffer::new(Arc::clone(&place.clock) as _, 0), 1);
+    shipper.step(&mut CutOff).unwrap();
+    cluster.work(3);
+    shipper.step(&mut cluster.state).unwrap();
+    assert_eq!(place.catalog().runs[1].origin, Some(Origin { history: 0, index: 4 }));
+}
