@@ -109,7 +109,13 @@ fn compare_files(ours: &TestServer, theirs: &TestServer, seed: u64) {
 fn compare_logs(mut ours: TestServer, mut theirs: TestServer, seed: u64) {
     let [actual, expected] = [&mut ours, &mut theirs].map(|server| {
         server.member.stop().unwrap();
-        log_entries(&server.member.data_dir(), server.temp_dir.path())
+        let mut entries = log_entries(&server.member.data_dir(), server.temp_dir.path());
+        // A new member of etcd proposes its attributes and the cluster version concurrently.
+        for entry in &mut entries[2..4] {
+            *entry = entry.split_once("norm").expect("the entry is a request").1.to_owned();
+        }
+        entries[2..4].sort();
+        entries
     });
     for (number, (actual, expected)) in actual.iter().zip(&expected).enumerate() {
         assert_eq!(actual, expected, "seed {seed}: entry {number} of the log");
