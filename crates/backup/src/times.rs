@@ -4,7 +4,8 @@
 //! state at a time has each entry that one of them had applied by then. A route has no time at
 //! which a witness had an entry that the route does not lead to.
 //!
-//! The guarantee: `ranges` and `plan_time` use the same rule, so no listed time is refused.
+//! The guarantee: `ranges` and `plan_time` use the same rule, so no listed time is refused
+//! because a member was behind. Unreadable objects and rival histories can still prevent a restore.
 
 use crate::buffer::MAX_CLOCK_LEAD;
 use crate::plan::ambiguous;
