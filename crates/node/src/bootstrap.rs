@@ -556,6 +556,7 @@ impl Bootstrapper<'_> {
             metrics,
             peers: PeersHandle::default(),
             v2_members: V2Members::new(self.options.enable_v2),
+            vacancies: Default::default(),
             raft_thread: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);

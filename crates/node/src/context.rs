@@ -9,7 +9,7 @@ pub(crate) mod tokens;
 pub(crate) mod v2_members;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::storage::state_opener::StateOpener;
 use crate::supervisor::Supervisor;
+use crate::supervisor::rejoin::vacancies::Vacancies;
 use crate::transport::PeersHandle;
 use crate::{Environment, Fatal, Options};
 
@@ -52,6 +53,7 @@ pub(crate) struct Context {
     pub(crate) v2_members: V2Members,
     /// Its lock is never held while a disk or another member is awaited.
     pub(crate) supervisor: Mutex<Supervisor>,
+    pub(crate) vacancies: Mutex<Vacancies>,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
 }
@@ -91,6 +93,20 @@ impl Context {
     /// Returns the directory of the db file and the snapshots.
     pub(crate) fn snap_dir(&self) -> PathBuf {
         self.member_dir.snap_dir()
+    }
+
+    /// Locks the places that other members have given up.
+    pub(crate) fn vacancies(&self) -> MutexGuard<'_, Vacancies> {
+        self.vacancies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a member is about to remove its own id, if that is still listed.
+    pub(crate) fn announce_removal(&self, views: &state::Views, id: u64) {
+        // With the lock taken first, a removal at the same time is noted afterwards.
+        let mut vacancies = self.vacancies();
+        if let Some(member) = views.members.member(state::MemberId(id)) {
+            vacancies.announce(self.now(), member);
+        }
     }
 
     /// Returns the logger for events of this member in the cluster.

@@ -100,7 +100,7 @@ pub(crate) async fn handle(
         "/raft/snapshot" => snapshot_receiver::handle_snapshot(shared, &node, request).await,
         "/raft/probing" => return respond_to_probe(&node),
         "/members" => members(&node),
-        member_status::PATH => status(&node).await,
+        member_status::PATH => status(&node, request.uri()).await,
         "/members/hashkv" => hash_kv(shared, &node, request).await,
         "/version" => return version(&node, request.uri().query() == Some(ASK_FOR_V2)),
         "/downgrade/enabled" => downgrade_enabled(&node).await,
@@ -331,10 +331,14 @@ fn members_json(members: &[Member]) -> String {
     format!("{json}\n")
 }
 
-async fn status(node: &Node) -> HttpResponse {
+async fn status(node: &Node, uri: &http::Uri) -> HttpResponse {
+    if let Some(id) = member_status::announced_removal(uri) {
+        node.membership().announce_removal(id);
+    }
     match node.status().for_peers().await {
         Ok(status) => {
-            let body = member_status::encode_with(&status, Some(&node.status().report()));
+            let (report, given_up_ids) = (node.status().report(), node.membership().given_up_ids());
+            let body = member_status::encode_with(&status, Some(&report), &given_up_ids);
             new_response(StatusCode::OK, "application/json", body)
         }
         Err(error) => error_response(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),

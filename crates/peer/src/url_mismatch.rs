@@ -120,7 +120,7 @@ async fn is_reached(shared: &Shared, own: &Mismatch) -> bool {
         }
         let timeout = shared.identity.dial_timeout.min(CHECK_INTERVAL);
         let status = member_status::fetch(&shared.identity.dialer, url, None, timeout).await;
-        if matches!(status, Ok(Some(status)) if status.process_id == own_status.process_id) {
+        if matches!(status, Ok(Some((status, _))) if status.process_id == own_status.process_id) {
             return true;
         }
     }

@@ -190,6 +190,9 @@ impl Healer {
                 (action, _) => action,
             };
             room.set_status(self.status(config, &policy));
+            if let Action::Remove(id) = action {
+                questions.announce_removal(&answers, id.0).await;
+            }
             let reason = match action {
                 Action::Start(bootstrap) => {
                     log_start(logger, &bootstrap, &answers);

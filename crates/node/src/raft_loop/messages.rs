@@ -236,8 +236,9 @@ impl RaftLoop {
         let local_id = self.context.member_id;
         let is_learner = self.parts.state.views().members.is_learner(state::MemberId(local_id));
         self.context.member_status.learner.set(is_learner);
-        let Some(transport) = self.context.peers.get() else { return };
         let views = &self.parts.state.views().members;
+        self.context.vacancies().note_members(self.now, &views.list());
+        let Some(transport) = self.context.peers.get() else { return };
         let members = views.list().into_iter();
         let mut peers: Vec<_> =
             members.map(|member| Peer { id: member.id.0, urls: member.peer_urls }).collect();

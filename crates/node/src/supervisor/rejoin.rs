@@ -13,7 +13,7 @@
 //!    answer that they are empty, and another member has found this very process.
 //! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
 //!    that finds its peer URLs under another id was replaced while its files were away, and joins
-//!    again.
+//!    again. So does one whose own machine has announced the removal to the others.
 //! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
 //! 8. The log of a learner that has never served starts again only while the others list its id
 //!    as unused. A volume that was missing may have served with that id in the meantime.
@@ -28,7 +28,7 @@
 //! what that returns. Each step follows from the marker file and the member list alone, so a crash
 //! or a lost reply only repeats one.
 //!
-//! Files in reading order: `answers`, `decision`, `promotion`, `marker`, `files`.
+//! Files in reading order: `answers`, `decision`, `promotion`, `marker`, `files`, `vacancies`.
 
 mod answers;
 mod decision;
@@ -37,6 +37,7 @@ mod marker;
 mod promotion;
 #[cfg(test)]
 mod tests;
+pub(crate) mod vacancies;
 
 use std::time::Duration;
 
@@ -262,7 +263,8 @@ impl Rejoin {
     /// Notes that the cluster has removed the id of this member. Returns whether it joins again.
     ///
     /// It does if it was replaced while its files were away: another id with its peer URLs has its
-    /// name, or is a learner that has not started. Otherwise an operator has removed it.
+    /// name, or is a learner that has not started, or its machine has announced the removal.
+    /// Otherwise an operator has removed it.
     pub fn note_removal(&mut self, peer_urls: &[String], answers: &[Answer]) -> bool {
         let Some((cluster_id, old_id)) = self.files.ids_in_log() else { return false };
         let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
@@ -275,6 +277,9 @@ impl Rejoin {
         let Options { auto_rejoin, rejoin_if_removed, rejoin_delay, .. } = self.options;
         let fate = match newer {
             Some(newer) if auto_rejoin => format!("the id {} has replaced", newer.id),
+            None if auto_rejoin && answers.iter().any(|it| it.is_given_up(cluster_id, old_id)) => {
+                "this machine has given up".to_owned()
+            }
             _ if rejoin_if_removed && !self.was_member => "the cluster has removed".to_owned(),
             _ if rejoin_if_removed && !rejoin_delay.is_zero() => {
                 self.start_delay();

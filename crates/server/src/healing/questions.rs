@@ -180,6 +180,19 @@ impl<'a> Questions<'a> {
         (answers, errors)
     }
 
+    /// Tells the members that have given these answers that this one is about to remove its id.
+    pub(super) async fn announce_removal(&self, answers: &Answers, id: u64) {
+        let cluster_id = answers.quorum.as_ref().ok().map(|quorum| quorum.list.cluster_id);
+        let mut telling = JoinSet::new();
+        for Answer { url, status, list, .. } in &answers.at_urls {
+            if list.is_some() && status.is_some_and(|status| status.cluster_id == cluster_id) {
+                let (dialer, url) = (self.dialer.clone(), url.clone());
+                telling.spawn(member_status::announce_removal(dialer, url, id, self.timeout()));
+            }
+        }
+        telling.join_all().await;
+    }
+
     fn timeout(&self) -> Duration {
         Duration::from_millis(1000 + self.config.raft.election_timeout_ms)
     }
@@ -278,12 +291,10 @@ async fn ask_peer(
     own_ids: Option<(u64, u64)>,
     timeout: Duration,
 ) -> Result<Answer, String> {
-    let (status, list) = tokio::join!(
-        member_status::fetch(dialer, url, asker, timeout),
-        cluster_info::fetch_members_at(dialer, url, timeout)
-    );
-    let status = status.map_err(|error| format!("{url}: {error}"))?;
-    let list = match list {
+    // The list is asked last: if an id no longer counts as given up, it has the successor.
+    let status = member_status::fetch(dialer, url, asker, timeout).await;
+    let (status, given_up_ids) = status.map_err(|error| format!("{url}: {error}"))?.unzip();
+    let list = match cluster_info::fetch_members_at(dialer, url, timeout).await {
         Ok((cluster_id, members)) => Some(member_list(cluster_id, members)),
         // The member waits. After any other error, it may just as well run.
         Err(error) if status.is_some() && error.is_status(StatusCode::SERVICE_UNAVAILABLE) => None,
@@ -297,7 +308,8 @@ async fn ask_peer(
         Some(ids) => cluster_info::knows_removal(dialer, url, ids, timeout).await,
         None => false,
     };
-    Ok(Answer { url: url.to_owned(), status, list, knows_removal })
+    let given_up_ids = given_up_ids.unwrap_or_default();
+    Ok(Answer { url: url.to_owned(), status, list, knows_removal, given_up_ids })
 }
 
 async fn is_port_closed(dialer: &Dialer, url: &str) -> bool {

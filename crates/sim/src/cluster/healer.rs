@@ -306,6 +306,7 @@ impl Cluster {
         self.check_action(host, &action, answers, suspects)?;
         match action {
             Action::Remove(id) => {
+                self.announce_removal(host, id);
                 self.call_voter(host, Task::Ask, Request::Change(MemberChange::Remove(id)))
             }
             Action::AddLearner => {

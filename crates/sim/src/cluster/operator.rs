@@ -82,7 +82,8 @@ impl Cluster {
     /// Handles a process that has exited because its member was removed.
     pub(super) fn handle_exit_after_removal(&mut self, host: HostIndex) -> CheckResult {
         if !self.healers[host].is_dismissed {
-            // Its volume has returned before the id that replaces it was added.
+            // Its volume has returned before its new id was added, and no member that remembers
+            // the announcement has answered.
             return self.set_up_again(host);
         }
         self.report.cases.record(Case::RemovedMemberExits);

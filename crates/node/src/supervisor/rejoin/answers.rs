@@ -72,12 +72,20 @@ pub struct Answer {
     pub list: Option<MemberList>,
     /// Whether it says that the id in the files of the asking member was removed.
     pub knows_removal: bool,
+    /// The ids whose own machines have announced their removal, and have no new id yet.
+    pub given_up_ids: Vec<u64>,
 }
 
 impl Answer {
     /// Returns the answer of a member that was not asked about a removal.
     pub fn new(url: String, status: Option<PeerStatus>, list: Option<MemberList>) -> Self {
-        Self { url, status, list, knows_removal: false }
+        Self { url, status, list, knows_removal: false, given_up_ids: Vec::new() }
+    }
+
+    /// Returns whether it says that the machine of a member has announced the removal of its id.
+    pub(super) fn is_given_up(&self, cluster_id: u64, id: u64) -> bool {
+        let is_of_cluster = self.status.is_some_and(|it| it.cluster_id == Some(cluster_id));
+        is_of_cluster && self.given_up_ids.contains(&id)
     }
 }
 
@@ -181,6 +189,13 @@ impl Answers {
         list.voters().any(|voter| self.at(&voter.peer_urls).any(|answer| answer.knows_removal))
     }
 
+    /// Returns whether a member says that this id was given up and has no successor yet. A member
+    /// with another list than this confirmed one may have missed the successor.
+    pub(super) fn confirm_vacancy(&self, list: &MemberList, id: u64) -> bool {
+        let mut current = self.at_urls.iter().filter(|it| it.list.as_ref() == Some(list));
+        current.any(|answer| answer.is_given_up(list.cluster_id, id))
+    }
+
     /// Checks that a quorum of the other voters looks for a member at this very process. They do
     /// not if this machine is a copy, and its URLs lead them to the original.
     pub(super) fn check_reached(&self, list: &MemberList, entry: &Member) -> Result<(), String> {
@@ -204,10 +219,15 @@ impl Answers {
 
     /// Returns whether enough voters of a list run for a quorum.
     pub(super) fn show_quorum_of(&self, list: &MemberList) -> bool {
+        self.running_voters(list) >= quorum(list.voters().count())
+    }
+
+    /// Returns the number of the voters of a list that have answered as members of its cluster.
+    pub(super) fn running_voters(&self, list: &MemberList) -> usize {
         let runs = |member: &&Member| {
             let mut lists = self.at(&member.peer_urls).filter_map(|answer| answer.list.as_ref());
             lists.any(|theirs| theirs.cluster_id == list.cluster_id)
         };
-        list.voters().filter(runs).count() >= quorum(list.voters().count())
+        list.voters().filter(runs).count()
     }
 }

@@ -42,7 +42,7 @@ impl Policy {
 /// A step that involves other members, or the start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Remove the old id of this member.
+    /// Announce the removal of the old id of this member to the others, then remove it.
     Remove(MemberId),
     /// Add a learner with the peer URLs of this member.
     AddLearner,
@@ -177,6 +177,7 @@ impl Round<'_> {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
             Some(own) if own.is_learner => {
                 self.check_replacement(own, quorum)?;
+                self.check_voters_for_addition(&quorum.list)?;
                 Ok(match has_asked_for_removal {
                     true => Step::Act(Action::Remove(own.id)),
                     false => {
@@ -193,6 +194,20 @@ impl Round<'_> {
                 Ok(Step::Record(Marker { phase, ..Marker::lost(ids, self.local.time, reason) }))
             }
         }
+    }
+
+    /// Checks that enough voters run for `--strict-reconfig-check` to accept a new learner.
+    fn check_voters_for_addition(&self, list: &MemberList) -> Result<(), Action> {
+        let voters = list.voters().count();
+        if voters == 1 || self.answers.running_voters(list) >= quorum(voters + 1) {
+            return Ok(());
+        }
+        Err(Action::Wait(
+            "this learner needs a new id, and too few voters run to add one: start the others. If \
+             it has never run on another disk, you can instead start it once without --join, \
+             --auto-rejoin and the state auto"
+                .to_owned(),
+        ))
     }
 
     /// Returns the step of a member whose files belong to an id that must not start again.
@@ -219,6 +234,10 @@ impl Round<'_> {
 
     /// Checks that a member that has files, and that the cluster does not list, may join again.
     fn check_return(&self, marker: &Marker, quorum: &Quorum) -> Result<(), Action> {
+        let is_vacant = |id| self.answers.confirm_vacancy(&quorum.list, id);
+        if self.local.may_replace && marker.old_id.is_some_and(is_vacant) {
+            return self.check_addition(quorum, &self.policy.peer_urls);
+        }
         // If the files do not tell their id, nobody can be asked, and they can never start again.
         let is_removed = marker.old_id.is_none() || self.answers.confirm_removal(&quorum.list);
         if !self.local.may_return || !is_removed {

@@ -227,6 +227,19 @@ fn a_removed_member_joins_again_only_if_it_was_replaced_and_the_newer_id_is_gone
 }
 
 #[test]
+fn an_old_volume_joins_again_if_its_machine_has_announced_the_removal() {
+    let mut case = Case::new();
+    case.start(&Case::options()).unwrap().close().unwrap();
+    let old_id = case.list.members.remove(0).id.0;
+    case.at_urls[1].list = Some(case.list.clone());
+    let mut rejoin = case.open();
+    assert!(!rejoin.note_removal(&[url(1)], &case.at_urls));
+    case.at_urls[1].given_up_ids = vec![old_id];
+    assert!(rejoin.note_removal(&[url(1)], &case.at_urls));
+    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+}
+
+#[test]
 fn an_old_volume_takes_the_learner_that_was_added_for_this_process() {
     let mut case = Case::new();
     case.start(&Case::options()).unwrap().close().unwrap();
@@ -280,6 +293,10 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
         let mut answers = case.answers();
         answers.quorum.as_mut().unwrap().obstacle = Some("no rights".to_owned());
         assert_says(&open(&case).next_action(&case.policy, &answers).unwrap(), "Wait", "no rights");
+        if is_learner {
+            assert_says(&case.act(&mut open(&case)), "Wait", "too few voters run");
+        }
+        (1..3).for_each(|at| case.at_urls[at].list = Some(case.list.clone()));
         assert_eq!(open(&case).old_ids(), [0; 0]);
         (0..2).for_each(|_| assert_says(&case.act(&mut open(&case)), "Remove", ""));
         assert_eq!(case.start(&Case::options()).is_ok(), is_learner, "it may still be promoted");

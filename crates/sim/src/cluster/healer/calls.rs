@@ -70,14 +70,26 @@ impl Cluster {
             }
             let url = urls[0].clone();
             if self.gets_answer(host, other) {
-                let list = self.hosts[other].member.as_ref().map(member_list);
-                answers.push(Answer::new(url, self.peer_status(other), list));
+                let member = self.hosts[other].member.as_ref();
+                let answer = Answer::new(url, self.peer_status(other), member.map(member_list));
+                let given_up_ids = member.map(Stepped::given_up_ids).unwrap_or_default();
+                answers.push(Answer { given_up_ids, ..answer });
             } else if self.plan.bug == Some(ClusterBug::SilenceMeansEmpty) {
                 let empty = |own| PeerStatus { state: DataState::Empty, ..own };
                 answers.push(Answer::new(url, self.peer_status(host).map(empty), None));
             }
         }
         answers
+    }
+
+    /// Tells the members that a host reaches that it is about to remove its id.
+    pub(super) fn announce_removal(&self, host: HostIndex, id: MemberId) {
+        for (other, machine) in self.hosts.iter().enumerate() {
+            let is_reached = machine.is_running() && !self.network.is_cut(host, other);
+            if let Some(member) = machine.member.as_ref().filter(|_| is_reached) {
+                member.announce_removal(id.0);
+            }
+        }
     }
 
     /// Returns the status that the process of a host reports at its peer URL.

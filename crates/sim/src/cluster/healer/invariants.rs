@@ -163,7 +163,8 @@ impl Cluster {
         };
         let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
         let mut listed = lists.flat_map(|list| &list.members).filter(|it| it.is_started());
-        let is_replaced = listed.any(|member| is_successor(member.id));
+        let is_replaced = listed.any(|member| is_successor(member.id))
+            || answers.iter().any(|answer| answer.given_up_ids.contains(&id));
         ensure(joins_again || !is_replaced, Checker::Healing, || {
             format!("{id:x} has found its id replaced, and does not join again")
         })
