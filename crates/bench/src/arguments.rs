@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use lexopt::prelude::{Long, Short, Value, ValueExt};
 
+use crate::large::{LargeOptions, Part};
 use crate::options::{
     BoundedOptions, CatchUpCase, CatchUpOptions, Command, CompareOptions, FailoverOptions,
     LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions, ScaleOptions,
@@ -22,6 +23,8 @@ const MAX_PROCESSES: u64 = 1000;
 const MAX_COUNT: u64 = 10_000_000;
 /// Each call of a runaway needs up to 1 MiB or 32 connections.
 const MAX_RUNAWAY_CALLS: usize = 1000;
+/// Servers accept requests of up to 1.5 MiB.
+const MAX_OBJECT_BYTES: usize = 1_500_000;
 /// The names of keys have nine digits.
 const MAX_KEYS: u64 = 999_999_999;
 
@@ -58,6 +61,10 @@ struct Arguments {
     runaways: Option<Vec<Runaway>>,
     max_growth_mib: Option<u64>,
     same_address: bool,
+    parts: Option<Vec<Part>>,
+    objects: Option<usize>,
+    versions: Option<usize>,
+    small_keys: Option<usize>,
 }
 
 /// The options that a command accepts, and the function that creates it from them.
@@ -110,6 +117,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
+        "large" => (&LARGE_OPTIONS, large),
         "runaway" => (&RUNAWAY_OPTIONS, runaway),
         _ => bail!("unknown command {name}"),
     })
@@ -130,6 +138,18 @@ const COMPARE_OPTIONS: [&str; 11] = [
 ];
 const LEASES_OPTIONS: [&str; 9] =
     ["members", "tls", "delay", "target", "change", "leases", "ttl", "rounds", "dir"];
+const LARGE_OPTIONS: [&str; 10] = [
+    "members",
+    "parts",
+    "objects",
+    "value-size",
+    "versions",
+    "rate",
+    "seconds",
+    "writes",
+    "small-keys",
+    "dir",
+];
 const STEADY_OPTIONS: [&str; 6] = ["rounds", "dir", "keys", "value-size", "rate", "seconds"];
 const RUNAWAY_OPTIONS: [&str; 8] =
     ["members", "target", "runaways", "in-flight", "seconds", "max-growth", "same-address", "dir"];
@@ -163,6 +183,10 @@ impl Arguments {
             "neighbours" => self.neighbours = number(value, 0..=MAX_PROCESSES)?,
             "clients" => self.clients = Some(number(value, 1..=MAX_COUNT)?),
             "writes" => self.writes = Some(number(value, 1..=MAX_KEYS)?),
+            "objects" => self.objects = Some(number(value, 1..=MAX_KEYS)?),
+            "versions" => self.versions = Some(number(value, 1..=MAX_KEYS)?),
+            "small-keys" => self.small_keys = Some(number(value, 1..=MAX_KEYS)?),
+            "parts" => self.parts = Some(choices(value, &Part::ALL, Part::name)?),
             "groups" => self.groups = Some(number(value, 1..=MAX_COUNT)?),
             "rate" => self.rate = Some(number(value, 1..=MAX_COUNT)?),
             "every" => self.every = Some(seconds(value)?),
@@ -391,6 +415,38 @@ fn return_to_cluster(arguments: Arguments) -> anyhow::Result<Command> {
     }))
 }
 
+fn large(arguments: Arguments) -> anyhow::Result<Command> {
+    let members = arguments.members.unwrap_or(3);
+    let is_possible = |part: &Part| *part != Part::Return || members >= 3;
+    let possible_parts = Part::ALL.into_iter().filter(is_possible).collect();
+    let parts = arguments.parts.clone().unwrap_or(possible_parts);
+    if !parts.iter().all(is_possible) {
+        bail!("--parts return needs a quorum without one member; use --members 3");
+    }
+    let objects = arguments.objects.unwrap_or(100_000);
+    let versions = arguments.versions.unwrap_or(objects.min(6000));
+    if versions > objects {
+        bail!("--versions must be at most --objects ({objects}), not {versions}");
+    }
+    let value_size = arguments.load.value_size.unwrap_or(20_000);
+    if value_size > MAX_OBJECT_BYTES {
+        bail!("--value-size must be at most {MAX_OBJECT_BYTES}, not {value_size}");
+    }
+    Ok(Command::Large(LargeOptions {
+        members,
+        parts,
+        objects,
+        value_size,
+        versions,
+        writes: arguments.writes.unwrap_or(20_000),
+        small_keys: arguments.small_keys.unwrap_or(1_500_000),
+        rate: arguments.rate.unwrap_or(300),
+        time: arguments.time_or(30.0),
+        dir: arguments.directory(),
+        servers: arguments.servers,
+    }))
+}
+
 fn runaway(arguments: Arguments) -> anyhow::Result<Command> {
     let members = arguments.members.unwrap_or(1);
     let target = match arguments.targets.as_deref() {
@@ -486,6 +542,10 @@ mod tests {
             "compare --etcd e --members 3 --delay 10",
             "compare --etcd e --members 3 --delay -1ms",
             "leases --etcd e --ttl 0",
+            "large --etcd e --objects 0",
+            "large --etcd e --objects 10 --versions 11",
+            "large --etcd e --value-size 2000000",
+            "large --etcd e --members 1 --parts return",
             "runaway --etcd e --in-flight 0",
             "runaway --etcd e --runaways sorted,nosuch",
             "runaway --etcd e --target follower",

@@ -22,7 +22,7 @@ pub(crate) async fn fill(
     keys: u64,
     value_size: usize,
 ) -> anyhow::Result<i64> {
-    let batch = (MAX_BYTES / (value_size as u64 + 64)).clamp(1, MAX_OPERATIONS);
+    let batch = puts_per_txn(value_size);
     let mut tasks = tokio::task::JoinSet::new();
     for (first_batch, connection) in connections.iter().enumerate() {
         let mut txn = connection.method(rpc::TXN.path)?;
@@ -53,6 +53,11 @@ pub(crate) async fn fill(
         revision = response.header.context("the response has no header")?.revision;
     }
     Ok(revision)
+}
+
+/// Returns the number of puts that fit into a transaction.
+pub(crate) fn puts_per_txn(value_size: usize) -> u64 {
+    (MAX_BYTES / (value_size as u64 + 64)).clamp(1, MAX_OPERATIONS)
 }
 
 /// Grants leases concurrently, and calls `granted` with the id of each.

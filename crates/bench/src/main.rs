@@ -10,6 +10,7 @@
 //!  bench steady --pintle PATH --etcd PATH                      measures puts beside other work
 //!  bench return --pintle PATH --etcd PATH                      measures a member that returns
 //!  bench scale --pintle PATH --etcd PATH                       measures a member with many keys
+//!  bench large --pintle PATH --etcd PATH                       measures a store of gigabytes
 //!  bench runaway --pintle PATH --etcd PATH                     measures beside a runaway client
 //!  bench backups --pintle PATH                                 measures backups and a restore
 //!  bench console --pintle PATH                                 measures the web console
@@ -35,7 +36,7 @@
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
-//! `steady`, `scale`, `returning`, `runaway`, `backups`, `console`.
+//! `steady`, `scale`, `returning`, `large`, `runaway`, `backups`, `console`.
 
 mod arguments;
 mod auth;
@@ -49,6 +50,7 @@ mod failover;
 mod fill;
 mod grpc;
 mod http1;
+mod large;
 mod lease_client;
 mod leases;
 mod load;
@@ -92,6 +94,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Compare(options) => print(&compare::compare(&options)?),
         Command::CatchUp(options) => print(&catch_up::catch_up(&options)?),
         Command::Bounded(options) => bounded::bounded(&options, &print)?,
+        Command::Large(options) => large::large(&options, &print)?,
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),

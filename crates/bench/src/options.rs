@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::large::LargeOptions;
 use crate::requests::{KEYS, MANY_KEYS, PAGE_SIZE};
 use crate::runaway::RunawayOptions;
 use crate::server::ServerFeatures;
@@ -95,6 +96,19 @@ bench scale [options]        fill a member with many keys, restart it; print its
   --keys N                   number of keys (3000000)
   --connections, --in-flight, --seconds, --warm-up as above, for the puts
 
+bench large [options]        fill a cluster with large objects, and measure the parts below on it
+  --pintle PATH, --etcd PATH, --members (3) as above
+  --dir PATH                 as above; a cold cache needs a disk, not tmpfs
+  --parts A,B                parts; they run in the order below (all)
+  --objects N                number of objects (100000)
+  --value-size BYTES         their size (20000)
+  --versions N               old versions to compact, at most one per object (6000)
+  --rate N                   guarded updates per second (300)
+  --seconds S                their duration (30)
+  --writes N                 small writes that a returning member has missed. As many follow the
+                             fill, so that the objects leave the raft log (20000)
+  --small-keys N             keys to delete (1500000)
+
 bench runaway [options]      run each runaway on 32 MiB of keys, beside a client that puts, lists
                              and holds leases; print what that client and the members suffer
   --pintle PATH, --etcd PATH, --members (1), --dir as above
@@ -105,6 +119,16 @@ bench runaway [options]      run each runaway on 32 MiB of keys, beside a client
   --target NAME              members that get the load: all, leader or follower (all)
   --same-address             connect both clients from 127.0.0.1; by default the runaway is at
                              127.0.0.2, as if it ran on another machine
+
+parts of large
+  compaction                 compact old versions physically
+  load                       send guarded updates, beside three watches with prev_kv and ten
+                             progress requests per second each, and list 500 objects per second
+  restart                    kill a member, and restart it with a cold cache
+  return                     the same with missed writes, beside 100 puts per second; needs three
+                             members
+  join                       add a learner under 5 MB of writes per second
+  deletion                   delete the small keys with one request, beside lease renewals
 
 runaways
   none                       do nothing, for comparison
@@ -156,6 +180,7 @@ pub(crate) enum Command {
     Console(SteadyOptions),
     Scale(ScaleOptions),
     Return(ReturnOptions),
+    Large(LargeOptions),
     Runaway(RunawayOptions),
 }
 

@@ -63,6 +63,12 @@ pub(crate) fn lower_priority() {
     env::lower_priority(10);
 }
 
+/// Sets the peak of the resident memory of a process to its current value.
+pub(crate) fn reset_peak_memory(pid: i32) -> anyhow::Result<()> {
+    let path = format!("/proc/{pid}/clear_refs");
+    fs::write(&path, "5").with_context(|| format!("write {path}"))
+}
+
 fn read(pid: i32, file: &str) -> anyhow::Result<String> {
     let path = format!("/proc/{pid}/{file}");
     fs::read_to_string(&path).with_context(|| format!("read {path}"))

@@ -78,7 +78,7 @@ fn measure_server(
     fill_member(options, server.endpoint(0))?;
     let fill_time = clock.now();
     let filled = settled_usage(&server)?;
-    let db = server.data_dir(0).join("member/snap/db");
+    let db = server.db_file(0);
     let db_bytes = fs::metadata(&db).with_context(|| format!("read {}", db.display()))?.len();
     server.kill(0)?;
     let start_after_kill = timed_restart(&mut server)?;

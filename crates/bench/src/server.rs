@@ -15,7 +15,7 @@ use crate::grpc::Connection;
 use crate::relay::{Relay, Route};
 
 /// A start with many keys can take minutes.
-const START_TIMEOUT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(900);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that a member needs after a large load to write all data to its db file.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
@@ -45,6 +45,8 @@ pub(crate) struct Server {
     members: Vec<Member>,
     directory: PathBuf,
     relay: Option<Relay>,
+    /// The value of `--initial-cluster`.
+    cluster: String,
 }
 
 /// A process of the cluster, with all that is needed to restart it.
@@ -72,20 +74,60 @@ impl Server {
             (!routes.is_empty()).then(|| Relay::start(routes, features.delay)).transpose()?;
         let directory = base.join(format!("bench-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).with_context(|| format!("make {}", directory.display()))?;
-        let mut server = Server { members: Vec::new(), directory, relay };
+        let cluster = configs[0].cluster.clone();
+        let mut server = Server { members: Vec::new(), directory, relay, cluster };
         for config in configs {
-            let log = server.directory.join(format!("{}.log", config.name));
-            let endpoint = config.client.clone();
-            let data_dir = server.directory.join(&config.name);
-            let arguments = config.arguments(&data_dir);
-            let child = spawn(program, &arguments, &log)?;
-            let program = program.to_owned();
-            server.members.push(Member { child, program, arguments, log, endpoint, data_dir });
+            server.spawn_member(program, &config, &[])?;
         }
         for at in 0..members {
             server.wait_until_ready(at).with_context(|| format!("start {}", program.display()))?;
         }
         Ok(server)
+    }
+
+    fn spawn_member(
+        &mut self,
+        program: &Path,
+        config: &MemberConfig,
+        more_arguments: &[String],
+    ) -> anyhow::Result<()> {
+        let log = self.directory.join(format!("{}.log", config.name));
+        let endpoint = config.client.clone();
+        let data_dir = self.directory.join(&config.name);
+        let arguments = [&config.arguments(&data_dir), more_arguments].concat();
+        let child = spawn(program, &arguments, &log)?;
+        let program = program.to_owned();
+        self.members.push(Member { child, program, arguments, log, endpoint, data_dir });
+        Ok(())
+    }
+
+    /// Returns the name and URLs of one more member, for a cluster with the default features.
+    pub(crate) fn new_member_config(&self) -> anyhow::Result<MemberConfig> {
+        let config = member_configs(1, ServerFeatures::default())?.0.remove(0);
+        let name = "new".to_owned();
+        let cluster = format!("{},{name}={}", self.cluster, config.peer);
+        Ok(MemberConfig { name, cluster, ..config })
+    }
+
+    /// Starts a member that the caller has added to the cluster, without waiting for it.
+    pub(crate) fn start_new_member(&mut self, config: &MemberConfig) -> anyhow::Result<()> {
+        let program = self.members[0].program.clone();
+        self.spawn_member(&program, config, &["--initial-cluster-state=existing".to_owned()])
+    }
+
+    /// Kills the last member and deletes its data directory.
+    pub(crate) fn delete_last_member(&mut self) -> anyhow::Result<()> {
+        let last = self.members.len() - 1;
+        self.kill(last)?;
+        Ok(fs::remove_dir_all(self.members.remove(last).data_dir)?)
+    }
+
+    /// Returns an error if the process of a member has ended.
+    pub(crate) fn check_running(&mut self, at: usize) -> anyhow::Result<()> {
+        match self.members[at].child.try_wait()? {
+            Some(status) => bail!("the process ended with {status}: {}", self.log_tail()),
+            None => Ok(()),
+        }
     }
 
     /// Returns the client URLs, that of the leader first.
@@ -104,6 +146,11 @@ impl Server {
     /// Returns the data directory of a member.
     pub(crate) fn data_dir(&self, at: usize) -> &Path {
         &self.members[at].data_dir
+    }
+
+    /// Returns the db file of a member.
+    pub(crate) fn db_file(&self, at: usize) -> PathBuf {
+        self.data_dir(at).join("member/snap/db")
     }
 
     pub(crate) fn pids(&self) -> anyhow::Result<Vec<i32>> {
@@ -286,11 +333,11 @@ async fn linearizable_read(endpoint: &str) -> anyhow::Result<()> {
 
 /// Name and URLs of a member.
 #[derive(Debug)]
-struct MemberConfig {
+pub(crate) struct MemberConfig {
     name: String,
     client: String,
     /// The advertised peer URL, which is that of the relay if there is a delay.
-    peer: String,
+    pub(crate) peer: String,
     listen_peer: String,
     cluster: String,
     features: ServerFeatures,

@@ -87,11 +87,12 @@ pub(crate) async fn watch(
     Ok(())
 }
 
-fn nanoseconds(time: Duration) -> u64 {
+pub(crate) fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn sent_time(value: &[u8]) -> anyhow::Result<Duration> {
+/// Returns the time with which a value starts.
+pub(crate) fn sent_time(value: &[u8]) -> anyhow::Result<Duration> {
     let (time, _) = value.split_first_chunk().context("the value of an event is too short")?;
     Ok(Duration::from_nanos(u64::from_be_bytes(*time)))
 }
