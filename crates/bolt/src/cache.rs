@@ -1,5 +1,6 @@
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::page::{Page, PageKind};
@@ -9,8 +10,12 @@ const SHARDS: usize = 16;
 /// in the map.
 const OVERHEAD_BYTES: usize = 160;
 
+/// The branches may take one part in this many of the size of the file. They need about 1% of it if
+/// the values are small, and less otherwise.
+const FILE_BYTES_PER_BRANCH_BYTE: u64 = 50;
+
 /// A cache of checked pages by page id, limited in bytes. Eviction uses the second-chance
-/// algorithm, so a long scan does not evict branch pages that are in use.
+/// algorithm. Branches have memory of their own, so that a lookup reads only its leaf.
 ///
 /// A page id can be reused for other content. That is safe: a page is overwritten only when no
 /// reader can reach its old content, and the writer replaces or removes the cached page before any
@@ -18,23 +23,38 @@ const OVERHEAD_BYTES: usize = 160;
 #[derive(Debug)]
 pub(crate) struct PageCache {
     shards: Vec<Mutex<Shard>>,
-    shard_capacity_bytes: usize,
+    leaf_bytes_per_shard: usize,
+    branch_bytes_per_shard: AtomicUsize,
 }
 
 impl PageCache {
     pub(crate) fn new(capacity_bytes: usize) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        Self { shards, shard_capacity_bytes: capacity_bytes / SHARDS }
+        let bytes = capacity_bytes / SHARDS;
+        Self { shards, leaf_bytes_per_shard: bytes, branch_bytes_per_shard: bytes.into() }
+    }
+
+    /// Makes room for the branches of a file of this size, unless the cache is disabled.
+    pub(crate) fn set_file_bytes(&self, file_bytes: u64) {
+        if self.leaf_bytes_per_shard > 0 {
+            let bytes = file_bytes / FILE_BYTES_PER_BRANCH_BYTE / SHARDS as u64;
+            self.branch_bytes_per_shard.fetch_max(bytes as usize, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn find(&self, id: u64) -> Option<Arc<Page>> {
-        self.shard(id)?.find(id)
+        let mut shard = self.shard(id)?;
+        shard.branches.find(id).or_else(|| shard.leaves.find(id))
     }
 
     /// Inserts a page, replacing any cached page of the same id.
     pub(crate) fn insert(&self, page: Arc<Page>) {
-        if let Some(mut shard) = self.shard(page.id()) {
-            shard.insert(page, self.shard_capacity_bytes);
+        let Some(mut shard) = self.shard(page.id()) else { return };
+        shard.remove(page.id());
+        let branch_bytes = self.branch_bytes_per_shard.load(Ordering::Relaxed);
+        match page.kind() {
+            PageKind::Branch => shard.branches.insert(page, branch_bytes),
+            PageKind::Leaf => shard.leaves.insert(page, self.leaf_bytes_per_shard),
         }
     }
 
@@ -43,11 +63,13 @@ impl PageCache {
     pub(crate) fn on_written(&self, page: Page) {
         match page.kind() {
             PageKind::Branch => self.insert(Arc::new(page)),
-            PageKind::Leaf => {
-                if let Some(mut shard) = self.shard(page.id()) {
-                    shard.remove(page.id());
-                }
-            }
+            PageKind::Leaf => self.remove(page.id()),
+        }
+    }
+
+    pub(crate) fn remove(&self, id: u64) {
+        if let Some(mut shard) = self.shard(id) {
+            shard.remove(id);
         }
     }
 
@@ -59,60 +81,65 @@ impl PageCache {
 
 #[derive(Debug, Default)]
 struct Shard {
+    branches: Pages,
+    leaves: Pages,
+}
+
+impl Shard {
+    fn remove(&mut self, id: u64) {
+        self.branches.remove(id);
+        self.leaves.remove(id);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Pages {
     entries: HashMap<u64, Entry, BuildHasherDefault<IdHasher>>,
-    /// The ids of the cached pages in the order of their insertion.
-    queue: VecDeque<u64>,
+    /// The ids of the cached pages by their turns, which ascend with each insertion.
+    queue: BTreeMap<u64, u64>,
     used_bytes: usize,
 }
 
 #[derive(Debug)]
 struct Entry {
     page: Arc<Page>,
+    turn: u64,
     used: bool,
 }
 
-impl Shard {
+impl Pages {
     fn find(&mut self, id: u64) -> Option<Arc<Page>> {
         let entry = self.entries.get_mut(&id)?;
         entry.used = true;
         Some(Arc::clone(&entry.page))
     }
 
+    /// Inserts a page that is not cached. The oldest ones make room for it, but those that were
+    /// used in the meantime move to the back of the queue.
     fn insert(&mut self, page: Arc<Page>, capacity_bytes: usize) {
-        let (id, cost) = (page.id(), cost_bytes(&page));
-        self.remove(id);
-        if cost > capacity_bytes {
-            return;
+        let Some(room) = capacity_bytes.checked_sub(cost_bytes(&page)) else { return };
+        while self.used_bytes > room
+            && let Some((_, oldest)) = self.queue.pop_first()
+        {
+            if let Some(Entry { page, used: true, .. }) = self.remove(oldest) {
+                self.push(page);
+            }
         }
-        while self.used_bytes + cost > capacity_bytes && self.evict_or_requeue_oldest() {}
-        self.used_bytes += cost;
-        self.entries.insert(id, Entry { page, used: false });
-        self.queue.push_back(id);
+        self.push(page);
     }
 
-    fn remove(&mut self, id: u64) {
-        if let Some(old) = self.entries.remove(&id) {
-            self.used_bytes -= cost_bytes(&old.page);
-            self.queue.retain(|queued| *queued != id);
-        }
+    fn push(&mut self, page: Arc<Page>) {
+        let turn = self.queue.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.used_bytes += cost_bytes(&page);
+        self.queue.insert(turn, page.id());
+        self.entries.insert(page.id(), Entry { page, turn, used: false });
     }
 
-    /// Evicts the oldest page, or moves it to the back of the queue if it was used since it got
-    /// there. Returns whether the queue had a page.
-    fn evict_or_requeue_oldest(&mut self) -> bool {
-        let Some(id) = self.queue.pop_front() else { return false };
-        match self.entries.get_mut(&id) {
-            Some(entry) if entry.used => {
-                entry.used = false;
-                self.queue.push_back(id);
-            }
-            Some(entry) => {
-                self.used_bytes -= cost_bytes(&entry.page);
-                self.entries.remove(&id);
-            }
-            None => {}
-        }
-        true
+    fn remove(&mut self, id: u64) -> Option<Entry> {
+        let entry = self.entries.remove(&id)?;
+        self.used_bytes -= cost_bytes(&entry.page);
+        self.queue.remove(&entry.turn);
+        Some(entry)
     }
 }
 
@@ -199,7 +226,7 @@ mod tests {
             assert!(cache.find(16).is_none());
         }
         let shard = cache.shard(16).unwrap();
-        assert_eq!((shard.used_bytes, shard.queue.len()), (0, 0));
+        assert_eq!((shard.leaves.used_bytes, shard.leaves.queue.len()), (0, 0));
     }
 
     #[test]

@@ -149,6 +149,20 @@ pub(crate) fn find(
     Err(Error::corrupt(node.id(), "tree too deep"))
 }
 
+/// Returns the leaf to which a key belongs.
+pub(crate) fn find_leaf(
+    root: &Arc<Page>,
+    loader: Loader<'_>,
+    key: &[u8],
+) -> Result<Arc<Page>, Error> {
+    let mut page = Arc::clone(root);
+    for _ in 0..MAX_DEPTH {
+        let Some(child) = page.child(page.child_index(key)) else { return Ok(page) };
+        page = loader.load(child)?;
+    }
+    Err(Error::corrupt(page.id(), "tree too deep"))
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     Ascending,

@@ -6,20 +6,20 @@ use env::Disk;
 
 use crate::freelist::Freelist;
 use crate::meta::Meta;
-use crate::node::Child;
-use crate::open::{open, open_image};
+use crate::node::{Child, Loader};
+use crate::open::{find_free_pages, open, open_image};
 use crate::page::PageRun;
 use crate::pager::Pager;
 use crate::read::Snapshot;
 use crate::write::BucketTree;
-use crate::{ChecksumOptions, Error, OpenError, ReadTx, WriteTx};
+use crate::{ChecksumOptions, Error, LeafExtent, OpenError, ReadTx, WriteTx};
 
 /// Options for opening a db file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
     /// The page size of a new file, in bytes. An existing file keeps its own.
     pub page_size: usize,
-    /// The capacity of the page cache, in bytes.
+    /// The capacity of the page cache, in bytes. The branches of a large file may take more.
     pub cache_bytes: usize,
     /// The number of bytes by which the file grows beyond what it needs, so that it grows rarely.
     pub grow_bytes: u64,
@@ -27,6 +27,8 @@ pub struct Options {
     pub no_sync: bool,
     /// The search for free pages, which commits then use.
     pub free_pages: FreePageSearch,
+    /// Whether that search waits for [`Db::find_free_pages`], which must come before any commit.
+    pub defers_free_pages: bool,
 }
 
 /// The search for free pages in a file that is opened.
@@ -49,6 +51,7 @@ impl Default for Options {
             grow_bytes: 16 << 20,
             no_sync: false,
             free_pages: FreePageSearch::AllPages,
+            defers_free_pages: false,
         }
     }
 }
@@ -83,6 +86,8 @@ struct State {
 #[derive(Debug, Default)]
 pub(crate) struct WriterState {
     pub(crate) freelist: Freelist,
+    /// Whether the search for free pages is deferred, and has not run yet.
+    pub(crate) lacks_free_pages: bool,
     pub(crate) file_len: u64,
     /// The pages of failed commits whose meta page may have reached the disk.
     pub(crate) uncertain: Vec<PageRun>,
@@ -125,6 +130,20 @@ impl Db {
         checksums: Option<ChecksumOptions>,
     ) -> Result<ReadTx, OpenError> {
         open_image(disk, path, options, checksums)
+    }
+
+    /// Runs the search for free pages if it was deferred. It need not read the `known` leaves,
+    /// which must be sorted.
+    pub fn find_free_pages(&self, known: &[LeafExtent]) -> Result<(), Error> {
+        let (shared, mut tx) = (&self.shared, self.write());
+        let Some(writer) = tx.writer.as_mut().filter(|it| it.lacks_free_pages) else {
+            return Ok(());
+        };
+        let loader = Loader { pager: &shared.pager, high_water: tx.base.high_water };
+        writer.freelist = find_free_pages(&tx.base, loader, shared.options.free_pages, known)?;
+        writer.lacks_free_pages = false;
+        shared.state().unused_pages = writer.freelist.unused_pages();
+        Ok(())
     }
 
     /// Begins a read transaction on the newest commit.
@@ -189,6 +208,7 @@ impl Db {
 
 impl Shared {
     pub(crate) fn new(pager: Pager, options: Options, meta: Meta, writer: WriterState) -> Self {
+        pager.cache.set_file_bytes(meta.len_bytes());
         let unused_pages = writer.freelist.unused_pages();
         let state = State { current: meta, unused_pages, readers: BTreeMap::new() };
         Self {
@@ -239,6 +259,9 @@ impl Shared {
         written: &[PageRun],
         freed: &[PageRun],
     ) {
+        assert!(!writer.lacks_free_pages, "the free pages are found before the first commit");
+        self.pager.cache.set_file_bytes(meta.len_bytes());
+        freed.iter().for_each(|run| self.pager.cache.remove(run.start));
         // This commit replaces any earlier one that failed while writing its meta page.
         writer.uncertain_end = 0;
         for run in writer.uncertain.drain(..) {

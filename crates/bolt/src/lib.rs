@@ -31,7 +31,7 @@
 //! Files in reading order: `page` and `meta` (the format), `pager`, `cache`, `cursor`, `read`;
 //! `node`, `write`, `rebalance`, `spill`, `page_runs`, `freelist`, `commit`; `db`, `open`, `walk`;
 //! `check`, `image`, `vacuum`, `shrink`, `repack`; `checksums`, `checksum_file`, `verify`,
-//! `salvage`.
+//! `salvage`; `leaves`, `image_parser`.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -48,6 +48,8 @@ mod db;
 mod error;
 mod freelist;
 mod image;
+mod image_parser;
+mod leaves;
 mod meta;
 mod node;
 mod open;
@@ -70,6 +72,8 @@ pub use checksums::{ChecksumEvent, ChecksumOptions, ChecksumState};
 pub use commit::CommitStats;
 pub use db::{Db, FreePageSearch, Options};
 pub use error::{Error, OpenError};
+pub use image_parser::ImageParser;
+pub use leaves::{Leaf, LeafExtent, Piece};
 pub use read::{Bucket, Range, ReadTx};
 pub use repack::Repack;
 pub use salvage::{DamagedPage, SaveRecord};

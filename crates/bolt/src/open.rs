@@ -18,7 +18,7 @@ use crate::page::{FREELIST_FLAG, HEADER_LEN, PageRun, encode_leaf};
 use crate::page_runs::PageRuns;
 use crate::pager::Pager;
 use crate::walk::{PageSet, pages_below_branches, reachable_pages};
-use crate::{ChecksumOptions, Db, Error, FreePageSearch, OpenError, Options, ReadTx};
+use crate::{ChecksumOptions, Db, Error, FreePageSearch, LeafExtent, OpenError, Options, ReadTx};
 
 pub(crate) fn open(
     disk: &dyn Disk,
@@ -39,17 +39,10 @@ pub(crate) fn open(
     create_if_new(disk, &*file, path, page_size, options.no_sync).map_err(context.io("create"))?;
     let (meta, pager, file_len) = read_file(file, path, options, checksums)?;
     let loader = Loader { pager: &pager, high_water: meta.high_water };
-    let used = match options.free_pages {
-        FreePageSearch::None => None,
-        FreePageSearch::Branches => Some(pages_below_branches(meta.root, loader)),
-        FreePageSearch::AllPages => Some(reachable_pages(meta.root, loader)),
-    };
-    let freelist = match used {
-        Some(used) => used.and_then(|used| load_freelist(&meta, loader, &used)),
-        None => Ok(Freelist::default()),
-    };
-    let freelist = freelist.map_err(context.unusable())?;
-    let writer = WriterState { freelist, file_len, ..WriterState::default() };
+    let lacks_free_pages = options.defers_free_pages;
+    let search = if lacks_free_pages { FreePageSearch::None } else { options.free_pages };
+    let freelist = find_free_pages(&meta, loader, search, &[]).map_err(context.unusable())?;
+    let writer = WriterState { freelist, file_len, lacks_free_pages, ..WriterState::default() };
     let shared = Shared::new(pager, options, meta, writer);
     // A previous process may have stopped between the write and the sync of this meta page. The
     // next commit overwrites pages that only the state before this one uses, so this state must be
@@ -59,6 +52,20 @@ pub(crate) fn open(
         write_meta(&meta, &shared).map_err(context.unusable())?;
     }
     Ok(Db { shared: Arc::new(shared) })
+}
+
+pub(crate) fn find_free_pages(
+    meta: &Meta,
+    loader: Loader<'_>,
+    search: FreePageSearch,
+    known: &[LeafExtent],
+) -> Result<Freelist, Error> {
+    let used = match search {
+        FreePageSearch::None => return Ok(Freelist::default()),
+        FreePageSearch::Branches => pages_below_branches(meta.root, loader, known)?,
+        FreePageSearch::AllPages => reachable_pages(meta.root, loader)?,
+    };
+    load_freelist(meta, loader, &used)
 }
 
 /// Opens a file for reading only. No process may be writing to it.

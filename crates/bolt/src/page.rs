@@ -199,6 +199,12 @@ impl Page {
         ))
     }
 
+    /// Returns the key and the value at `index` of a leaf, unless the value is a bucket.
+    pub(crate) fn plain_pair(&self, index: usize) -> Option<(&[u8], &[u8])> {
+        let location = self.location(index).filter(|it| it.flags & BUCKET_ELEMENT == 0)?;
+        self.bytes.get(location.key_offset..location.end())?.split_at_checked(location.key_len)
+    }
+
     /// Returns the index of the first key that is at least `key`, and whether it equals `key`.
     pub(crate) fn search(&self, key: &[u8]) -> (usize, bool) {
         let (mut low, mut high) = (0, self.count);

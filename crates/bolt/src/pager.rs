@@ -147,6 +147,11 @@ impl Pager {
         self.file.read_exact_at(bytes, id * self.page_size as u64).map_err(Error::io(READ_PAGE))
     }
 
+    /// Asks the system to read a page in the background.
+    pub(crate) fn prefetch(&self, id: u64) {
+        self.file.prefetch(id.saturating_mul(self.page_size as u64), self.page_size as u64);
+    }
+
     /// Returns the number of pages that `len` bytes need.
     pub(crate) fn pages_for(&self, len: usize) -> u64 {
         len.div_ceil(self.page_size).max(1) as u64

@@ -77,8 +77,8 @@ impl ReadTx {
 /// A bucket of a [`ReadTx`].
 #[derive(Debug, Clone)]
 pub struct Bucket {
-    snapshot: Arc<Snapshot>,
-    root: Arc<Page>,
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) root: Arc<Page>,
     sequence: u64,
 }
 

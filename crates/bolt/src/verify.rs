@@ -46,7 +46,7 @@ impl ReadTx {
             return Ok(used);
         }
         let mut used = match snapshot.shared.options.free_pages {
-            FreePageSearch::Branches => pages_below_branches(snapshot.meta.root, loader)?,
+            FreePageSearch::Branches => pages_below_branches(snapshot.meta.root, loader, &[])?,
             _ => reachable_pages(snapshot.meta.root, loader)?,
         };
         if let Some(run) = freelist_run(&snapshot.meta, loader)? {

@@ -2,10 +2,10 @@
 
 use std::ops::Bound;
 
-use crate::Error;
 use crate::cursor::{Cursor, Direction, PageOrNode};
 use crate::node::{Child, Elements, Loader, MAX_DEPTH};
 use crate::page::{BucketHeader, LeafElement, Page, PageKind, PageRun};
+use crate::{Error, LeafExtent};
 
 /// A set of page ids below a high water mark, stored as a bitmap.
 #[derive(Debug)]
@@ -71,7 +71,12 @@ pub(crate) fn reachable_pages(root: u64, loader: Loader<'_>) -> Result<PageSet, 
 
 /// Returns the same pages as [`reachable_pages`], if there are no nested buckets. It reads hardly
 /// any leaves: a page that is followed by the first page of another node has no overflow pages.
-pub(crate) fn pages_below_branches(root: u64, loader: Loader<'_>) -> Result<PageSet, Error> {
+/// Nor does it read the `known` leaves, which must be sorted.
+pub(crate) fn pages_below_branches(
+    root: u64,
+    loader: Loader<'_>,
+    known: &[LeafExtent],
+) -> Result<PageSet, Error> {
     let mut seen = PageSet::new(loader.high_water);
     add_nodes(root, loader, &mut seen)?;
     let buckets = PageOrNode::Page(loader.load(root)?);
@@ -87,7 +92,11 @@ pub(crate) fn pages_below_branches(root: u64, loader: Loader<'_>) -> Result<Page
     }
     for gap in seen.gaps(2, loader.high_water) {
         if gap.start > 2 {
-            let (_, overflow) = loader.pager.read_header(gap.start - 1)?;
+            let at = known.binary_search_by_key(&(gap.start - 1), |leaf| leaf.id);
+            let overflow = match at.ok().and_then(|at| known.get(at)) {
+                Some(leaf) => leaf.pages - 1,
+                None => loader.pager.read_header(gap.start - 1)?.1.into(),
+            };
             for id in (gap.start..).take(overflow as usize) {
                 seen.insert_new(id)?;
             }
@@ -96,23 +105,35 @@ pub(crate) fn pages_below_branches(root: u64, loader: Loader<'_>) -> Result<Page
     Ok(seen)
 }
 
-/// Adds the first page of each node of a tree.
-fn add_nodes(root: u64, loader: Loader<'_>, seen: &mut PageSet) -> Result<(), Error> {
+/// Adds the first page of each node of a tree. Returns those of the leaves, in the order of keys.
+pub(crate) fn add_nodes(
+    root: u64,
+    loader: Loader<'_>,
+    seen: &mut PageSet,
+) -> Result<Vec<u64>, Error> {
     seen.insert_new(root)?;
-    let mut pending = vec![root];
+    let (mut pending, mut leaves) = (vec![root], Vec::new());
     while let Some(id) = pending.pop() {
         let page = loader.load(id)?;
-        let Some(first) = page.child(0) else { continue };
+        let Some(first) = page.child(0) else {
+            leaves.push(id);
+            continue;
+        };
+        let children = (0..page.count()).filter_map(|index| page.child(index));
+        children.clone().try_for_each(|child| seen.insert_new(child))?;
         // All children of a branch are of the same kind.
-        let (kind, _) = loader.pager.read_header(first)?;
-        for child in (0..page.count()).filter_map(|index| page.child(index)) {
-            seen.insert_new(child)?;
-            if kind != PageKind::Leaf {
-                pending.push(child);
-            }
+        if loader.pager.read_header(first)?.0 == PageKind::Leaf {
+            leaves.extend(children);
+            continue;
         }
+        // The disk then works on many of the next reads at the same time.
+        children.clone().for_each(|child| loader.pager.prefetch(child));
+        for child in children.clone() {
+            loader.load(child)?.child(0).inspect(|first| loader.pager.prefetch(*first));
+        }
+        pending.extend(children.rev());
     }
-    Ok(())
+    Ok(leaves)
 }
 
 /// Adds the pages of a deleted subtree to `runs`, including nested buckets.

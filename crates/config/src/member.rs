@@ -107,6 +107,10 @@ pub struct Extensions {
     pub value_memory_bytes: u64,
     pub page_cache_bytes: u64,
     pub recent_events_bytes: u64,
+    /// `None` if it follows from the size of the data.
+    pub catch_up_log_bytes: Option<u64>,
+    /// `None` for `auto`.
+    pub compaction_scan: Option<bool>,
     /// Number of events of the v2 API that are kept for watchers.
     pub v2_history: u64,
     /// Whether the member keeps the CPU between requests on a busy machine.
@@ -636,9 +640,20 @@ fn extensions(settings: &Settings) -> Result<Extensions, String> {
         value_memory_bytes: value_memory_bytes(settings, env::memory_limit()),
         page_cache_bytes: settings.uint("page-cache-bytes"),
         recent_events_bytes: settings.uint("recent-events-bytes"),
+        catch_up_log_bytes: settings.int("catch-up-log-bytes").try_into().ok(),
+        compaction_scan: compaction_scan(settings)?,
         v2_history: settings.uint("v2-history"),
         hold_cpu: settings.flag("hold-cpu"),
     })
+}
+
+fn compaction_scan(settings: &Settings) -> Result<Option<bool>, String> {
+    match settings.text("compaction-scan").as_str() {
+        "auto" => Ok(None),
+        "always" => Ok(Some(true)),
+        "never" => Ok(Some(false)),
+        other => Err(format!("--compaction-scan is {other:?}: set it to auto, always or never")),
+    }
 }
 
 /// Returns the limit of the newest values in memory. By default that is at most a quarter of the

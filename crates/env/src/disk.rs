@@ -104,6 +104,8 @@ pub trait File: Send + Sync + std::fmt::Debug {
     }
     /// Tells the system that the synced content need not stay in its cache.
     fn drop_from_cache(&self) {}
+    /// Asks the system to read these bytes into its cache in the background.
+    fn prefetch(&self, _offset: u64, _len: u64) {}
     /// Truncates the file or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Truncates the file in steps. Linux frees the space of a large file in one go, and with the

@@ -16,7 +16,8 @@ thread_local! {
 }
 
 /// Runs work during which this thread's reads of a [`TimedDisk`](crate::TimedDisk) fail after
-/// `timeout`, and at once while another read has taken that long. `None` sets no limit.
+/// `timeout`, and at once while another read has taken that long. `None` sets no limit. With
+/// zero, only bytes in the cache of the system can be read.
 pub fn with_read_timeout<T>(timeout: Option<Duration>, work: impl FnOnce() -> T) -> T {
     let previous = TIMEOUT.replace(timeout);
     let result = work();

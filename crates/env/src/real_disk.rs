@@ -180,6 +180,12 @@ impl File for RealFile {
         let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
     }
 
+    fn prefetch(&self, offset: u64, len: u64) {
+        let len = std::num::NonZeroU64::new(len.max(1));
+        // It is only advice.
+        let _ = rustix::fs::fadvise(&self.file, offset, len, rustix::fs::Advice::WillNeed);
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
     }

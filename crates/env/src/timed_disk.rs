@@ -150,7 +150,7 @@ impl File for TimedFile {
             return self.track("read", || self.file.read_at(buf, offset));
         };
         match self.track("read", || self.file.read_cached_at(buf, offset)) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !timeout.is_zero() => {
                 self.read_within(timeout, buf, offset)
             }
             read => read,
@@ -163,6 +163,10 @@ impl File for TimedFile {
 
     fn len(&self) -> io::Result<u64> {
         self.file.len()
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
     }
 
     fn is_open_elsewhere(&self) -> bool {

@@ -157,6 +157,11 @@ impl Backend {
         keys.iter().for_each(|key| buffers.active.delete_record(*key));
     }
 
+    /// Returns whether records were written or deleted that are not committed yet.
+    pub(crate) fn has_buffered_records(&self) -> bool {
+        self.buffers().newest_first().any(|it| it.has_records() || !it.deleted_records().is_empty())
+    }
+
     /// Returns the number and size of the writes since the last [`seal`](Self::seal).
     pub fn pending(&self) -> PendingWrites {
         let buffers = self.buffers();
@@ -366,6 +371,7 @@ fn create_buckets(db: &bolt::Db) -> Result<(), bolt::Error> {
     if names.is_empty() {
         return Ok(());
     }
+    db.find_free_pages(&[])?;
     let mut tx = db.write();
     for name in names {
         tx.create_bucket(name)?;

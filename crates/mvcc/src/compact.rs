@@ -2,8 +2,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::backend::RecordChunk;
+use crate::backend::{KEY_BUCKET, RecordChunk};
 use crate::hash::{HashKv, Hasher, LOOKUP_CHUNK, RetentionRule};
+use crate::index::Change;
 use crate::record::RecordKey;
 use crate::restore::{
     FINISHED_COMPACTION, SCHEDULED_COMPACTION, read_compaction_mark, write_compaction_mark,
@@ -13,6 +14,8 @@ use crate::{Error, Revision};
 
 /// The number of keys that are compacted while the lock of the index is held once.
 const KEYS_PER_LOCK: usize = 128;
+/// The size of the leaves from which one step deletes records, if it does not scan.
+const LEAF_BYTES_PER_STEP: usize = 4 << 20;
 
 /// A compaction in progress. It deletes data that can no longer be read, first from the index, then
 /// from the db file. The caller runs it in small steps, usually on a background thread.
@@ -26,12 +29,20 @@ const KEYS_PER_LOCK: usize = 128;
 ///   done:      the finished mark is in the backend, and the hash is stored
 /// ```
 ///
+/// A large store is not scanned: the index names the records to delete, and there is no hash, as
+/// in etcd after an interrupted compaction. The guarantee: such a compaction reads only the leaves
+/// that it changes, and leaves exactly the same records as a scan.
+///
 /// If a job is dropped before it is done, the work is resumed when the store is opened again, or is
 /// done by the next compaction.
 #[derive(Debug)]
 pub struct CompactJob {
     shared: Arc<Shared>,
     revision: i64,
+    /// The revision of the preceding compaction; -1 for none.
+    previous: i64,
+    /// The records that are still to be deleted, if the job does not scan.
+    obsolete: Option<Vec<Change>>,
     hasher: Hasher,
     /// True if the preceding compaction was finished, so that the hash covers the right records.
     stores_hash: bool,
@@ -49,6 +60,8 @@ enum Phase {
         from: RecordKey,
         retains_none: bool,
     },
+    /// Deleting the obsolete records, which are sorted with the oldest one last.
+    Obsolete,
     Done,
 }
 
@@ -81,6 +94,8 @@ impl CompactJob {
         Ok(Self {
             shared: Arc::clone(shared),
             revision,
+            previous,
+            obsolete: None,
             hasher: Hasher::new(previous, revision),
             stores_hash: scheduled == finished,
             phase: Phase::Waiting,
@@ -97,6 +112,11 @@ impl CompactJob {
     /// db file's turn.
     pub fn is_compacting_index(&self) -> bool {
         matches!(self.phase, Phase::Waiting | Phase::Index(_))
+    }
+
+    /// Returns whether it reads all records. That is decided when it has ended to wait.
+    pub fn scans(&self) -> bool {
+        self.obsolete.is_none()
     }
 
     /// Returns the number of records deleted so far.
@@ -120,19 +140,28 @@ impl CompactJob {
                 if !is_next || self.shared.is_pinned_below(self.revision) {
                     return Ok(CompactionProgress::Waiting);
                 }
+                self.obsolete = self.first_obsolete_records()?;
+                self.stores_hash &= self.scans();
                 self.phase = Phase::Index(None);
             }
             Phase::Index(after) => {
                 let mut rest = after.clone();
                 for _ in 0..limit.div_ceil(KEYS_PER_LOCK) {
-                    rest = self.shared.index_mut().compact(self.revision, rest, KEYS_PER_LOCK);
+                    let (mut index, obsolete) = (self.shared.index_mut(), self.obsolete.as_mut());
+                    rest = index.compact(self.revision, rest, KEYS_PER_LOCK, obsolete);
                     if rest.is_none() {
                         break;
                     }
                 }
-                self.phase = match rest {
-                    Some(after) => Phase::Index(Some(after)),
-                    None => Phase::Records {
+                self.phase = match (rest, &mut self.obsolete) {
+                    (Some(after), _) => Phase::Index(Some(after)),
+                    (None, Some(obsolete)) => {
+                        // If a tombstone went before its puts, a crash would bring the key back.
+                        obsolete.sort_unstable_by_key(|it| std::cmp::Reverse(it.revision()));
+                        obsolete.dedup();
+                        Phase::Obsolete
+                    }
+                    (None, None) => Phase::Records {
                         from: RecordKey::put(Revision::default()),
                         retains_none: self.retains_none()?,
                     },
@@ -145,6 +174,7 @@ impl CompactJob {
                     None => self.finish(),
                 };
             }
+            Phase::Obsolete => self.delete_obsolete(limit)?,
             Phase::Done => {}
         }
         Ok(if matches!(self.phase, Phase::Done) {
@@ -152,6 +182,53 @@ impl CompactJob {
         } else {
             CompactionProgress::More
         })
+    }
+
+    /// Returns the tombstones that the preceding compaction has dropped from the index and left in
+    /// the file, or `None` if this one must scan. A dropped job may have left any records.
+    fn first_obsolete_records(&self) -> Result<Option<Vec<Change>>, Error> {
+        let backend = &self.shared.backend;
+        let finished = read_compaction_mark(backend, FINISHED_COMPACTION)?.unwrap_or(-1);
+        let is_small = backend.db().size_in_use() <= self.shared.compaction_scan_bytes;
+        if is_small || finished != self.previous {
+            return Ok(None);
+        }
+        let mut tombstones = Vec::new();
+        let mut from = Some(RecordKey::put(Revision::new(self.previous.max(0), 0)));
+        while let Some(start) = from {
+            let RecordChunk { records, next } =
+                backend.scan(start, self.previous, KEYS_PER_LOCK)?;
+            let keys = records.iter().map(|(key, _)| key).filter(|key| key.tombstone);
+            tombstones.extend(keys.map(|key| Change::new(key.revision, true)));
+            from = next;
+        }
+        Ok(Some(tombstones))
+    }
+
+    /// Deletes the oldest obsolete records. Their leaves are read here, so that the commit finds
+    /// them in the cache of the system, and so that it is known how much the commit has to copy.
+    fn delete_obsolete(&mut self, limit: usize) -> Result<(), Error> {
+        let obsolete = self.obsolete.as_mut().expect("the job does not scan");
+        let bucket = self.shared.backend.snapshot().bucket(KEY_BUCKET)?;
+        let (mut keys, mut leaf_bytes, mut leaf_end) = (Vec::new(), 0, Bytes::new());
+        for change in obsolete.iter().rev().take(limit) {
+            let key = RecordKey { revision: change.revision(), tombstone: change.is_tombstone() };
+            if let Some(bucket) = bucket.as_ref().filter(|_| *key.encode().as_ref() > *leaf_end) {
+                if leaf_bytes >= LEAF_BYTES_PER_STEP {
+                    break;
+                }
+                let (bytes, end) = bucket.leaf_around(key.encode().as_ref())?;
+                (leaf_bytes, leaf_end) = (leaf_bytes + bytes, end);
+            }
+            keys.push(key);
+        }
+        self.shared.backend.delete_records(&keys, leaf_bytes);
+        self.deleted += keys.len();
+        obsolete.truncate(obsolete.len() - keys.len());
+        if obsolete.is_empty() {
+            self.phase = self.finish();
+        }
+        Ok(())
     }
 
     /// Returns true if no record at all is retained. etcd's hash includes every record then.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -174,6 +175,12 @@ impl History for Reader {
         limit_bytes: usize,
     ) -> Result<Option<KeyChanges>, HistoryError> {
         self.history_of_range(range, from, limit_bytes).map_err(into_history_error)
+    }
+
+    fn cached_kv_at(&self, key: &[u8], main: i64) -> Option<Bytes> {
+        let read = env::with_read_timeout(Some(Duration::ZERO), || self.kv_at(key, main));
+        // The record would keep its whole leaf in memory.
+        Some(Bytes::copy_from_slice(&read.ok()??))
     }
 
     fn kv_at(&self, key: &[u8], main: i64) -> Result<Option<Bytes>, HistoryError> {

@@ -81,6 +81,14 @@ impl Index {
         self.evict_values();
     }
 
+    /// Takes the value of a key back into memory, if the record is still its newest one.
+    pub(crate) fn cache_value(&mut self, key: &[u8], revision: crate::Revision, record: &[u8]) {
+        if record.len() <= self.value_budget {
+            self.root.restore_value(key, |entry| entry.restore_value(revision, record));
+            self.evict_values();
+        }
+    }
+
     /// Evicts values until the rest fits the budget, going through the keys in a circle. Each write
     /// evicts a limited number, so the budget can be exceeded slightly and for a short time.
     fn evict_values(&mut self) {
@@ -126,14 +134,15 @@ impl Index {
 
     /// Drops the history that no read at or after the revision can see, starting after the key
     /// `after`. It stops after visiting about `budget` entries and returns the key after which to
-    /// continue.
+    /// continue. The changes whose records are no longer needed are added to `obsolete`.
     pub(crate) fn compact(
         &mut self,
         revision: i64,
         after: Option<Bytes>,
         budget: usize,
+        obsolete: Option<&mut Vec<Change>>,
     ) -> Option<Bytes> {
-        let mut sweep = Sweep::new(SweepTask::Compact { revision }, budget);
+        let mut sweep = Sweep::new(SweepTask::Compact { revision, obsolete }, budget);
         let _ = sweep.run(&mut self.root, after.as_deref());
         self.shrink_root();
         sweep.stopped_after
@@ -148,8 +157,8 @@ impl Index {
     }
 }
 
-impl Sweep {
-    fn new(task: SweepTask, budget: usize) -> Self {
+impl<'a> Sweep<'a> {
+    fn new(task: SweepTask<'a>, budget: usize) -> Self {
         Self { task, budget, stopped_after: None }
     }
 }

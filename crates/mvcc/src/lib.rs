@@ -63,6 +63,7 @@ pub use key_range::KeyRange;
 pub use kv::KvFields;
 pub use read::{Range, RangeResult, RangeSize, Reader, RemainingRows, SortOrder, SortTarget};
 pub use record::RecordKey;
+pub use restore::PartialIndex;
 pub use revision::Revision;
 pub use store::{Options, Store, Task};
 pub use watch::{

@@ -278,8 +278,12 @@ impl Shared {
         if request.is_in_index_order() {
             scan.max_bytes = max_bytes;
         }
+        // Only reads of single keys bring values back into memory. A list would displace all others.
+        let mut evicted = None;
         if let KeyRange::Single(key) = &request.keys {
             scan.read_single_key(&index, key);
+            let is_current = request.revision <= 0 && !request.keys_only;
+            evicted = scan.unloaded.first().filter(|_| is_current).map(|(_, at)| (key, *at));
         }
         let mut pin = None;
         loop {
@@ -290,6 +294,9 @@ impl Shared {
             drop(index);
             scan.load_values(&self.backend)?;
             if done {
+                if let Some(((key, revision), record)) = evicted.zip(scan.kvs.first()) {
+                    self.cache_value(key, revision, record);
+                }
                 let remaining = pin.and_then(|pin| RemainingRows::after(&scan, pin));
                 return Ok((scan.finish(current), remaining));
             }

@@ -1,17 +1,23 @@
 //! Rebuilds the index from the `key` bucket.
 
+mod partial_index;
+
 use bytes::Bytes;
 
-use crate::backend::RecordChunk;
+use crate::backend::KEY_BUCKET;
 use crate::index::{BuiltIndex, Change, Index, IndexBuilder, Record};
 use crate::kv::KvFields;
 use crate::record::RecordKey;
 use crate::store::Task;
 use crate::{Backend, Bucket, Error, Options, Revision};
+pub use partial_index::PartialIndex;
 
 /// Keys in the `meta` bucket: the revisions of the last scheduled and the last finished compaction.
 pub(crate) const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub(crate) const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
+
+/// The revision before that of any record.
+const BEFORE_FIRST: Revision = Revision::new(1, -1);
 
 /// The index and the revisions read from a db file.
 pub(crate) struct RestoredIndex {
@@ -24,87 +30,144 @@ pub(crate) struct RestoredIndex {
     pub(crate) scheduled: Option<i64>,
 }
 
-/// The maximum number of records that are read at a time.
-const READ_CHUNK: usize = 20_000;
-/// The maximum number of records that one task decodes.
-const DECODE_CHUNK: usize = 4000;
+/// The number of pieces of the file that are read while the previous ones are added to the index.
+const PIECES_PER_ROUND: usize = 16;
 
-/// Reads all records. This is a pipeline of three steps: while one chunk is read from the file, the
-/// one before it is decoded, and the one before that is added to the index.
-pub(crate) fn restore(backend: &Backend, options: Options) -> Result<RestoredIndex, Error> {
+/// The records of a leaf. They are copies, because a slice would keep the leaf in memory.
+#[derive(Debug)]
+struct DecodedLeaf {
+    records: Vec<Record>,
+    summary: LeafSummary,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LeafSummary {
+    extent: bolt::LeafExtent,
+    /// The first and the last revision; `None` for an empty leaf.
+    revisions: Option<(Revision, Revision)>,
+}
+
+/// Reads all records of the db file, in the order of the file and not of their revisions.
+pub(crate) fn restore(
+    backend: &Backend,
+    options: Options,
+    partial: PartialIndex,
+) -> Result<RestoredIndex, Error> {
+    assert!(!backend.has_buffered_records(), "records are committed before a store is opened");
     let finished = read_compaction_mark(backend, FINISHED_COMPACTION)?.unwrap_or(-1);
     let scheduled = read_compaction_mark(backend, SCHEDULED_COMPACTION)?;
     let mut builder = IndexBuilder::new(options.value_budget_bytes);
-    let keep_values_from = first_revision_to_cache(backend, options.value_budget_bytes)?;
-    let mut last = Revision::new(1, -1);
-    let mut from = Some(RecordKey::put(Revision::default()));
-    let (mut encoded, mut decoded) = (Vec::<(RecordKey, Bytes)>::new(), Vec::new());
-    while from.is_some() || !encoded.is_empty() || !decoded.is_empty() {
-        let mut next_encoded = Ok(RecordChunk::default());
-        let mut next_decoded = Vec::new();
-        next_decoded.resize_with(encoded.len().div_ceil(DECODE_CHUNK), || Ok(Vec::new()));
-        // The longest task comes first.
-        let mut tasks: Vec<Task<'_>> = Vec::new();
-        if let Some(from) = from {
-            let next = &mut next_encoded;
-            tasks.push(Box::new(move || *next = backend.scan(from, i64::MAX, READ_CHUNK)));
+    let (mut ids, mut summaries) = (Vec::new(), Vec::new());
+    if let Some(bucket) = backend.snapshot().bucket(KEY_BUCKET)? {
+        let mut add = |leaf: DecodedLeaf| {
+            leaf.records.into_iter().for_each(|record| builder.add(record));
+            summaries.push(leaf.summary);
+        };
+        let (mut prepared, mut unread) = (partial.finish(backend), Vec::new());
+        ids = bucket.leaf_ids()?;
+        for id in &ids {
+            match prepared.remove(id) {
+                Some(leaf) => add(leaf),
+                None => unread.push(*id),
+            }
         }
-        if !decoded.is_empty() {
-            let (builder, decoded) = (&mut builder, std::mem::take(&mut decoded));
-            let add = |records: Vec<Record>| records.into_iter().for_each(|it| builder.add(it));
-            tasks.push(Box::new(move || decoded.into_iter().for_each(add)));
-        }
-        for (records, next) in encoded.chunks(DECODE_CHUNK).zip(&mut next_decoded) {
-            let after = last;
-            last = records.last().map_or(last, |(key, _)| key.revision);
-            tasks.push(Box::new(move || *next = decode(records, after, keep_values_from)));
-        }
-        (options.run_tasks)(tasks);
-        decoded = next_decoded.into_iter().collect::<Result<_, _>>()?;
-        RecordChunk { records: encoded, next: from } = next_encoded?;
+        drop(prepared);
+        unread.sort_unstable();
+        let share = options.value_budget_bytes as f64 / bucket.estimate_bytes(&ids)?.max(1) as f64;
+        read_leaves(&bucket, &unread, first_revision_to_cache(backend, share)?, options, add)?;
     }
+    summaries.sort_unstable_by_key(|summary| summary.extent);
+    let last = last_revision(&ids, &summaries)?;
+    backend.db().find_free_pages(&Vec::from_iter(summaries.into_iter().map(|it| it.extent)))?;
     let BuiltIndex { index, lease_attachments } = builder.finish(options.run_tasks);
     // The newest records may have been deleted by a compaction, or may be deleted soon.
     let current = last.main.max(finished).max(scheduled.unwrap_or(0));
     Ok(RestoredIndex { index, lease_attachments, current, finished, scheduled })
 }
 
-/// Decodes records, whose revisions must be after `last` and in ascending order. The values of
-/// records before the revision `keep_values_from` are left out.
-///
-/// The results are copies, because a slice of the db file would keep a whole page in memory. An
-/// empty record is valid: `snapshot restore --bump-revision` writes one, and it decodes to the
-/// empty key.
-fn decode(
-    records: &[(RecordKey, Bytes)],
-    mut last: Revision,
+/// Reads and decodes leaves in several tasks, while another one passes the previous ones to `add`.
+fn read_leaves(
+    bucket: &bolt::Bucket,
+    ids: &[u64],
     keep_values_from: i64,
-) -> Result<Vec<Record>, Error> {
-    let mut decoded = Vec::with_capacity(records.len());
-    for (key, value) in records {
-        if key.revision <= last || key.revision.main == i64::MAX {
-            return Err(Error::Damaged(format!("record {key:?} is stored after {last:?}")));
+    options: Options,
+    mut add: impl FnMut(DecodedLeaf) + Send,
+) -> Result<(), Error> {
+    let read = |piece| {
+        let mut leaves = Vec::new();
+        let decode = |leaf: bolt::Leaf<'_>| DecodedLeaf::new(leaf, keep_values_from);
+        bucket.read_piece(piece, |leaf| decode(leaf).map(|leaf| leaves.push(leaf))).map(|()| leaves)
+    };
+    let mut decoded: Vec<Vec<DecodedLeaf>> = Vec::new();
+    for pieces in bucket.pieces(ids).chunks(PIECES_PER_ROUND) {
+        let mut results: Vec<_> = pieces.iter().map(|_| Ok(Vec::new())).collect();
+        // The longest task comes first.
+        let mut tasks: Vec<Task<'_>> = Vec::new();
+        if !decoded.is_empty() {
+            tasks.push(Box::new(|| decoded.drain(..).flatten().for_each(&mut add)));
         }
-        last = key.revision;
-        let fields = KvFields::parse(value)?;
-        let fields = match key.tombstone {
-            true => KvFields { key: fields.key, ..KvFields::default() },
-            false => fields,
-        };
-        let change = Change::new(key.revision, key.tombstone);
-        decoded.push(Record::new(fields, change, key.revision.main >= keep_values_from));
+        for (piece, result) in pieces.iter().zip(&mut results) {
+            tasks.push(Box::new(|| *result = read(*piece)));
+        }
+        (options.run_tasks)(tasks);
+        decoded = results.into_iter().collect::<Result<_, _>>()?;
     }
-    Ok(decoded)
+    decoded.into_iter().flatten().for_each(add);
+    Ok(())
 }
 
-/// Returns the revision from which on the values fit into the budget, if all revisions are about
+impl DecodedLeaf {
+    /// Decodes a leaf, without the values of records before the revision `keep_values_from`.
+    ///
+    /// An empty record is valid: `snapshot restore --bump-revision` writes one, and it decodes to
+    /// the empty key.
+    fn new(leaf: bolt::Leaf<'_>, keep_values_from: i64) -> Result<Self, Error> {
+        let mut records = Vec::with_capacity(leaf.pairs().size_hint().1.unwrap_or(0));
+        let mut revisions = None;
+        for (key, value) in leaf.pairs() {
+            let RecordKey { revision, tombstone } = RecordKey::parse(key)?;
+            let (first, last) = revisions.unwrap_or((revision, BEFORE_FIRST));
+            check_order(last, revision)?;
+            revisions = Some((first, revision));
+            let fields = KvFields::parse(value)?;
+            let fields = match tombstone {
+                true => KvFields { key: fields.key, ..KvFields::default() },
+                false => fields,
+            };
+            let change = Change::new(revision, tombstone);
+            records.push(Record::new(fields, change, revision.main >= keep_values_from));
+        }
+        Ok(Self { records, summary: LeafSummary { extent: leaf.extent(), revisions } })
+    }
+}
+
+/// Returns the revision of the last record. Fails unless the revisions ascend from each leaf of
+/// `ids` to the next one. The summaries are sorted by id.
+fn last_revision(ids: &[u64], summaries: &[LeafSummary]) -> Result<Revision, Error> {
+    let mut previous = BEFORE_FIRST;
+    for id in ids {
+        let summary = summaries[summaries.partition_point(|it| it.extent.id < *id)];
+        if let Some((first, last)) = summary.revisions {
+            check_order(previous, first)?;
+            previous = last;
+        }
+    }
+    Ok(previous)
+}
+
+fn check_order(previous: Revision, next: Revision) -> Result<(), Error> {
+    if next <= previous || next.main == i64::MAX {
+        return Err(Error::Damaged(format!("record {next:?} is stored after {previous:?}")));
+    }
+    Ok(())
+}
+
+/// Returns the revision from which on the records are this share of all, if all revisions are about
 /// equally large.
-fn first_revision_to_cache(backend: &Backend, value_budget: usize) -> Result<i64, Error> {
-    let (size, budget) = (backend.db().size_in_use(), value_budget as u64);
+fn first_revision_to_cache(backend: &Backend, share: f64) -> Result<i64, Error> {
     let oldest = backend.scan(RecordKey::put(Revision::default()), i64::MAX, 1)?;
-    let (Some((oldest, _)), true) = (oldest.records.first(), size > budget) else { return Ok(0) };
+    let (Some((oldest, _)), true) = (oldest.records.first(), share < 1.0) else { return Ok(0) };
     let (first, last) = (oldest.revision.main, backend.latest_revision()?);
-    let share = budget as f64 / size as f64;
     Ok(last - (share * (last - first) as f64) as i64)
 }
 
@@ -151,7 +214,9 @@ mod tests {
         assert!(backend.seal(), "there are changes");
         backend.commit_sealed().expect("the disk works");
         let options = Options { value_budget_bytes: 500_000, ..Options::default() };
-        let index = restore(&backend, options).expect("the db file is readable").index;
+        let index = restore(&backend, options, PartialIndex::default())
+            .expect("the db file is readable")
+            .index;
         let evicted = |number| index.get(&key(number)).expect("it exists").is_value_evicted();
         let first_kept = (0..1000).find(|number| !evicted(*number)).expect("some values are kept");
         assert!((500..700).contains(&first_kept), "{first_kept}");

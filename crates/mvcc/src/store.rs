@@ -8,7 +8,7 @@ use crate::compact::CompactJob;
 use crate::hash::HashKv;
 use crate::index::Index;
 use crate::read::OpenRanges;
-use crate::{Backend, Error, Reader, Writer, restore};
+use crate::{Backend, Error, PartialIndex, Reader, Writer, restore};
 
 /// A part of the work of opening a store.
 pub type Task<'a> = Box<dyn FnOnce() + Send + 'a>;
@@ -19,12 +19,18 @@ pub struct Options {
     /// The memory for cached values of current keys, in bytes. Other values are read from the db
     /// file.
     pub value_budget_bytes: usize,
+    /// The bytes in use of the db file up to which a compaction reads all records, and so computes
+    /// etcd's hash of them. In a larger file, it only visits those that it deletes.
+    pub compaction_scan_bytes: u64,
     /// Runs independent tasks, and returns when all are done. The caller can run them at the same
     /// time.
     pub run_tasks: fn(Vec<Task<'_>>),
 }
 
 impl Options {
+    /// The default of [`Options::compaction_scan_bytes`].
+    pub const COMPACTION_SCAN_BYTES: u64 = 1 << 30;
+
     /// Returns options for a store that keeps no values in memory.
     pub fn without_values() -> Self {
         Self { value_budget_bytes: 0, ..Self::default() }
@@ -34,7 +40,11 @@ impl Options {
 impl Default for Options {
     fn default() -> Self {
         let run_tasks = |tasks: Vec<Task<'_>>| tasks.into_iter().for_each(|task| task());
-        Self { value_budget_bytes: 512 << 20, run_tasks }
+        Self {
+            value_budget_bytes: 512 << 20,
+            compaction_scan_bytes: Self::COMPACTION_SCAN_BYTES,
+            run_tasks,
+        }
     }
 }
 
@@ -54,13 +64,23 @@ pub struct Store {
 impl Store {
     /// Opens the store in the backend and rebuilds the index.
     pub fn open(backend: Backend, options: Options) -> Result<Self, Error> {
-        let restored = restore::restore(&backend, options)?;
+        Self::open_with(backend, options, PartialIndex::default())
+    }
+
+    /// Like [`Store::open`], for a file whose bytes have all been passed to `partial`.
+    pub fn open_with(
+        backend: Backend,
+        options: Options,
+        partial: PartialIndex,
+    ) -> Result<Self, Error> {
+        let restored = restore::restore(&backend, options, partial)?;
         let lease_attachments = restored.lease_attachments;
         let shared = Arc::new(Shared {
             index: RwLock::new(restored.index),
             current: AtomicI64::new(restored.current),
             compacted: AtomicI64::new(restored.finished),
             backend,
+            compaction_scan_bytes: options.compaction_scan_bytes,
             pins: Mutex::default(),
             open_ranges: OpenRanges::default(),
             hashes: Mutex::default(),
@@ -85,6 +105,7 @@ pub(crate) struct Shared {
     /// the index, so holders of the read lock can rely on it.
     compacted: AtomicI64,
     pub(crate) backend: Backend,
+    pub(crate) compaction_scan_bytes: u64,
     /// Revisions read without holding the lock of the index, with the number of such reads.
     pins: Mutex<BTreeMap<i64, usize>>,
     /// Large ranges that clients are receiving. Each has a pin.
@@ -104,6 +125,13 @@ impl Shared {
 
     pub(crate) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
         self.index.write().expect(LOCK_NOT_POISONED)
+    }
+
+    /// Keeps a record that was just read from the backend in memory, unless the index is in use.
+    pub(crate) fn cache_value(&self, key: &[u8], revision: crate::Revision, record: &[u8]) {
+        if let Ok(mut index) = self.index.try_write() {
+            index.cache_value(key, revision, record);
+        }
     }
 
     pub(crate) fn current(&self) -> i64 {

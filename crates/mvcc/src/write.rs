@@ -27,6 +27,12 @@ impl Writer {
         Self { shared, events: Vec::new() }
     }
 
+    /// Returns a writer for another thread. This one must not be used until that one is dropped.
+    pub fn lend(&mut self) -> Self {
+        self.assert_no_unfinished_txn();
+        Self::new(Arc::clone(&self.shared))
+    }
+
     /// Returns the revision of the last transaction that changed anything.
     pub fn revision(&self) -> i64 {
         self.shared.current()

@@ -156,14 +156,15 @@ impl Bootstrapper<'_> {
     /// there is none, this fails with `--enable-v2`, and otherwise also returns the reason.
     fn find_snapshot(&self) -> Result<(SnapshotId, Option<wal::Error>), Fatal> {
         let disk = &*self.environment.disk;
-        let valid = Wal::valid_snapshots(disk, &self.wal_dir)?;
-        let newest = valid.last().map(SnapshotId::from).unwrap_or_default();
+        let newest = Wal::newest_snapshot(disk, &self.wal_dir)?;
         let needs_file = self.options.enable_v2 || v2_keys_marker::exists(disk, &self.member_dir);
         if !needs_file || newest.index == 0 {
             return Ok((newest, None));
         }
         let mut first_error = None;
-        for snapshot in valid.iter().rev().map(SnapshotId::from) {
+        for snapshot in
+            Wal::valid_snapshots(disk, &self.wal_dir)?.iter().rev().map(SnapshotId::from)
+        {
             let path = self.snapshot_path(snapshot);
             let Err(error) = wal::snap::read(disk, &path) else { return Ok((snapshot, None)) };
             tracing::warn!(path = %path.display(), %error, "cannot read a snapshot file");
@@ -498,6 +499,7 @@ impl Bootstrapper<'_> {
             // Half of etcd's jitter, so that a split vote is repeated soon.
             election_jitter: Some((self.options.election_ticks / 2).max(1)),
             request_overlap: self.options.protections.history_check,
+            driver_has_old_entries: self.options.catch_up_log_bytes != Some(0),
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,
             ..raft::Config::new(id)
@@ -579,8 +581,8 @@ impl Bootstrapper<'_> {
         let compactor = AutoCompactor::new(self.options.auto_compaction, now);
         let log = LogWriter::new(Arc::clone(&context), wal);
         let parts = Parts { raft, log, state, compactor, snapshots, bootstrap_peers, random };
-        let mut raft_loop =
-            RaftLoop::new(Arc::clone(&context), parts, raft_loop_options(self.options), now);
+        let options = raft_loop_options(self.options, self.segment_bytes);
+        let mut raft_loop = RaftLoop::new(Arc::clone(&context), parts, options, now);
         // Without pre-vote, a member whose connections take a while would depose a live leader.
         if self.options.initial_election_tick_advance && self.options.pre_vote {
             raft_loop.advance_election(self.options.election_ticks);
@@ -590,7 +592,7 @@ impl Bootstrapper<'_> {
 }
 
 /// Returns the options of the raft loop.
-fn raft_loop_options(options: &Options) -> RaftLoopOptions {
+fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
     RaftLoopOptions {
         tick: options.tick,
         election_timeout: options.tick * options.election_ticks,
@@ -599,6 +601,9 @@ fn raft_loop_options(options: &Options) -> RaftLoopOptions {
         pre_vote: options.pre_vote,
         checkpoint_leases: options.is_feature_enabled("LeaseCheckpoint"),
         catchup_entries: options.catchup_entries,
+        catch_up_log_bytes: options.catch_up_log_bytes,
+        keys_per_step: options.keys_per_step,
+        segment_bytes,
         busy_entries: options.busy_entries,
         history_check: options.protections.history_check,
         auto_rejoin: options.auto_rejoin,

@@ -31,6 +31,11 @@ pub struct Options {
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`.
     pub catchup_entries: u64,
+    /// `--catch-up-log-bytes`; `None` if it follows from the size of the db file.
+    pub catch_up_log_bytes: Option<u64>,
+    /// The keys that the requests of one step may read or delete. Another thread applies the
+    /// request that exceeds it.
+    pub keys_per_step: usize,
     /// The number of uncommitted entries from which on the member collects requests into batches.
     pub busy_entries: u64,
     /// `--max-snapshots`, 0 for all.
@@ -55,6 +60,8 @@ pub struct Options {
     pub compaction_batch: usize,
     /// `--compaction-sleep-interval`.
     pub compaction_pause: Duration,
+    /// `--compaction-scan`; `None` for `auto`.
+    pub compaction_scan: Option<bool>,
     /// `--corrupt-check-time`; `None` for never.
     pub corrupt_check_interval: Option<Duration>,
     /// `--compact-hash-check-time`, where the feature gate `CompactHashCheck` is on.
@@ -195,6 +202,8 @@ pub struct Feature {
 impl Options {
     /// etcd's interval between checkpoints of a lease, for which there is no flag.
     pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
+    /// The value of [`Options::keys_per_step`] in a server. Each key may take a read of the disk.
+    pub const KEYS_PER_STEP: usize = 256;
     /// The value of [`Options::busy_entries`] in a server.
     pub const BUSY_ENTRIES: u64 = 32;
 
@@ -212,6 +221,8 @@ impl Options {
             pre_vote: true,
             snapshot_count: 10_000,
             catchup_entries: 5000,
+            catch_up_log_bytes: None,
+            keys_per_step: Self::KEYS_PER_STEP,
             busy_entries: Self::BUSY_ENTRIES,
             max_snapshots: 5,
             max_wals: 5,
@@ -223,6 +234,7 @@ impl Options {
             strict_reconfig_check: true,
             auto_compaction: AutoCompaction::Off,
             compaction_batch: 1000,
+            compaction_scan: None,
             compaction_pause: Duration::from_millis(10),
             corrupt_check_interval: None,
             compact_hash_check_interval: None,

@@ -5,7 +5,7 @@
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
 //! `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`, `unrenewed_file`,
-//! `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
+//! `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
 
 mod apply;
 pub(crate) mod batch;
@@ -20,6 +20,7 @@ mod log;
 pub(crate) mod log_writer;
 mod lost_log;
 mod messages;
+mod old_entries;
 mod propose;
 pub(crate) mod queue;
 mod read_index;
@@ -47,6 +48,7 @@ use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
+use apply::PendingApplies;
 pub use apply::Tap;
 use batch::Batch;
 use catch_up::CatchUp;
@@ -58,6 +60,8 @@ use leases::LeaseSchedule;
 use log::PendingAppends;
 use lost_log::LeaderCheck;
 use messages::OutgoingSnapshots;
+use old_entries::OldEntries;
+pub(crate) use old_entries::{LogRead, LogReadJob};
 pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use propose::{Marker, MemberChangeProposal};
@@ -81,6 +85,11 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) catchup_entries: u64,
     /// Number of uncommitted entries from which on the member is busy, and delays batches.
     pub(crate) busy_entries: u64,
+    /// See [`Options`](crate::Options).
+    pub(crate) catch_up_log_bytes: Option<u64>,
+    pub(crate) keys_per_step: usize,
+    /// The size of a segment of the log.
+    pub(crate) segment_bytes: u64,
     /// `--history-check`.
     pub(crate) history_check: bool,
     pub(crate) auto_rejoin: bool,
@@ -135,6 +144,10 @@ pub(crate) struct FollowUp {
     pub(crate) snapshot: Option<SnapshotJob>,
     /// Old files to delete.
     pub(crate) purge: Option<PurgeJob>,
+    /// Old entries to read for other members.
+    pub(crate) log_reads: Vec<LogReadJob>,
+    /// A request to apply, for which all later entries wait.
+    pub(crate) long_apply: Option<state::LongApply>,
     /// The new state, if a snapshot was installed.
     pub(crate) replaced: Option<state::Views>,
 }
@@ -171,6 +184,8 @@ pub(crate) struct RaftLoop {
     marker: Option<Marker>,
     pending_reads: PendingReads,
     pending_appends: PendingAppends,
+    pending_applies: PendingApplies,
+    old_entries: OldEntries,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
     fast_campaign: Option<FastCampaign>,
@@ -238,6 +253,8 @@ impl RaftLoop {
             marker: None,
             pending_reads: PendingReads::default(),
             pending_appends: PendingAppends::default(),
+            pending_applies: PendingApplies::default(),
+            old_entries: OldEntries::default(),
             sync_inline: true,
             fast_campaign: None,
             election_grace_until: now,
@@ -293,11 +310,13 @@ impl RaftLoop {
         self.held_changes.clear();
         self.held_forwarded.clear();
         self.pending_reads.clear();
+        self.pending_applies = PendingApplies::default();
     }
 
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         self.now = now;
         self.pending_reads.applied(self.parts.state.applied().index);
+        self.pending_applies.touched_keys = 0;
         self.check_contact();
         // Messages come first: a member that was suspended must not act on an outdated state.
         for event in input.peer_events.drain(..) {
@@ -340,6 +359,7 @@ impl RaftLoop {
     fn process_ready_states(&mut self) -> Result<(), Fatal> {
         loop {
             self.request_read_index();
+            self.serve_old_entries()?;
             while self.parts.raft.has_ready() {
                 self.process_ready()?;
             }
@@ -473,6 +493,9 @@ impl RaftLoop {
         }
         let backend = self.parts.state.views().backend.clone();
         let begun = begun.filter(|begun| begun.backend.is_same(&backend));
+        if self.parts.state.is_applying() {
+            self.next_seal = self.now;
+        }
         let wanted = begun.as_ref().map(|begun| begun.commits);
         let sealed = wanted.is_none_or(|commits| commits > self.seals) && self.seal();
         let commits = wanted.unwrap_or_else(|| self.seals + u64::from(backend.pending().ops > 0));
@@ -492,7 +515,9 @@ impl RaftLoop {
         backend.commit_sealed().map_err(mvcc::Error::from)?;
         self.queue_append(&[]);
         self.write_now()?;
-        if let Some(due) = self.parts.snapshots.due_snapshot_at_stop(&self.parts.state) {
+        let due = self.parts.snapshots.due_snapshot_at_stop(&self.parts.state);
+        // After an unfinished entry nothing was sealed, and the next start applies the log.
+        if let Some(due) = due.filter(|_| !self.parts.state.is_applying()) {
             let record = self.parts.snapshots.job(due).run()?.record;
             let index = record.index();
             self.parts.log.queue_snapshot(record);
@@ -562,6 +587,7 @@ impl RaftLoop {
         let had_leader = self.leader().is_some();
         if now >= self.next_tick {
             self.serve_lessor(true);
+            self.track_lags();
             self.context.member_status.ticked.notify_waiters();
             if !self.pause_election() && !self.is_muted() {
                 self.parts.raft.tick();

@@ -32,6 +32,7 @@ pub use leases::PendingRenewal;
 
 /// The result of a request, with the revision of the store after it.
 type Outcome = Result<(Reply, i64), Error>;
+type Job = Box<dyn FnOnce() -> Command + Send>;
 
 /// A member that the caller steps. It has the same raft loop as [`Running`](crate::Running), but
 /// does nothing between two calls.
@@ -50,6 +51,9 @@ pub struct Stepped {
     pending_requests: BTreeMap<u64, oneshot::Receiver<Result<AppliedRequest, Error>>>,
     compactions: VecDeque<CompactJob>,
     segments: VecDeque<wal::NextSegmentJob>,
+    /// The work of other threads that ends with a command, by the time at which it does.
+    jobs: Vec<(Duration, Job)>,
+    job_time: Duration,
     vacuum: Vacuum,
     scrub: Scrub,
 }
@@ -78,6 +82,8 @@ impl Stepped {
             pending_requests: BTreeMap::new(),
             compactions,
             segments: VecDeque::new(),
+            jobs: Vec::new(),
+            job_time: Duration::ZERO,
             vacuum: Vacuum::new(segment_bytes / 2),
         })
     }
@@ -101,7 +107,14 @@ impl Stepped {
     /// other threads is queued.
     pub fn step(&mut self, now: Duration) -> Result<(), Fatal> {
         self.damage().map_or(Ok(()), Err)?;
+        self.run_due_jobs(now);
         let follow_up = self.raft_loop.step(now, &mut self.input)?;
+        for job in follow_up.log_reads {
+            self.jobs.push((now + self.job_time, Box::new(|| Command::LogRead(job.run()))));
+        }
+        if let Some(job) = follow_up.long_apply {
+            self.jobs.push((now + self.job_time, Box::new(|| Command::Applied(job.run().into()))));
+        }
         if follow_up.replaced.is_some() {
             save_checksums(self.views().backend.db()).map_err(mvcc::Error::from)?;
             self.compactions.clear();
@@ -259,6 +272,32 @@ impl Stepped {
 
     /// Returns the time of the next step that is due without input.
     pub fn wake_at(&self) -> Duration {
-        self.raft_loop.wake_at()
+        self.jobs.iter().map(|(end, _)| *end).fold(self.raft_loop.wake_at(), Duration::min)
+    }
+
+    /// Sets the time that the next long applies and reads of old entries take.
+    pub fn set_job_time(&mut self, time: Duration) {
+        self.job_time = time;
+    }
+
+    /// Returns whether the time of a long apply or of a read of old entries is over.
+    pub fn has_due_jobs(&self, now: Duration) -> bool {
+        self.jobs.iter().any(|(end, _)| *end <= now)
+    }
+
+    /// Runs these jobs, as the next step would. Returns whether all reads have succeeded.
+    pub fn run_due_jobs(&mut self, now: Duration) -> bool {
+        let due_jobs = self.jobs.extract_if(.., |(end, _)| *end <= now);
+        self.input.commands.extend(due_jobs.map(|(_, job)| job()));
+        !self
+            .input
+            .commands
+            .iter()
+            .any(|it| matches!(it, Command::LogRead(it) if it.result.is_err()))
+    }
+
+    /// Returns the number of entries that were read from the log on disk for other members.
+    pub fn old_entries_read(&self) -> u64 {
+        self.context.metrics.catch_up_entries.get()
     }
 }

@@ -70,6 +70,9 @@ pub struct Config {
     /// which costs no round trip, and before it follows a new leader that has already committed
     /// entries without it, which costs one.
     pub request_overlap: bool,
+    /// Whether the driver may still have entries that the storage has compacted. A leader then
+    /// sends no snapshot by itself, see [`crate::RawNode::members_behind`].
+    pub driver_has_old_entries: bool,
     /// Records events for the TLA+ specification until [`crate::RawNode::take_trace`] returns them.
     /// There is no limit: the driver must take them regularly.
     pub trace: bool,
@@ -99,6 +102,7 @@ impl Config {
             disable_conf_change_validation: false,
             step_down_on_removal: true,
             request_overlap: false,
+            driver_has_old_entries: false,
             trace: false,
         }
     }

@@ -4,6 +4,7 @@ mod election;
 mod follower;
 mod leader;
 mod membership;
+mod old_entries;
 mod snapshot;
 mod tick;
 mod transfer;

@@ -234,6 +234,29 @@ impl<P: Payload, S: Storage<P>> RawNode<P, S> {
         self.raft.report_snapshot(id, status);
     }
 
+    /// Returns the members that wait for compacted entries, with
+    /// [`Config::driver_has_old_entries`]. The driver must answer with
+    /// [`RawNode::send_old_entries`] or [`RawNode::send_snapshot`].
+    pub fn members_behind(&self) -> impl Iterator<Item = (NodeId, &crate::Progress)> {
+        self.raft.members_behind()
+    }
+
+    /// Sends committed entries that follow `prev` to a member, unless it no longer waits for them.
+    /// A probe may begin earlier than the member's next index.
+    pub fn send_old_entries(
+        &mut self,
+        to: NodeId,
+        prev: crate::EntryId,
+        entries: Vec<crate::Entry<P>>,
+    ) {
+        self.raft.send_old_entries(to, prev, entries);
+    }
+
+    /// Sends a snapshot to one of the [`RawNode::members_behind`], if there is one.
+    pub fn send_snapshot(&mut self, to: NodeId) -> Result<(), Fatal> {
+        self.raft.send_snapshot_to(to)
+    }
+
     /// Returns whether [`RawNode::ready`] would return any work.
     pub fn has_ready(&self) -> bool {
         let raft = &self.raft;

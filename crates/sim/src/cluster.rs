@@ -27,6 +27,7 @@ mod faults;
 mod final_checks;
 mod healer;
 mod host;
+mod large_store;
 mod lease_holder;
 mod member_changes;
 mod network;
@@ -496,6 +497,7 @@ impl Cluster {
             return Ok(());
         }
         self.report.steps += 1;
+        self.run_jobs(host);
         let transfers = self.begin_supervision(host);
         let stepped = self.hosts[host].step(now);
         if stepped.is_ok() {

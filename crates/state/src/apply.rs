@@ -131,6 +131,7 @@ impl State {
         request: &InternalRaftRequest,
         reply_wanted: bool,
     ) -> Result<ApplyResult, Error> {
+        assert!(!self.is_applying(), "entries are applied one after the other");
         if !self.is_next(entry) || (!reply_wanted && only_reads(request)) {
             return Ok(self.finish(entry, Reply::Nothing.into()));
         }

@@ -70,7 +70,7 @@ pub use reply::{
     AuthReply, DeleteRangeReply, OpReply, Outcome, PutReply, RangeReply, Reply, TxnReply,
 };
 pub use schema::{conf_state_from_json, conf_state_to_json};
-pub use state::{EntryId, Options, State, Views};
+pub use state::{EntryId, LongApply, LongApplyResult, Options, State, Views};
 pub use txn::{is_read_only, is_serializable, to_mvcc_range};
 pub use v2_request::{EntryError, EntryRequest, empty_v2_request, to_v2_request};
 pub use v2_tree::V2Tree;

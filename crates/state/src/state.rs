@@ -1,8 +1,10 @@
+mod long_apply;
+
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{Backend, Bucket, CompactJob, Hub, Reader, Store, WatchOptions, Writer};
+use mvcc::{Backend, Bucket, CompactJob, Hub, PartialIndex, Reader, Store, WatchOptions, Writer};
 use proto::etcdserverpb::TxnRequest;
 use proto::raftpb::ConfState;
 
@@ -15,6 +17,7 @@ use crate::members::Membership;
 use crate::reply::TxnReply;
 use crate::schema::{self, RecordWrite, keys};
 use crate::{Alarms, Error, LeaseId, Leases, Members, QuotaBytes, Rejected, V2Tree, Version, txn};
+pub use long_apply::{LongApply, LongApplyResult};
 
 /// The part of the write buffer that counts towards the quota.
 const MAX_COUNTED_BUFFER_BYTES: u64 = 64 << 20;
@@ -80,6 +83,8 @@ pub struct State {
     stored_applied: EntryId,
     resumed_compaction: Option<CompactJob>,
     keys_without_lease: Vec<(Bytes, LeaseId)>,
+    /// Whether a [`LongApply`] has begun and not ended.
+    is_applying: bool,
 }
 
 impl std::fmt::Debug for State {
@@ -173,6 +178,15 @@ impl Views {
 impl State {
     /// Loads the state from a db file. Returns an error if a newer etcd wrote the file.
     pub fn open(backend: Backend, options: Options) -> Result<Self, Error> {
+        Self::open_with(backend, options, PartialIndex::default())
+    }
+
+    /// Like [`State::open`], for a file whose bytes have all been passed to `partial`.
+    pub fn open_with(
+        backend: Backend,
+        options: Options,
+        partial: PartialIndex,
+    ) -> Result<Self, Error> {
         let db = StateReader { backend: &backend };
         let applied =
             EntryId { index: db.get_u64(keys::CONSISTENT_INDEX)?, term: db.get_u64(keys::TERM)? };
@@ -193,7 +207,7 @@ impl State {
             schema::check_cluster_version(cluster)?;
         }
         let (auth, init_revision) = db.auth()?;
-        let store = Store::open(backend.clone(), options.store)?;
+        let store = Store::open_with(backend.clone(), options.store, partial)?;
         let mut keys_without_lease = Vec::new();
         for (key, lease) in &store.lease_attachments {
             if !leases.attach(key, LeaseId(*lease)) {
@@ -223,6 +237,7 @@ impl State {
             stored_applied: applied,
             resumed_compaction: store.resumed_compaction,
             keys_without_lease,
+            is_applying: false,
         };
         state.write(init_revision);
         state.upgrade_storage_version()?;
@@ -282,8 +297,11 @@ impl State {
 
     /// Closes the active write buffer, including the index of the last applied entry, so that the
     /// backend can commit it. Returns false if there is nothing to write or the previous commit is
-    /// not finished.
+    /// not finished, and during a [`LongApply`].
     pub fn seal(&mut self) -> bool {
+        if self.is_applying {
+            return false;
+        }
         assert!(self.applied.index >= self.stored_applied.index, "the stored index never falls");
         if self.applied != self.stored_applied {
             self.write([schema::consistent_index(self.applied.index)]);

@@ -106,6 +106,11 @@ impl Decoder {
         self.longest_record
     }
 
+    /// Moves to the start of a record of the current segment, with the running crc before it.
+    pub(crate) fn continue_at(&mut self, offset: u64, crc: u32) {
+        (self.offset, self.crc) = (offset, crc);
+    }
+
     /// Returns the running crc.
     pub fn crc(&self) -> u32 {
         self.crc

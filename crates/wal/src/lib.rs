@@ -23,8 +23,9 @@
 //!
 //! Files in reading order: `record` (encoding), `decoder` (decoding), `replay` (the state that the
 //! records add up to), `segment`, `repair`, `wal` (create, open, append, cut), `next_segment`,
-//! `snap`.
+//! `committed`, `snap`.
 
+mod committed;
 mod decoder;
 mod error;
 mod next_segment;
@@ -35,6 +36,7 @@ mod segment;
 pub mod snap;
 mod wal;
 
+pub use committed::{Bookmark, CommittedEntries, CommittedRead, count_segments_from};
 pub use decoder::{Decoder, Record};
 pub use error::Error;
 pub use next_segment::NextSegmentJob;

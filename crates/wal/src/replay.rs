@@ -210,9 +210,32 @@ pub fn read_from(decoder: &mut Decoder, from: SnapshotId) -> Result<RecoveredLog
 
 /// Returns the committed snapshots that the log has a record of, oldest first.
 pub(crate) fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
-    let mut decoder = Decoder::open(disk, dir)?;
-    let mut snapshots = Vec::new();
-    let mut hard_state = HardState::default();
+    let (mut snapshots, commit) = snapshots_and_commit(Decoder::open(disk, dir)?)?;
+    snapshots.retain(|snapshot| snapshot.index() <= commit.unwrap_or(0));
+    Ok(snapshots)
+}
+
+/// Returns the last of the [`valid_snapshots`], without reading the segments before its record.
+pub(crate) fn newest_snapshot(disk: &dyn Disk, dir: &Path) -> Result<SnapshotId, Error> {
+    let (mut newest_first, mut commit) = (Vec::new(), None);
+    for file in segment::newest_without_gap(segment::list(disk, dir)?).rchunks(1) {
+        let (snapshots, last_commit) =
+            snapshots_and_commit(Decoder::open_segments(disk, dir, file)?)?;
+        newest_first.extend(snapshots.iter().rev().map(SnapshotId::from));
+        commit = commit.or(last_commit);
+        if let Some(found) = newest_first.iter().find(|it| Some(it.index) <= commit) {
+            return Ok(*found);
+        }
+    }
+    // A segment may have ended early because it is damaged, which only this reports.
+    Ok(valid_snapshots(disk, dir)?.last().map(SnapshotId::from).unwrap_or_default())
+}
+
+/// Returns the snapshot records, and the commit index of the last hard state.
+fn snapshots_and_commit(
+    mut decoder: Decoder,
+) -> Result<(Vec<walpb::Snapshot>, Option<u64>), Error> {
+    let (mut snapshots, mut commit) = (Vec::new(), None);
     loop {
         let record = match decoder.next() {
             Ok(Some(record)) => record,
@@ -227,13 +250,12 @@ pub(crate) fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::
                 snapshots.push(snapshot);
             }
             RecordType::State => {
-                hard_state = HardState::decode(record.data)
+                let hard_state = HardState::decode(record.data)
                     .map_err(|error| decoder.decode_error("a hard state", error))?;
+                commit = Some(hard_state.commit());
             }
             _ => {}
         }
     }
-    let commit = hard_state.commit.unwrap_or_default();
-    snapshots.retain(|snapshot| snapshot.index.unwrap_or_default() <= commit);
-    Ok(snapshots)
+    Ok((snapshots, commit))
 }

@@ -11,7 +11,7 @@ use crate::error::{Error, LOCK};
 use crate::next_segment::{NextSegment, NextSegmentJob};
 use crate::record::{Encoder, EntryRef};
 use crate::repair::repair;
-use crate::replay::{RecoveredLog, Replay, SnapshotId, valid_snapshots};
+use crate::replay::{RecoveredLog, Replay, SnapshotId, newest_snapshot, valid_snapshots};
 use crate::segment::{self, SegmentName};
 
 /// The number of zeros written ahead of the log if no job has filled the whole segment with them.
@@ -290,6 +290,11 @@ impl Wal {
     /// oldest first. It takes no locks.
     pub fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
         valid_snapshots(disk, dir)
+    }
+
+    /// Returns the last of [`Wal::valid_snapshots`], or index 0. It reads no older segments.
+    pub fn newest_snapshot(disk: &dyn Disk, dir: &Path) -> Result<SnapshotId, Error> {
+        newest_snapshot(disk, dir)
     }
 
     /// Appends entries, then the hard state, in one write and without a sync. It does sync when

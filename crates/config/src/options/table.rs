@@ -698,6 +698,18 @@ pub const OPTIONS: &[OptionRow] = &[
         "0s",
         "Log the timings of requests that take longer; 0 disables it.",
     ),
+    extension(
+        "catch-up-log-bytes",
+        INT,
+        "-1",
+        "Bytes of log for members that are behind. -1 follows the size of the data; 0 is none.",
+    ),
+    extension(
+        "compaction-scan",
+        TEXT,
+        "auto",
+        "Whether a compaction reads and hashes all records: auto (up to 1 GiB), always or never.",
+    ),
     once_experimental(
         "value-memory-bytes",
         UINT,

@@ -15,6 +15,7 @@ mod faults;
 mod healing;
 mod hosts;
 mod joining;
+mod large_stores;
 mod leader_priority;
 mod lease;
 mod lease_client;

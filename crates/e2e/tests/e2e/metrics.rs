@@ -37,6 +37,8 @@ const ADDED_FAMILIES: &[&str] = &[
     "pintle_disk_stalls_total",
     "pintle_log_dropped_lines_total",
     "pintle_quota_used_bytes",
+    "pintle_server_catch_up_entries_total",
+    "pintle_server_catch_up_log_bytes",
     "pintle_server_moving_clients",
     "pintle_server_priority_transfers_total",
     "pintle_server_raft_log_lost",

@@ -64,8 +64,13 @@ struct Programs {
 /// Runs a seed and prints one line about it. If it fails, returns the whole report, and leaves that
 /// and the logs of the members in a directory below `logs`.
 fn check_seed(programs: &Programs, seed: u64, margins: Margins, logs: &Path) -> Result<(), String> {
-    let heals = std::env::var_os("PINTLE_HEALING").is_some();
-    let schedule = if heals { Schedule::with_healing(seed) } else { Schedule::new(seed) };
+    let schedule = if std::env::var_os("PINTLE_HEALING").is_some() {
+        Schedule::with_healing(seed)
+    } else if std::env::var_os("PINTLE_LARGE").is_some() {
+        Schedule::with_large_store(seed)
+    } else {
+        Schedule::new(seed)
+    };
     let logs = logs.join(format!("seed-{seed}"));
     let (start, mut pairs) = (e2e::now(), Vec::new());
     let mut first_losses = None;

@@ -1,6 +1,6 @@
 //! Builds an index from the records of a db file.
 //!
-//! Records come in the order of their revisions, in which neighbouring keys are usually far apart.
+//! Records come in the order of the file, in which neighbouring keys are usually far apart.
 //! Inserting each of them into the tree would cost several cache misses. Therefore their entries
 //! are first appended to partitions of the key space, which are sorted when they are full. In the
 //! end the partitions are cut into leaves.
@@ -35,6 +35,11 @@ impl Record {
             false => KeyEntry::without_value(fields, change),
         };
         Self { entry, lease: fields.lease }
+    }
+
+    /// Returns the memory that it takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.entry.newest().len()
     }
 
     fn key(&self) -> &[u8] {
@@ -73,8 +78,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Adds a record, whose revision must be higher than those of all earlier ones. Its value is
-    /// evicted if the budget is used up.
+    /// Adds a record. Its value is evicted if the budget is used up.
     pub(crate) fn add(&mut self, mut record: Record) {
         record.entry.evict_large_value(self.cached_value_bytes);
         if self.cached_value_bytes + record.entry.cached_value_bytes() > self.value_budget {
@@ -101,7 +105,9 @@ impl IndexBuilder {
         left.shrink_to_fit();
         self.separators.insert(at, separator_between(left, &right));
         self.partitions.insert(at + 1, right);
-        self.abbreviated_keys = AbbreviatedKeys::of(self.separators.iter().map(AsRef::as_ref));
+        if !self.abbreviated_keys.insert(at, &self.separators[at]) {
+            self.abbreviated_keys = AbbreviatedKeys::of(self.separators.iter().map(AsRef::as_ref));
+        }
     }
 
     /// Completes the index.
@@ -142,6 +148,7 @@ struct Part {
 impl Part {
     fn new(mut records: Vec<Record>) -> Self {
         sort_and_merge(&mut records);
+        records.iter_mut().for_each(|record| record.entry.sort_changes());
         let leased = records.iter().filter(|record| record.lease != 0);
         let lease_attachments =
             leased.map(|record| (Bytes::copy_from_slice(record.key()), record.lease)).collect();
@@ -183,9 +190,10 @@ fn sort_and_merge(records: &mut Vec<Record>) -> usize {
     records.dedup_by(|later, earlier| {
         let same = later.key() == earlier.key();
         if same {
-            freed += earlier.entry.cached_value_bytes();
-            earlier.entry.add_newer(&mut later.entry);
-            earlier.lease = later.lease;
+            if earlier.entry.merge(&mut later.entry) {
+                earlier.lease = later.lease;
+            }
+            freed += later.entry.cached_value_bytes();
         }
         same
     });

@@ -140,20 +140,49 @@ impl KeyEntry {
             change.revision() > self.change.revision(),
             "changes of a key must be in ascending order"
         );
-        let mut old = self.change;
-        old.sub_and_flags &= !VALUE_EVICTED;
-        self.older
-            .get_or_insert_with(|| Box::new(OlderChanges { changes: Vec::new() }))
-            .changes
-            .push(old);
+        self.add_older(self.change);
         self.newest = newest;
         self.change = change;
     }
 
-    /// Replaces the newest state by that of an entry with one later change.
-    pub(super) fn add_newer(&mut self, newer: &mut Self) {
-        debug_assert!(newer.older.is_none(), "the entry has one change");
-        self.add_change(std::mem::take(&mut newer.newest), newer.change);
+    fn add_older(&mut self, mut change: Change) {
+        change.sub_and_flags &= !VALUE_EVICTED;
+        let older =
+            self.older.get_or_insert_with(|| Box::new(OlderChanges { changes: Vec::new() }));
+        older.changes.push(change);
+    }
+
+    /// Adds the one change of another entry of this key, which is left with the older of the two
+    /// states. Returns whether its change is the newer one. [`Self::sort_changes`] must follow.
+    pub(super) fn merge(&mut self, other: &mut Self) -> bool {
+        debug_assert!(other.older.is_none(), "the entry has one change");
+        let is_newer = other.change.revision() > self.change.revision();
+        if is_newer {
+            std::mem::swap(&mut self.newest, &mut other.newest);
+            std::mem::swap(&mut self.change, &mut other.change);
+        }
+        self.add_older(other.change);
+        is_newer
+    }
+
+    pub(super) fn sort_changes(&mut self) {
+        if let Some(older) = &mut self.older {
+            older.changes.sort_unstable_by_key(|change| change.revision());
+        }
+    }
+
+    /// Takes the value from the record of a revision, if that is the newest state and is evicted.
+    /// Large values stay evicted.
+    pub(super) fn restore_value(&mut self, revision: Revision, record: &[u8]) {
+        let is_missing = self.is_value_evicted() && self.change.revision() == revision;
+        if is_missing
+            && record.len() <= LARGE_LEN
+            && let Ok(fields) = KvFields::parse(record)
+            && fields.key == self.key()
+        {
+            self.newest = fields.encode();
+            self.change.sub_and_flags &= !VALUE_EVICTED;
+        }
     }
 
     /// Returns the last main revision in which the key was created or deleted, as far as its
@@ -224,6 +253,17 @@ impl KeyEntry {
 
     pub(crate) fn is_live_at(&self, revision: i64) -> bool {
         self.change_at(revision).is_some_and(|change| !change.is_tombstone())
+    }
+
+    /// Returns the changes whose records a compaction to this revision deletes. It retains the
+    /// state at that revision, and the tombstones of exactly that revision.
+    pub(super) fn obsolete_changes(&self, revision: i64) -> impl Iterator<Item = Change> {
+        let visible = self.change_at(revision);
+        let changes = self.changes_from(0).take_while(move |change| change.main <= revision);
+        changes.filter(move |change| match change.is_tombstone() {
+            true => change.main < revision,
+            false => Some(*change) != visible,
+        })
     }
 
     /// Drops the changes that no read at or after the revision can see. Returns false if the whole

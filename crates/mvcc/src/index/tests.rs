@@ -92,7 +92,7 @@ fn count(index: &Index, range: &KeyRange, revision: i64, budget: usize) -> usize
 fn compact_all(index: &mut Index, revision: i64, budget: usize) {
     let mut after = None;
     loop {
-        after = index.compact(revision, after, budget);
+        after = index.compact(revision, after, budget, None);
         if after.is_none() {
             return;
         }

@@ -180,6 +180,28 @@ impl Child {
         }
     }
 
+    /// Passes the entry of a key to `restore`, which may only bring its value back into memory.
+    /// Returns the bytes that this has added.
+    pub(super) fn restore_value(
+        &mut self,
+        key: &[u8],
+        restore: impl FnOnce(&mut KeyEntry),
+    ) -> usize {
+        let added = match &mut self.node {
+            Node::Leaf(leaf) => leaf.find(key).map_or(0, |at| {
+                let before = leaf.entries[at].cached_value_bytes();
+                restore(&mut leaf.entries[at]);
+                leaf.entries[at].cached_value_bytes() - before
+            }),
+            Node::Inner(inner) => {
+                let at = inner.child_of(key);
+                inner.children[at].restore_value(key, restore)
+            }
+        };
+        self.summary.cached_value_bytes += added;
+        added
+    }
+
     fn change_in_subtree(
         &mut self,
         key: &[u8],

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::key_entry::KeyEntry;
+use super::key_entry::{Change, KeyEntry};
 use super::tree::{Child, Inner, LEAF_GROWTH, Leaf, Node};
 use crate::KeyRange;
 
@@ -159,23 +159,23 @@ impl Counter {
 
 /// A traversal that changes entries: a compaction, or the eviction of values.
 #[derive(Debug)]
-pub(super) struct Sweep {
-    pub(super) task: SweepTask,
+pub(super) struct Sweep<'a> {
+    pub(super) task: SweepTask<'a>,
     /// The number of entries that may still be visited.
     pub(super) budget: usize,
     /// The last visited key, set if the budget ran out.
     pub(super) stopped_after: Option<Bytes>,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) enum SweepTask {
+#[derive(Debug)]
+pub(super) enum SweepTask<'a> {
     /// Drop the history that no read at or after the revision can see.
-    Compact { revision: i64 },
+    Compact { revision: i64, obsolete: Option<&'a mut Vec<Change>> },
     /// Evict values until this many bytes are freed.
     EvictValues { bytes: usize },
 }
 
-impl Sweep {
+impl Sweep<'_> {
     /// Processes the entries after `start`.
     pub(super) fn run(&mut self, child: &mut Child, start: Option<&[u8]>) -> ControlFlow<()> {
         if !self.has_work_in(child) {
@@ -212,7 +212,12 @@ impl Sweep {
         let mut last = entries.last().map(KeyEntry::shared_key);
         let mut done = false;
         match &mut self.task {
-            SweepTask::Compact { revision } => {
+            SweepTask::Compact { revision, obsolete } => {
+                if let Some(obsolete) = obsolete {
+                    obsolete.extend(
+                        entries[from..].iter().flat_map(|it| it.obsolete_changes(*revision)),
+                    );
+                }
                 let before = entries.len();
                 let mut at = 0;
                 entries.retain_mut(|entry| {

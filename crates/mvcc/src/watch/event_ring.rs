@@ -6,6 +6,9 @@ use std::sync::Arc;
 use super::batch::EventList;
 use crate::{Event, EventPrevKv};
 
+/// Freeing more events than this would delay the write that displaces them.
+const MAX_EVENTS_OF_REVISION: usize = 10_000;
+
 /// The events of the latest revisions without gaps, limited in number and size.
 #[derive(Debug)]
 pub(super) struct EventRing {
@@ -22,8 +25,12 @@ impl EventRing {
         Self { entries: VecDeque::new(), first: 0, bytes: 0, max_revisions, max_bytes }
     }
 
-    /// Adds the next revision. It is kept even if it exceeds the size limit alone.
+    /// Adds the next revision. It is kept even if it exceeds the size limit alone, unless it has
+    /// very many events.
     pub(super) fn push(&mut self, revision: i64, events: EventList, size: usize) {
+        if events.len() > MAX_EVENTS_OF_REVISION && size > self.max_bytes {
+            return self.clear();
+        }
         if self.entries.is_empty() {
             self.first = revision;
         }

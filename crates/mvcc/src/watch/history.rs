@@ -54,4 +54,9 @@ pub trait History: Send + Sync + 'static {
     /// Returns the encoded `mvccpb.KeyValue` of `key` at revision `main`, or `None` if the key did
     /// not exist then or the revision is compacted. Fails if the store is damaged.
     fn kv_at(&self, key: &[u8], main: i64) -> Result<Option<Bytes>, HistoryError>;
+
+    /// Like [`History::kv_at`], but also returns `None` instead of waiting for the disk or failing.
+    fn cached_kv_at(&self, _key: &[u8], _main: i64) -> Option<Bytes> {
+        None
+    }
 }

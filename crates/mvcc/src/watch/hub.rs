@@ -10,7 +10,10 @@ use super::history_reader::HistoryReader;
 use super::inbox::InboxLimits;
 use super::registry::{Delivery, Registry, WatcherHandle};
 use super::stream::WatchStream;
-use crate::Event;
+use crate::{Event, EventPrevKv};
+
+/// The publisher reads previous values only for transactions with at most this many events.
+const MAX_LOADED_EVENTS: usize = 8;
 
 /// Limits of the watch hub. Small values make watchers slower, but no events are lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -277,12 +280,30 @@ impl Hub {
     /// Like [`Hub::publish`] for several transactions. Streams are woken once, at the end.
     pub fn publish_all(&self, transactions: impl IntoIterator<Item = (i64, Arc<[Event]>)>) {
         let mut delivery = self.shared.delivery(false);
-        for (revision, events) in transactions {
-            self.shared.registry().publish(revision, events, &mut delivery);
+        for (revision, mut events) in transactions {
+            self.load_prev_kvs(&mut events);
+            // With this clone, a long list is not freed while the registry is locked.
+            self.shared.registry().publish(revision, Arc::clone(&events), &mut delivery);
         }
         delivery.wakers.into_iter().for_each(Waker::wake);
         if delivery.has_unsynced {
             self.shared.wake_reader();
+        }
+    }
+
+    /// Adds the previous values that synced watchers need, as far as that is quick. Watchers that
+    /// need other ones are left to the history reader.
+    fn load_prev_kvs(&self, events: &mut Arc<[Event]>) {
+        if events.len() > MAX_LOADED_EVENTS || self.shared.counters.watchers.read() == 0 {
+            return;
+        }
+        let events = Arc::get_mut(events).into_iter().flatten();
+        for event in events.filter(|event| event.prev_kv == EventPrevKv::InHistory) {
+            let mut registry = self.shared.registry();
+            let history = registry.needs_prev_kv(event).then(|| Arc::clone(&registry.history));
+            drop(registry);
+            let found = history.and_then(|it| it.cached_kv_at(&event.key, event.revision.main - 1));
+            event.prev_kv = found.map_or(EventPrevKv::InHistory, EventPrevKv::Encoded);
         }
     }
 

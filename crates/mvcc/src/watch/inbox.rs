@@ -38,6 +38,10 @@ pub(super) struct Inbox {
 
 #[derive(Debug, Default)]
 pub(super) struct InboxState {
+    /// Whether the stream has progress requests that it could not answer yet.
+    pub(super) awaits_progress: bool,
+    /// Whether a watcher has become synced since the stream has last tried to answer them.
+    pub(super) has_newly_synced: bool,
     items: VecDeque<QueuedResponse>,
     bytes: usize,
     /// Watchers that receive nothing more until the stream has taken the responses.

@@ -1,9 +1,10 @@
 //! Progress notifications, which tell a client that it has received all events up to a revision.
 
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 use super::WatchStream;
-use super::inbox::{QueuedContent, QueuedResponse};
+use super::inbox::{PushResult, QueuedContent, QueuedResponse};
 
 /// The watch id for the progress of a whole stream (etcd: `InvalidWatchID`).
 pub(super) const STREAM_PROGRESS_ID: i64 = -1;
@@ -16,14 +17,27 @@ pub(super) struct ProgressTimer {
 }
 
 impl WatchStream {
-    /// Answers a progress request. If the stream has watchers, and all of them are synced and past
-    /// their start revision, a notification is queued behind the events that it covers. Otherwise
-    /// nothing is sent, and the client has to ask again.
+    /// Answers a progress request with a notification behind the events that it covers, as soon as
+    /// all watchers are synced. As in etcd, there is no answer if the stream has no watcher, or one
+    /// that starts in the future.
     pub fn request_progress(&mut self) {
-        if !self.watchers.is_empty() {
-            let ids = self.watchers.keys().copied().collect();
-            self.queue_progress(STREAM_PROGRESS_ID, ids);
+        self.progress_requests = self.progress_requests.saturating_add(1);
+        self.answer_progress_requests();
+    }
+
+    pub(super) fn answer_progress_requests(&mut self) {
+        if self.progress_requests == 0 {
+            return;
         }
+        // This is set first, so that no watcher becomes synced unnoticed.
+        self.inbox.lock().awaits_progress = true;
+        while self.progress_requests > 0 {
+            if !self.watchers.is_empty() && !self.queue_progress(STREAM_PROGRESS_ID, ..) {
+                return;
+            }
+            self.progress_requests -= 1;
+        }
+        self.inbox.lock().awaits_progress = false;
     }
 
     /// Enables periodic progress notifications, see [`WatchStream::tick_progress`]. The caller adds
@@ -51,26 +65,25 @@ impl WatchStream {
             }
         }
         for watch_id in idle {
-            self.queue_progress(watch_id, vec![watch_id]);
+            self.queue_progress(watch_id, watch_id..=watch_id);
         }
         Some(next_at)
     }
 
-    /// Queues a notification for `watch_id` if all `watch_ids` are synced and past their start
-    /// revision. It is dropped if the inbox is full, because the client then receives events
-    /// anyway.
-    fn queue_progress(&mut self, watch_id: i64, watch_ids: Vec<i64>) {
+    /// Queues a notification for `watch_id` if all `watch_ids` are past their start revision.
+    /// Returns false if it is too early for that: one of them is unsynced, or the inbox is full.
+    fn queue_progress(&self, watch_id: i64, watch_ids: impl RangeBounds<i64>) -> bool {
         // Nothing can be published while the registry is locked, so all events up to the revision
         // are in the inbox.
         let registry = self.hub.registry();
         let revision = registry.published;
-        let is_up_to_date = watch_ids.iter().all(|id| {
-            self.watchers.get(id).is_some_and(|entry| {
-                registry.is_synced(entry.handle) && entry.start_revision <= revision
-            })
-        });
-        if !is_up_to_date {
-            return;
+        for (_, entry) in self.watchers.range(watch_ids) {
+            if entry.start_revision > revision {
+                return true;
+            }
+            if !registry.is_synced(entry.handle) {
+                return false;
+            }
         }
         let serial = match self.watchers.get(&watch_id) {
             Some(entry) if watch_id != STREAM_PROGRESS_ID => entry.watcher.serial,
@@ -84,12 +97,13 @@ impl WatchStream {
             matched: 0,
             content: QueuedContent::Progress,
         };
-        inbox.push(item, 0, self.hub.limits());
+        let pushed = inbox.push(item, 0, self.hub.limits());
         let waker = inbox.take_waker();
         drop(inbox);
         drop(registry);
         if let Some(waker) = waker {
             waker.wake();
         }
+        pushed != PushResult::Refused
     }
 }

@@ -301,6 +301,16 @@ impl Registry {
         self.ring.push(revision, events, bytes);
     }
 
+    /// Returns whether a synced watcher needs the previous value of an event that lacks it.
+    pub(super) fn needs_prev_kv(&mut self, event: &Event) -> bool {
+        let mut is_needed = false;
+        self.index.visit(&event.key, |slot| {
+            let entry = self.watchers[slot as usize].as_ref();
+            is_needed |= entry.is_some_and(|entry| entry.watcher.needs_prev_kv(event));
+        });
+        is_needed
+    }
+
     fn find_matches(&mut self, revision: i64, events: &[Event]) {
         let Self { index, watchers, matches, .. } = self;
         matches.clear();
@@ -519,7 +529,7 @@ impl Registry {
         handle: WatcherHandle,
         watcher: &Watcher,
         next: i64,
-        delivery: &Delivery<'_>,
+        delivery: &mut Delivery<'_>,
     ) {
         self.leave_group(handle.slot);
         let at = self.index.insert(&watcher.range, handle.slot);
@@ -528,6 +538,11 @@ impl Registry {
             (entry.group, entry.next) = (Group::Synced { at }, next);
         }
         delivery.counters.slow.sub(1);
+        let mut inbox = watcher.inbox.lock();
+        if inbox.awaits_progress {
+            inbox.has_newly_synced = true;
+            delivery.collect_waker(&mut inbox);
+        }
     }
 
     /// Returns the published events from `next` on, or `None` if there are too many.

@@ -48,6 +48,8 @@ pub struct WatchStream {
     waiting: Vec<WatcherHandle>,
     store: StoreHandle,
     pub(super) progress_timer: Option<ProgressTimer>,
+    /// The number of progress requests that wait for an answer. Further ones share these answers.
+    pub(super) progress_requests: u8,
     failure: Option<HistoryError>,
 }
 
@@ -65,6 +67,7 @@ impl WatchStream {
             waiting: Vec::new(),
             store,
             progress_timer: None,
+            progress_requests: 0,
             failure: None,
         }
     }
@@ -152,8 +155,10 @@ impl WatchStream {
                     return Poll::Ready(WatchNext::Batch(batch));
                 }
             }
+            self.answer_progress_requests();
             let mut inbox = self.inbox.lock();
             let is_paced = inbox.take_paced();
+            let has_newly_synced = std::mem::take(&mut inbox.has_newly_synced);
             let is_empty = !inbox.take(&mut self.received, &mut self.waiting, cx.waker());
             if is_empty {
                 self.failure = inbox.failure().cloned();
@@ -162,7 +167,7 @@ impl WatchStream {
             if is_paced {
                 self.hub.count_polled();
             }
-            if is_empty && self.failure.is_none() {
+            if is_empty && !has_newly_synced && self.failure.is_none() {
                 return Poll::Pending;
             }
             if !self.waiting.is_empty() {
@@ -197,6 +202,7 @@ impl WatchStream {
         {
             let content = WatchContent::Progress;
             let is_complete = !self.has_undelivered(serial, revision);
+            self.progress_requests = self.progress_requests.saturating_add(u8::from(!is_complete));
             return is_complete.then_some(WatchBatch {
                 watch_id,
                 revision,

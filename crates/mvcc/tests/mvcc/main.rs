@@ -4,6 +4,7 @@ mod compare;
 mod concurrent;
 mod etcd_compat;
 mod helpers;
+mod large;
 mod model;
 mod random;
 mod range_size;

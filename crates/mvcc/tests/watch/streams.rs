@@ -357,7 +357,8 @@ fn progress_is_not_sent_while_a_newer_watcher_catches_up() {
     stream.create(watch_key("b")).unwrap();
     stream.request_progress();
     stream.create(WatchCreate { start_revision: 2, ..watch_key("a") }).unwrap();
-    let received = take_lines(&mut stream);
+    let mut received = take_lines(&mut stream);
+    assert_eq!(received.pop().unwrap(), "-1 @21: progress");
     assert!(received.iter().all(|line| line.starts_with("1 @21: a=")), "{received:?}");
     stream.request_progress();
     assert_eq!(take_lines(&mut stream), ["-1 @21: progress"]);
@@ -388,8 +389,8 @@ fn requested_progress_needs_a_watcher_and_all_of_them_synced() {
     stream.request_progress();
     assert_eq!(
         take_lines(&mut stream),
-        ["1 @3: a=0@2 a=1@3"],
-        "no progress while a watcher is unsynced"
+        ["1 @3: a=0@2 a=1@3", "-1 @3: progress"],
+        "the answer waits until the watcher is synced"
     );
     test.txn("a=9");
     stream.request_progress();
@@ -423,7 +424,6 @@ fn no_progress_before_a_future_start_or_after_a_compaction_cancel() {
     stream.request_progress();
     assert_eq!(take_lines(&mut stream), [""; 0], "no progress while a cancelled watcher exists");
     stream.cancel(1);
-    stream.request_progress();
     assert_eq!(take_lines(&mut stream), ["-1 @5: progress"]);
 }
 
@@ -435,9 +435,10 @@ fn no_progress_while_a_watcher_is_unsynced() {
     test.puts("a", 3);
     assert_eq!(test.hub.stats().slow_watchers, 1);
     stream.request_progress();
-    assert_eq!(take_lines(&mut stream), ["0 @2: a=0@2", "0 @3: a=1@3", "0 @4: a=2@4"]);
-    stream.request_progress();
-    assert_eq!(take_lines(&mut stream), ["-1 @4: progress"]);
+    assert_eq!(
+        take_lines(&mut stream),
+        ["0 @2: a=0@2", "0 @3: a=1@3", "0 @4: a=2@4", "-1 @4: progress"]
+    );
 }
 
 #[test]

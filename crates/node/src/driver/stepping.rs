@@ -82,6 +82,12 @@ impl Driver {
         if let Some(job) = follow_up.purge {
             let _ = self.workers.snapshots.send(Some(FileJob::Purge(job)));
         }
+        for job in follow_up.log_reads {
+            let _ = self.workers.snapshots.send(Some(FileJob::ReadLog(job)));
+        }
+        if let Some(job) = follow_up.long_apply {
+            let _ = self.workers.applies.send(Some(job));
+        }
         if let Some(job) = follow_up.log {
             let _ = self.workers.log.send(Some(job));
         }

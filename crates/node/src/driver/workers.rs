@@ -5,6 +5,8 @@
 
 use std::sync::{Arc, mpsc};
 
+use state::LongApply;
+
 use crate::context::Context;
 use crate::driver::Driver;
 use crate::driver::cpu_holder::CpuHolder;
@@ -25,6 +27,7 @@ pub(crate) struct Workers {
     pub(crate) segments: mpsc::Sender<Option<wal::NextSegmentJob>>,
     pub(crate) log: mpsc::Sender<Option<LogJob>>,
     pub(crate) snapshots: mpsc::Sender<Option<FileJob>>,
+    pub(crate) applies: mpsc::Sender<Option<LongApply>>,
     pub(crate) cpu_holder: CpuHolder,
 }
 
@@ -34,6 +37,7 @@ pub(crate) struct WorkerStates {
     pub(crate) compaction: CompactionWorker,
     pub(crate) segment_jobs: mpsc::Receiver<Option<wal::NextSegmentJob>>,
     pub(crate) log_jobs: mpsc::Receiver<Option<LogJob>>,
+    pub(crate) apply_jobs: mpsc::Receiver<Option<LongApply>>,
     pub(crate) snapshot_jobs: mpsc::Receiver<Option<FileJob>>,
 }
 
@@ -69,6 +73,7 @@ impl Workers {
             raft_loop.take_resumed_compaction(),
         );
         let (segments, segment_jobs) = mpsc::channel();
+        let (applies, apply_jobs) = mpsc::channel();
         let (log, log_jobs) = mpsc::channel();
         let (snapshots, snapshot_jobs) = mpsc::channel();
         (
@@ -78,9 +83,10 @@ impl Workers {
                 segments,
                 log,
                 snapshots,
+                applies,
                 cpu_holder: CpuHolder::default(),
             },
-            WorkerStates { db, compaction, segment_jobs, log_jobs, snapshot_jobs },
+            WorkerStates { db, compaction, segment_jobs, log_jobs, apply_jobs, snapshot_jobs },
         )
     }
 
@@ -90,6 +96,7 @@ impl Workers {
         self.compactions.stop();
         // The threads may have ended before.
         let _ = self.segments.send(None);
+        let _ = self.applies.send(None);
         let _ = self.log.send(None);
         let _ = self.snapshots.send(None);
     }
@@ -108,6 +115,12 @@ impl Driver {
         self.workers.cpu_holder.hold(self.context.now());
     }
 
+    /// Runs a job of the thread `apply`, and reports its result to the member.
+    pub(crate) fn run_apply_job(&self, job: LongApply) {
+        self.queue.push_command(Command::Applied(Box::new(job.run())));
+        self.context.wake();
+    }
+
     /// Passes a job to the thread `segments`, which ends only when the member stops.
     pub(super) fn prepare_segment(&self, job: Option<wal::NextSegmentJob>) {
         if job.is_some() {
@@ -120,6 +133,10 @@ impl Driver {
         match job {
             FileJob::WriteSnapshot(job) => {
                 self.queue.push_command(Command::SnapshotWritten(job.run()));
+                self.context.wake();
+            }
+            FileJob::ReadLog(job) => {
+                self.queue.push_command(Command::LogRead(job.run()));
                 self.context.wake();
             }
             FileJob::Purge(job) => {

@@ -20,7 +20,7 @@ const LOG_RESERVE_BYTES: u64 = 256_000_000;
 const MAX_SHARE_BYTES: u64 = 2 << 30;
 
 /// Returns the number of bytes that should be available on a disk that has a db file of this size.
-fn wanted_bytes(space: DiskSpace, db_bytes: u64) -> u64 {
+pub(crate) fn wanted_bytes(space: DiskSpace, db_bytes: u64) -> u64 {
     (space.total_bytes / 10).min(MAX_SHARE_BYTES).max(db_bytes + LOG_RESERVE_BYTES)
 }
 

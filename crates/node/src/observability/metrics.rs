@@ -61,6 +61,8 @@ metrics! {
 
     log_lost: IntGauge = IntGauge::new("pintle_server_raft_log_lost", "Whether or not this member has lost a part of its raft log and does not vote. 1 if so, 0 otherwise.");
     pending_sync: IntGauge = IntGauge::new("pintle_disk_pending_sync_milliseconds", "The age of the oldest sync or other disk operation that has not returned yet. 0 if there is none.");
+    catch_up_log_bytes: IntGauge = IntGauge::new("pintle_server_catch_up_log_bytes", "The size of the log segments that are kept beyond --max-wals for members that are behind.");
+    catch_up_entries: IntCounter = IntCounter::new("pintle_server_catch_up_entries_total", "The total number of entries that were read from the log on disk for members that are behind.");
     disk_stalled: IntGauge = IntGauge::new("pintle_disk_stalled", "Whether or not a disk operation in progress has exceeded --disk-stall-timeout. 1 if so, 0 otherwise.");
     disk_available_bytes: IntGauge = IntGauge::new("pintle_disk_available_bytes", "The free space on the disk of the data directory, or on that of the log if it is tighter there.");
     disk_space_low: IntGauge = IntGauge::new("pintle_disk_space_low", "Whether or not a disk of this member is nearly full. 1 if so, 0 otherwise.");

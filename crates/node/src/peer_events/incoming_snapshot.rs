@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Access, BulkWriter};
+use mvcc::PartialIndex;
 use prometheus::HistogramTimer;
 use proto::raftpb;
 use raft::{Body, Message};
@@ -35,10 +36,16 @@ pub(crate) struct ReceivedFile {
     /// The temporary path. The next start removes files whose name begins with "tmp".
     path: PathBuf,
     /// `None` after a failure.
-    writer: Option<BulkWriter>,
+    writer: Option<Writer>,
     is_complete: bool,
     /// Measures the whole transfer; discarded if it fails.
     timer: Option<HistogramTimer>,
+}
+
+/// The two consumers of the bytes that arrive.
+struct Writer {
+    file: BulkWriter,
+    index: PartialIndex,
 }
 
 impl PeerEvents<'_> {
@@ -117,7 +124,10 @@ impl ReceivedFile {
         let file = disk.open(&path, Access::Create);
         let file = file.map_err(|error| storage_error("create", &error))?;
         let timer = Some(context.metrics.snap_db_save.start_timer());
-        let writer = Some(BulkWriter::new(file));
+        let writer = Some(Writer {
+            file: BulkWriter::new(file),
+            index: context.state_opener.partial_index(),
+        });
         Ok(Self { context, index, path, writer, is_complete: false, timer })
     }
 
@@ -134,9 +144,9 @@ impl ReceivedFile {
     ) -> Result<(ReceivedSnapshot, oneshot::Receiver<()>), Error> {
         let timer = self.context.metrics.snap_db_fsync.start_timer();
         let writer = self.writer.take().ok_or(Error::Stopped)?;
-        writer.finish().map_err(|error| storage_error("sync", &error))?;
+        writer.file.finish().map_err(|error| storage_error("sync", &error))?;
         timer.observe_duration();
-        let state = self.open_state(&mut message, cluster_id).map_err(|error| {
+        let state = self.open_state(writer.index, &mut message, cluster_id).map_err(|error| {
             Error::Storage(format!("the db file of the snapshot cannot be used: {error}"))
         })?;
         let name = wal::snap::db_file_name(self.index);
@@ -156,8 +166,13 @@ impl ReceivedFile {
     /// Opens the db file, and completes the state with what the message has. The member list may be
     /// wrong if the leader is etcd 3.5, so the message gets raft's configuration of the corrected
     /// members.
-    fn open_state(&self, message: &mut Message<Payload>, cluster_id: u64) -> Result<State, Fatal> {
-        let mut state = self.context.state_opener.open_received(&self.path)?;
+    fn open_state(
+        &self,
+        index: PartialIndex,
+        message: &mut Message<Payload>,
+        cluster_id: u64,
+    ) -> Result<State, Fatal> {
+        let mut state = self.context.state_opener.open_received(&self.path, index)?;
         if state.applied().index != self.index {
             return Err(Fatal::Bootstrap(format!(
                 "it holds the state at index {}, not at {}",
@@ -189,9 +204,10 @@ impl Drop for ReceivedFile {
 }
 
 /// Appends bytes to a file. The writer is lost if this fails.
-fn write(writer: Option<BulkWriter>, bytes: &[u8]) -> Result<BulkWriter, Error> {
+fn write(writer: Option<Writer>, bytes: &[u8]) -> Result<Writer, Error> {
     let mut writer = writer.ok_or(Error::Stopped)?;
-    writer.write_all(bytes).map_err(|error| storage_error("write", &error))?;
+    writer.index.feed(bytes);
+    writer.file.write_all(bytes).map_err(|error| storage_error("write", &error))?;
     Ok(writer)
 }
 

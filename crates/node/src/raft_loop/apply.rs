@@ -1,14 +1,22 @@
 //! Applies committed entries to the state machine.
+//!
+//! The guarantee: no request holds up heartbeats, votes or lease renewals, however many keys it
+//! touches. A step applies requests up to `keys_per_step` keys. It leaves the one that exceeds that
+//! to the thread `apply`, and the loop goes on with everything but later entries.
 
+use std::borrow::Borrow;
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::etcdserverpb::InternalRaftRequest;
-use raft::{ConfChange, Entry, EntryBody, LogIndex, StateRole, StorageApply};
+use raft::{ApplyTicket, ConfChange, Entry, EntryBody, LogIndex, StateRole, StorageApply};
 use state::{
-    ConfChangeResult, Effect, EntryId, EntryRequest, MemberChange, Outcome, Rejected, Reply,
+    ApplyResult, ConfChangeResult, Effect, EntryId, EntryRequest, LongApplyResult, MemberChange,
+    Outcome, Rejected, Reply,
 };
 
-use super::{AppliedRequest, PendingRequest, RaftLoop};
+use super::{AppliedRequest, PendingRequest, RaftLoop, ReceivedSnapshot, ResponseSender};
 use crate::observability::lifecycle_log;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::observability::slow_request_log::RequestTimings;
@@ -20,36 +28,103 @@ const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
 /// A function that the raft loop calls after each newly applied entry. It must not wait.
 pub type Tap = Box<dyn FnMut(proto::raftpb::Entry, &state::State) + Send>;
+type MakeTap = Box<dyn FnOnce(&state::Views) -> Tap + Send>;
+
+/// The committed entries that wait while another thread applies a request.
+#[derive(Default)]
+pub(super) struct PendingApplies {
+    batches: VecDeque<ApplyBatch>,
+    /// The request that the other thread applies.
+    running: Option<(Arc<InternalRaftRequest>, BegunRequest)>,
+    /// The entry that is being applied, if the tap gets it afterwards.
+    tapped: Option<proto::raftpb::Entry>,
+    /// The keys that the entries of this step have read or deleted.
+    pub(super) touched_keys: usize,
+    /// A new tap and a received snapshot wait too.
+    make_tap: Option<MakeTap>,
+    pub(super) snapshot: Option<ReceivedSnapshot>,
+}
+
+/// The entries that raft has returned together.
+struct ApplyBatch {
+    indexes: Option<(LogIndex, LogIndex)>,
+    rest: std::vec::IntoIter<Entry<Payload>>,
+    ticket: ApplyTicket,
+}
+
+/// The caller of a request that is being applied, and the facts for its metrics.
+struct BegunRequest {
+    answer: Option<ResponseSender>,
+    timings: RequestTimings,
+    lease_keys: usize,
+    is_new: bool,
+}
 
 impl RaftLoop {
     pub(super) fn apply(&mut self, apply: StorageApply<Payload>) -> Result<(), Fatal> {
         let StorageApply { entries, ticket } = apply;
-        let first = entries.first().map(|entry| entry.id.index);
-        let last = entries.last().map(|entry| entry.id.index);
-        for entry in entries {
+        let indexes = entries.first().zip(entries.last()).map(|it| (it.0.id.index, it.1.id.index));
+        self.pending_applies.batches.push_back(ApplyBatch {
+            indexes,
+            rest: entries.into_iter(),
+            ticket,
+        });
+        self.apply_pending()
+    }
+
+    /// Applies the waiting entries, up to one that is left to another thread.
+    fn apply_pending(&mut self) -> Result<(), Fatal> {
+        while !self.parts.state.is_applying()
+            && let Some(batch) = self.pending_applies.batches.front_mut()
+        {
+            if let (Some(tap), Some(previous)) = (&mut self.tap, self.pending_applies.tapped.take())
+            {
+                tap(previous, &self.parts.state);
+            }
+            let Some(entry) = batch.rest.next() else {
+                self.finish_batch()?;
+                continue;
+            };
             let (index, applied) = (entry.id.index.0, self.parts.state.applied().index);
             assert!(index <= applied.saturating_add(1), "no gap from entry {applied} to {index}");
             let is_tapped = self.tap.is_some() && index > applied;
-            let stored = is_tapped.then(|| stored_form(&entry));
+            self.pending_applies.tapped = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;
-            assert!(self.parts.state.applied().index >= index, "entry {index} counts as applied");
-            if let (Some(tap), Some(stored)) = (&mut self.tap, stored) {
-                tap(stored, &self.parts.state);
-            }
-        }
-        self.parts.raft.on_apply_done(ticket)?;
-        if let (Some(first), Some(last)) = (first, last) {
-            // Members that are behind need only the encoded form.
-            let storage = self.parts.raft.storage_mut();
-            storage.update_payloads(first..last.next(), |payload| payload.request = None);
-            self.context.member_status.set_applied(last.0);
-            self.compact_log()?;
         }
         Ok(())
     }
 
-    pub(crate) fn set_tap(&mut self, make_tap: impl FnOnce(&state::Views) -> Tap) {
-        self.tap = Some(make_tap(self.parts.state.views()));
+    fn finish_batch(&mut self) -> Result<(), Fatal> {
+        let batch = self.pending_applies.batches.pop_front().expect("there is a batch");
+        self.parts.raft.on_apply_done(batch.ticket)?;
+        let Some((first, last)) = batch.indexes else { return Ok(()) };
+        assert!(self.parts.state.applied().index >= last.0, "entry {last} counts as applied");
+        // Members that are behind need only the encoded form.
+        let storage = self.parts.raft.storage_mut();
+        storage.update_payloads(first..last.next(), |payload| payload.request = None);
+        self.context.member_status.set_applied(last.0);
+        self.compact_log()
+    }
+
+    /// Answers the request that another thread has applied, and goes on with what has waited.
+    pub(super) fn on_long_apply_done(&mut self, result: LongApplyResult) -> Result<(), Fatal> {
+        // The loop may be closed by now.
+        let Some((request, begun)) = self.pending_applies.running.take() else { return Ok(()) };
+        let applied = self.parts.state.end_long_apply(result)?;
+        self.finish_request(&request, begun, applied);
+        if let Some(make_tap) = self.pending_applies.make_tap.take() {
+            self.set_tap(make_tap);
+        }
+        self.apply_pending()?;
+        self.pending_reads.applied(self.parts.state.applied().index);
+        self.pending_applies.snapshot.take().map_or(Ok(()), |it| self.offer_snapshot(it))
+    }
+
+    pub(crate) fn set_tap(&mut self, make_tap: impl FnOnce(&state::Views) -> Tap + Send + 'static) {
+        match self.parts.state.is_applying() {
+            true => self.pending_applies.make_tap = Some(Box::new(make_tap)),
+            false => self.tap = Some(make_tap(self.parts.state.views())),
+        }
     }
 
     fn apply_entry(&mut self, entry: Entry<Payload>) -> Result<(), Fatal> {
@@ -84,15 +159,15 @@ impl RaftLoop {
 
     fn apply_payload(&mut self, at: EntryId, payload: &Payload) -> Result<(), Fatal> {
         if let Some(request) = &payload.request {
-            let Some(v2) = &request.v2 else { return self.apply_request(at, request) };
+            let Some(v2) = &request.v2 else { return self.apply_request(at, Arc::clone(request)) };
             self.apply_v2_request(at, v2);
             return Ok(());
         }
         match EntryRequest::read(&payload.encoded) {
-            Ok(EntryRequest::Request(request)) => self.apply_request(at, &request),
+            Ok(EntryRequest::Request(request)) => self.apply_request(at, request),
             Ok(EntryRequest::FromV2(request)) => {
                 self.parts.snapshots.record_v2_request(at.index);
-                self.apply_request(at, &request)
+                self.apply_request(at, request)
             }
             Ok(EntryRequest::Empty) => {
                 self.parts.state.apply_empty(at);
@@ -106,7 +181,12 @@ impl RaftLoop {
         }
     }
 
-    fn apply_request(&mut self, at: EntryId, request: &InternalRaftRequest) -> Result<(), Fatal> {
+    fn apply_request(
+        &mut self,
+        at: EntryId,
+        owned: impl Borrow<InternalRaftRequest> + Into<Arc<InternalRaftRequest>>,
+    ) -> Result<(), Fatal> {
+        let request = owned.borrow();
         let id = request.header.as_ref().map_or(request.id, |header| header.id);
         let (answer, proposed) = match self.pending_requests.remove(&id) {
             Some(PendingRequest { answer, since, .. }) => (Some(answer), since),
@@ -114,17 +194,41 @@ impl RaftLoop {
         };
         self.check_marker(id);
         let durable = self.pending_appends.durable_at(at.index);
-        let kind = RequestKind::of(request);
-        let lease_keys = self.lease_keys(request);
         let is_new = at.index > self.parts.state.applied().index;
-        let begun = self.context.slow_apply_log.now();
+        let committed = self.context.slow_apply_log.now();
+        let timings = RequestTimings { proposed, durable, committed, applied: committed };
         let reply_wanted = answer.as_ref().is_some_and(|answer| !answer.is_closed());
-        let applied = self.parts.state.apply(at, request, reply_wanted)?;
+        let begun = BegunRequest { answer, timings, lease_keys: self.lease_keys(request), is_new };
+        let limit = self.options.keys_per_step;
+        let keys = if is_new { self.parts.state.touched_keys(request, limit) } else { 0 };
+        self.pending_applies.touched_keys += keys;
+        if keys == 0 || self.pending_applies.touched_keys <= limit {
+            let applied = self.parts.state.apply(at, request, reply_wanted)?;
+            self.finish_request(request, begun, applied);
+            return Ok(());
+        }
+        // In a series of such requests, this is the only chance for a commit.
+        self.snapshot_if_due()?;
+        self.seal_if_due()?;
+        let request: Arc<InternalRaftRequest> = owned.into();
+        let job = self.parts.state.begin_long_apply(at, Arc::clone(&request), reply_wanted);
+        self.follow_up.long_apply = Some(job);
+        self.pending_applies.running = Some((request, begun));
+        Ok(())
+    }
+
+    fn finish_request(
+        &mut self,
+        request: &InternalRaftRequest,
+        begun: BegunRequest,
+        applied: ApplyResult,
+    ) {
+        let BegunRequest { answer, timings, lease_keys, is_new } = begun;
         if let Some(compaction) = &request.compaction {
             self.compaction_applied(compaction.revision, &applied.outcome);
         }
         if is_new {
-            self.record_applied(kind, begun, request, &applied.outcome, lease_keys);
+            self.record_applied(timings.committed, request, &applied.outcome, lease_keys);
         }
         if is_auth_change(&applied.effect) {
             lifecycle_log::auth_changed(request);
@@ -139,14 +243,11 @@ impl RaftLoop {
         }
         if let Some(answer) = answer {
             let revision = applied.revision;
-            let applied_at = self.context.slow_apply_log.now();
-            let timings =
-                RequestTimings { proposed, durable, committed: begun, applied: applied_at };
+            let timings = RequestTimings { applied: self.context.slow_apply_log.now(), ..timings };
             let outcome = applied.outcome.map(|reply| AppliedRequest { reply, revision, timings });
             // The caller may have gone away.
             let _ = answer.send(outcome.map_err(Error::Rejected));
         }
-        Ok(())
     }
 
     /// Ends an automatic compaction. A rejected one is repeated at the next check.
@@ -170,14 +271,12 @@ impl RaftLoop {
 
     fn lease_keys(&self, request: &InternalRaftRequest) -> usize {
         let Some(revoke) = &request.lease_revoke else { return 0 };
-        let keys = self.parts.state.views().leases.keys(state::LeaseId(revoke.id));
-        keys.map_or(0, |keys| keys.len())
+        self.parts.state.views().leases.key_count(state::LeaseId(revoke.id))
     }
 
     /// Updates the metrics for an applied request, and logs it if it was slow or rejected.
     fn record_applied(
         &self,
-        kind: RequestKind,
         begun: Duration,
         request: &InternalRaftRequest,
         outcome: &Outcome,
@@ -185,7 +284,7 @@ impl RaftLoop {
     ) {
         let took = self.context.slow_apply_log.now().saturating_sub(begun);
         let success = matches!(outcome, Ok(_) | Err(Rejected::Compacted));
-        self.context.metrics.observe_apply(kind, success, took);
+        self.context.metrics.observe_apply(RequestKind::of(request), success, took);
         if let Ok(reply) = outcome {
             let txn = if let Reply::Txn(reply) = reply { Some(reply) } else { None };
             KeyOpCounts::of(request, txn, lease_keys).count(&self.context.metrics);

@@ -27,6 +27,10 @@ impl RaftLoop {
     /// Passes a received snapshot to raft, which decides whether it is installed, unless it is of
     /// another history.
     pub(super) fn offer_snapshot(&mut self, received: ReceivedSnapshot) -> Result<(), Fatal> {
+        if self.parts.state.is_applying() {
+            self.pending_applies.snapshot = Some(received);
+            return Ok(());
+        }
         let message = received.message.clone();
         let is_accepted = self.check_snapshot_history(&message, &received.state)?;
         self.received_snapshot = Some(received);

@@ -23,10 +23,10 @@ const KEPT_ENTRIES_WITHOUT_PEERS: u64 = 64;
 /// The size of the log in bytes from which on none are kept in that case.
 const MAX_KEPT_BYTES_WITHOUT_PEERS: u64 = 128 << 10;
 /// Limit in bytes of the applied entries that are kept in memory for members that are behind. Those
-/// that are further behind get a snapshot.
+/// that are further behind get entries from the disk, or a snapshot.
 const MAX_KEPT_BYTES: u64 = 128 << 20;
-/// The same limit while a snapshot is being sent. The receiver needs the entries since then, or
-/// else another snapshot.
+/// The same limit while a snapshot is being sent, if no entries are sent from the disk. The
+/// receiver needs the entries since then, or else another snapshot.
 const MAX_KEPT_BYTES_DURING_SNAPSHOT: u64 = 512 << 20;
 
 /// A part of the log that is queued or written, but not known to be durable yet.
@@ -206,7 +206,12 @@ impl RaftLoop {
         });
         let storage = self.parts.raft.storage();
         let first = storage.first_index().0;
-        let limit = if sending { MAX_KEPT_BYTES_DURING_SNAPSHOT } else { MAX_KEPT_BYTES };
+        let has_only_memory = self.options.catch_up_log_bytes == Some(0);
+        let limit = if sending && has_only_memory {
+            MAX_KEPT_BYTES_DURING_SNAPSHOT
+        } else {
+            MAX_KEPT_BYTES
+        };
         let keep_from = if storage.bytes() > limit {
             // Drops half of them, so that this is not due again soon.
             first + applied.index.saturating_sub(first) / 2
@@ -285,6 +290,7 @@ impl RaftLoop {
             self.sealed = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
             self.prepare_outgoing_snapshots();
         } else if self.outgoing_snapshots.needs_commit()
+            && !self.parts.state.is_applying()
             && self.parts.state.views().backend.commits() == self.seals
         {
             // Nothing was written since the last commit: the db file is complete.
@@ -298,7 +304,7 @@ impl RaftLoop {
     /// file is committed.
     pub(super) fn snapshot_if_due(&mut self) -> Result<(), Fatal> {
         if let Some(job) = self.parts.snapshots.due_purge(self.now) {
-            self.follow_up.purge = Some(job);
+            self.follow_up.purge = Some(job.keeping(self.kept_log()));
         }
         if self.parts.state.views().backend.commits() != self.seals {
             return Ok(());
@@ -324,7 +330,8 @@ impl RaftLoop {
     }
 
     fn on_snapshot_recorded(&mut self, written: &WrittenSnapshot) -> Result<(), Fatal> {
-        self.follow_up.purge = Some(self.parts.snapshots.finish(written.record.index()));
+        let purge = self.parts.snapshots.finish(written.record.index());
+        self.follow_up.purge = Some(purge.keeping(self.kept_log()));
         // The older etcd cannot read all entries before the snapshot, so this comes after it.
         let lower = self.parts.state.storage_downgrade_target().filter(|_| written.forced);
         if let Some(version) = lower {

@@ -4,7 +4,7 @@
 //! may have lost a vote too, so it takes entries only after a quorum of the other members has
 //! confirmed the leader.
 
-use raft::{Body, LogIndex, Message, ProgressState, StateRole, Storage as _};
+use raft::{Body, Message, ProgressState, StateRole, Storage as _};
 
 use super::RaftLoop;
 use super::read_index::round_context;
@@ -95,7 +95,10 @@ impl RaftLoop {
             self.warn_of_follower(message, index);
             return Ok(());
         }
-        let index = index.min(LogIndex(self.parts.state.applied().index));
+        let index = index.min(status.applied);
+        if is_lost {
+            self.old_entries.require_snapshot(message.from);
+        }
         if is_lost && index >= self.parts.raft.storage().first_index() {
             self.compact_log_to(index)?;
         }

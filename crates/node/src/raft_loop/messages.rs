@@ -218,6 +218,7 @@ impl RaftLoop {
     fn on_snapshot_sent(&mut self, id: NodeId, arrived: bool) {
         self.outgoing_snapshots.in_progress.retain(|to| *to != id);
         if arrived {
+            self.old_entries.on_snapshot_arrived(id);
             let until = self.now + KEEP_LOG_AFTER_SNAPSHOT;
             self.outgoing_snapshots.catching_up.push((id, until));
         }

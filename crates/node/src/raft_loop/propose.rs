@@ -46,6 +46,8 @@ impl RaftLoop {
                 self.on_synced(number)?;
             }
             Command::SnapshotWritten(written) => self.on_snapshot_written(written?)?,
+            Command::LogRead(read) => self.on_log_read(*read)?,
+            Command::Applied(result) => self.on_long_apply_done(*result)?,
             Command::Call(call) => call(self),
         }
         Ok(())

@@ -9,7 +9,7 @@ use raft::{ConfChange, Message, NodeId};
 use state::Version;
 use tokio::sync::oneshot;
 
-use crate::raft_loop::{AppliedRequest, RaftLoop, ReceivedSnapshot};
+use crate::raft_loop::{AppliedRequest, LogRead, RaftLoop, ReceivedSnapshot};
 use crate::storage::snapshot::WrittenSnapshot;
 use crate::wire::{Payload, version_compat};
 use crate::{Error, Fatal};
@@ -78,6 +78,10 @@ pub(crate) enum Command {
     Synced { number: u64, outcome: Result<(), wal::Error> },
     /// Reports that the file of a snapshot is written, or has failed.
     SnapshotWritten(Result<WrittenSnapshot, Fatal>),
+    /// Reports old entries for another member.
+    LogRead(Box<LogRead>),
+    /// Reports that another thread has applied a request.
+    Applied(Box<state::LongApplyResult>),
     /// Calls a function with the raft loop.
     Call(Box<dyn FnOnce(&mut RaftLoop) + Send>),
 }

@@ -24,7 +24,8 @@ impl Threads {
         states: WorkerStates,
         options: &Options,
     ) -> Result<Self, Fatal> {
-        let WorkerStates { db, compaction, segment_jobs, log_jobs, snapshot_jobs } = states;
+        let WorkerStates { db, compaction, segment_jobs, log_jobs, apply_jobs, snapshot_jobs } =
+            states;
         let mut threads = Self { driver, handles: Vec::new() };
         if options.hold_cpu && !env::has_cpu_quota() {
             threads.spawn("cpu-holder", |driver| driver.workers.cpu_holder.run(&driver.context))?;
@@ -45,6 +46,11 @@ impl Threads {
         threads.spawn("snapshots", move |driver| {
             while let Ok(Some(job)) = snapshot_jobs.recv() {
                 driver.run_file_job(job);
+            }
+        })?;
+        threads.spawn("apply", move |driver| {
+            while let Ok(Some(job)) = apply_jobs.recv() {
+                driver.run_apply_job(job);
             }
         })?;
         threads.spawn("history", read_history)?;

@@ -161,7 +161,12 @@ impl CompactionWorker {
         }
         Ok(Some(match progress {
             CompactionProgress::More if in_index => self.pace.pause.min(MAX_INDEX_PAUSE),
-            CompactionProgress::More => self.pace.pause,
+            CompactionProgress::More if job.scans() => self.pace.pause,
+            // A step with large leaves deletes only a part of a batch.
+            CompactionProgress::More => {
+                let share = (job.deleted() - before) as f64 / self.pace.batch.max(1) as f64;
+                self.pace.pause.mul_f64(share)
+            }
             CompactionProgress::Waiting => RETRY_INTERVAL,
             CompactionProgress::Done => {
                 self.metrics.compaction_total.observe(millis(took));

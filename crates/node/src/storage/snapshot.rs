@@ -16,7 +16,10 @@ use wal::Wal;
 
 use crate::Fatal;
 use crate::observability::metrics::Metrics;
+use crate::raft_loop::LogReadJob;
+use crate::status::signed;
 use crate::storage::damage::remove_checksums;
+use crate::storage::kept_log::KeptLog;
 use crate::storage::v2_keys_marker::{self, has_v2_keys};
 
 /// Decides when a snapshot is due, and when old snapshot files and log segments are deleted.
@@ -234,6 +237,8 @@ impl Snapshots {
             wal_dir: self.wal_dir.clone(),
             max_snapshots: self.max_snapshots,
             max_wals: self.max_wals,
+            kept_log: KeptLog::default(),
+            metrics: Arc::clone(&self.metrics),
             last_index: self.last_index,
             removed_files: Arc::clone(&self.removed_files),
         }
@@ -248,14 +253,23 @@ pub(crate) struct PurgeJob {
     wal_dir: PathBuf,
     max_snapshots: usize,
     max_wals: usize,
+    kept_log: KeptLog,
+    metrics: Arc<Metrics>,
     last_index: u64,
     removed_files: Arc<RemovedFiles>,
 }
 
 impl PurgeJob {
+    /// Makes the job keep the segments that other members need.
+    pub(crate) fn keeping(self, kept_log: KeptLog) -> Self {
+        Self { kept_log, ..self }
+    }
+
     pub(crate) fn run(self) -> Result<(), Fatal> {
         if self.max_wals > 0 {
-            wal::purge(&*self.disk, &self.wal_dir, self.max_wals)?;
+            let extra = self.kept_log.extra_segments(&*self.disk, &self.wal_dir, self.max_wals)?;
+            self.metrics.catch_up_log_bytes.set(signed(extra as u64 * self.kept_log.segment_bytes));
+            wal::purge(&*self.disk, &self.wal_dir, self.max_wals + extra)?;
         }
         if self.max_snapshots > 0 {
             wal::snap::purge(&*self.disk, &self.snap_dir, self.max_snapshots, self.last_index)?;
@@ -271,6 +285,7 @@ impl PurgeJob {
 pub(crate) enum FileJob {
     WriteSnapshot(Box<SnapshotJob>),
     Purge(PurgeJob),
+    ReadLog(LogReadJob),
 }
 
 /// Returns the record of a snapshot in the log.

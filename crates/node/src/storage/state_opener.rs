@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use datadir::MemberDir;
 use env::Disk;
-use mvcc::{Backend, Task, WatchOptions};
+use mvcc::{Backend, PartialIndex, Task, WatchOptions};
 use state::{QuotaBytes, State};
 
 use crate::storage::damage::DamageGuard;
@@ -29,6 +29,12 @@ impl StateOpener {
             let member_dir = MemberDir::of(&options.data_dir);
             Arc::new(DamageGuard::new(Arc::clone(&environment.disk), member_dir))
         };
+        let checks_hashes = options.is_feature_enabled("CompactHashCheck");
+        let compaction_scan_bytes = match options.compaction_scan {
+            None if !checks_hashes => mvcc::Options::COMPACTION_SCAN_BYTES,
+            None | Some(true) => u64::MAX,
+            Some(false) => 0,
+        };
         Self {
             damage_guard: options.protections.data_checksums.then(damage_guard),
             disk: Arc::clone(&environment.disk),
@@ -36,6 +42,7 @@ impl StateOpener {
                 cache_bytes: options.page_cache_bytes,
                 no_sync: options.no_fsync,
                 free_pages: bolt::FreePageSearch::Branches,
+                defers_free_pages: true,
                 ..bolt::Options::default()
             },
             state: state::Options {
@@ -47,7 +54,11 @@ impl StateOpener {
                     ring_bytes: options.recent_events_bytes,
                     ..WatchOptions::default()
                 },
-                store: mvcc::Options { value_budget_bytes: options.value_budget_bytes, run_tasks },
+                store: mvcc::Options {
+                    value_budget_bytes: options.value_budget_bytes,
+                    compaction_scan_bytes,
+                    run_tasks,
+                },
                 v2_history_len: options.v2_history_len,
             },
         }
@@ -73,13 +84,18 @@ impl StateOpener {
         Ok(State::open(backend, self.state)?)
     }
 
+    /// Begins the index of a db file that is about to arrive.
+    pub(crate) fn partial_index(&self) -> PartialIndex {
+        PartialIndex::new(&self.state.store)
+    }
+
     /// Opens the db file of a snapshot, and loads the state from it. Its checksums are computed
     /// meanwhile, and are not saved yet.
-    pub(crate) fn open_received(&self, path: &Path) -> Result<State, Fatal> {
+    pub(crate) fn open_received(&self, path: &Path, index: PartialIndex) -> Result<State, Fatal> {
         let checksums = self.damage_guard().map(DamageGuard::checksum_options);
         let checksums = checksums.map(|own| bolt::ChecksumOptions { load: false, ..own });
         let backend = Backend::open_with(&*self.disk, path, self.db, checksums)?;
-        Ok(State::open(backend, self.state)?)
+        Ok(State::open_with(backend, self.state, index)?)
     }
 
     /// Begins to keep the checksum file current, once it is certain that the member starts with
@@ -97,7 +113,9 @@ impl StateOpener {
 
 /// Runs tasks on all CPUs. Each thread takes the next task when it is done with one.
 fn run_tasks(tasks: Vec<Task<'_>>) {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(tasks.len());
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    // Two more keep the CPUs busy while others wait for the disk.
+    let threads = (cpus + 2).min(tasks.len());
     let tasks = Mutex::new(tasks.into_iter());
     let next = || tasks.lock().expect("no panic while it is locked").next();
     let work = || {

@@ -136,7 +136,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         let Some(prev_term) = self.log.term(next.prev())? else {
             // The entry is compacted, so the member needs a snapshot. This includes learners that
             // were never reachable (openraft #1828).
-            return self.maybe_send_snapshot(at);
+            return self.handle_member_behind(at);
         };
         let mut entries = Vec::new();
         // With a full window only empty appends are sent. If all messages in the window were lost,
@@ -146,7 +146,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
             let max = limit(self.config.max_size_per_msg);
             match self.log.entries(next, last.next(), max, &mut entries) {
                 Ok(()) => {}
-                Err(StorageError::Compacted) => return self.maybe_send_snapshot(at),
+                Err(StorageError::Compacted) => return self.handle_member_behind(at),
                 Err(error) => return Err(error.into()),
             }
         }

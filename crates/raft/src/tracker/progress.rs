@@ -132,6 +132,10 @@ impl Progress {
         self.flow_paused = true;
     }
 
+    pub(crate) fn set_next(&mut self, next: LogIndex) {
+        self.next = next;
+    }
+
     pub(crate) fn resume_flow(&mut self) {
         self.flow_paused = false;
     }

@@ -26,6 +26,12 @@ cases! {
     LogAfterSnapshot,
     /// A leader renews a lease while committed entries wait for its disk.
     RenewalDuringSync,
+    /// Another thread applies a request.
+    LongApply,
+    /// A member has read entries from its disk for another one.
+    EntriesFromDisk,
+    /// Such a read fails.
+    FailedLogRead,
     /// A voter is started for the first time after the last fault.
     VoterAddedLate,
     /// A leader hands over to a member with a higher `--leader-priority`.

@@ -373,6 +373,7 @@ pub(super) fn options(random: &mut Random, members: usize) -> Options {
         catchup_entries: [5, 30, 100_000][random.index(3)],
         // The few clients would hardly ever reach the default.
         busy_entries: 2,
+        catch_up_log_bytes: Some(0),
         max_snapshots: 2,
         max_wals: 2,
         quota_bytes: -1,

@@ -37,6 +37,8 @@ pub struct ClusterPlan {
     pub healing: Healing,
     /// Whether members that heal have `--auto-rejoin`. Without it, no data is destroyed.
     pub auto_rejoin: bool,
+    /// Whether the members use the mechanisms for large stores.
+    pub has_large_store: bool,
     /// A planted bug, to test the checkers.
     pub bug: Option<ClusterBug>,
 }
@@ -56,6 +58,7 @@ impl Default for ClusterPlan {
             has_wrong_wall_clocks: false,
             healing: Healing::Off,
             auto_rejoin: false,
+            has_large_store: false,
             bug: None,
         }
     }
@@ -83,6 +86,7 @@ impl ClusterPlan {
             healing,
             auto_rejoin: heals && random.chance(7, 8),
             moves_clients: random.chance(1, 2),
+            has_large_store: random.chance(1, 2),
             ..Self::default()
         }
     }
@@ -100,6 +104,9 @@ impl ClusterPlan {
         }
         if self.healing != Healing::Off {
             (common.auto_rejoin, common.max_learners) = (self.auto_rejoin, 1 + random.index(2));
+        }
+        if self.has_large_store {
+            super::large_store::set_options(&mut common, random);
         }
         common
     }

@@ -32,6 +32,11 @@ impl Leases {
         self.read().keys(id)
     }
 
+    /// Returns the number of keys attached to a lease; 0 if it does not exist.
+    pub fn key_count(&self, id: LeaseId) -> usize {
+        self.read().key_count(id)
+    }
+
     /// Returns the number of leases.
     pub fn len(&self) -> usize {
         self.read().len()

@@ -72,6 +72,11 @@ impl LeaseTable {
         self.leases.get(&id).map(|entry| entry.keys.iter().cloned().collect())
     }
 
+    /// Returns the number of keys of a lease; 0 if it does not exist.
+    pub(crate) fn key_count(&self, id: LeaseId) -> usize {
+        self.leases.get(&id).map_or(0, |entry| entry.keys.len())
+    }
+
     /// Iterates over the keys of a lease in byte order; over none if the lease does not exist.
     pub(crate) fn iter_keys(&self, id: LeaseId) -> impl Iterator<Item = &Bytes> {
         self.leases.get(&id).into_iter().flat_map(|entry| &entry.keys)

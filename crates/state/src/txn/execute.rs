@@ -85,8 +85,8 @@ impl TxnExecutor<'_> {
     pub(crate) fn delete(&mut self, range: &KeyRange) -> Vec<mvcc::DeletedKey> {
         let deleted = self.txn.delete_range(range);
         if !deleted.is_empty() && !self.leases.read().has_no_attached_keys() {
-            let mut leases = self.leases.write();
-            deleted.iter().for_each(|deleted| leases.detach(&deleted.key));
+            // The lock is taken for each key, so that readers need not wait for a large deletion.
+            deleted.iter().for_each(|deleted| self.leases.write().detach(&deleted.key));
         }
         deleted
     }

@@ -5,6 +5,7 @@ mod auth;
 mod crash;
 mod fixture;
 mod helpers;
+mod long_apply;
 mod model;
 mod replay;
 mod replies;

@@ -1,5 +1,6 @@
 //! Tests of the public API: byte vectors, damaged files, crashes, and data of real servers.
 
+mod committed;
 mod crash;
 mod damage;
 mod fixtures;

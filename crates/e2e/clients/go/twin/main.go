@@ -3,7 +3,8 @@
 //	clients       prints "ready", works until it is interrupted, and prints its reports as JSON
 //	fill          writes the large range that slow readers list
 //	slow-readers  lists that range over slow links until it is killed
-//	import, compact, defragment, snapshot
+//	fill-small    writes the keys of the job delete
+//	import, delete, compact, defragment, snapshot
 //	              does this job, and prints the milliseconds until it was done or interrupted
 package main
 
@@ -31,6 +32,8 @@ const (
 var jobs = map[string]func(context.Context, []string){
 	"fill":         fill,
 	"slow-readers": readSlowly,
+	"fill-small":   fillSmall,
+	"delete":       deleteSmall,
 	"import":       importKeys,
 	"compact":      compact,
 	"defragment":   defragment,

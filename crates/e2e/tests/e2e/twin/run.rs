@@ -39,6 +39,9 @@ pub(super) fn run(
     let mut flags = if schedule.has_short_log { SHORT_LOG.to_vec() } else { Vec::new() };
     let heals = schedule.heals && server.name != programs.etcd.name;
     flags.extend(heals.then_some("--auto-rejoin"));
+    if schedule.is_large && server.name != programs.etcd.name {
+        flags.extend(["--catch-up-log-bytes=1000000000", "--compaction-scan=never"]);
+    }
     let mut run = Run {
         programs,
         server,
@@ -90,6 +93,10 @@ impl Run<'_> {
         if self.schedule.has(Fault::SlowReaders) {
             let filled = self.start_program("fill", &[0, 1, 2])?.wait(TIMEOUT)?;
             ensure!(filled.code == 0, "writing the large range: {filled:?}");
+        }
+        if self.schedule.is_large {
+            let filled = self.start_program("fill-small", &[0, 1, 2])?.wait(TIMEOUT)?;
+            ensure!(filled.code == 0, "writing the keys to delete: {filled:?}");
         }
         if self.schedule.has(Fault::RollBack) {
             (0..3).try_for_each(|at| self.cluster.save_data(at))?;

@@ -181,6 +181,8 @@ pub(super) struct Schedule {
     pub(super) starts_as_etcd: bool,
     /// The members of pintle have `--auto-rejoin`.
     pub(super) heals: bool,
+    /// The members of pintle use the mechanisms for large stores.
+    pub(super) is_large: bool,
 }
 
 impl Schedule {
@@ -198,7 +200,13 @@ impl Schedule {
         }
         let has_swap = steps.iter().any(|step| step.fault == Fault::Swap);
         let starts_as_etcd = has_swap && random.chance(1, 2);
-        Self { steps, has_short_log: random.chance(1, 2), starts_as_etcd, heals: false }
+        Self {
+            steps,
+            has_short_log: random.chance(1, 2),
+            starts_as_etcd,
+            heals: false,
+            is_large: false,
+        }
     }
 
     /// Like [`Schedule::new`], for members that heal themselves. A missing volume takes the place
@@ -214,6 +222,19 @@ impl Schedule {
             schedule.steps.push(clone);
         }
         schedule
+    }
+
+    /// Like [`Schedule::new`], with a large deletion, and with members that return from the log on
+    /// disk. A kill takes the place of a swap, because etcd would refuse the options.
+    pub(super) fn with_large_store(seed: u64) -> Self {
+        let mut steps = Self::new(seed).steps;
+        steps.iter_mut().filter(|it| it.fault == Fault::Swap).for_each(|it| it.fault = Fault::Kill);
+        steps.push(random_step(
+            &mut Random::new(!seed),
+            (Fault::Job("delete"), true),
+            FIRST_FAULT_MS,
+        ));
+        Self { steps, has_short_log: true, starts_as_etcd: false, heals: false, is_large: true }
     }
 
     pub(super) fn has(&self, fault: Fault) -> bool {
@@ -324,8 +345,13 @@ mod tests {
     #[test]
     fn a_fault_ends_before_the_next_one_starts_at_the_same_time() {
         let steps = vec![step(Fault::Kill, None, 5, 9), step(Fault::Pause, None, 1, 5)];
-        let schedule =
-            Schedule { steps, has_short_log: false, starts_as_etcd: false, heals: false };
+        let schedule = Schedule {
+            steps,
+            has_short_log: false,
+            starts_as_etcd: false,
+            heals: false,
+            is_large: false,
+        };
         assert_eq!(schedule.events(), [(1, true, 1), (5, false, 1), (5, true, 0), (9, false, 0)]);
     }
 }

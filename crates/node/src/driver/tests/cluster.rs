@@ -127,6 +127,9 @@ impl Member {
         if let Ok(Some(job)) = self.workers.segment_jobs.try_recv() {
             job.run().unwrap();
         }
+        if let Ok(Some(job)) = self.workers.apply_jobs.try_recv() {
+            self.node.driver.run_apply_job(job);
+        }
         if let Ok(Some(job)) = self.workers.snapshot_jobs.try_recv() {
             self.node.driver.run_file_job(job);
         }

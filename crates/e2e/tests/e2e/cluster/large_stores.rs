@@ -1,0 +1,64 @@
+//! The mechanisms for large stores, turned on for small ones, in a cluster with etcd.
+
+use e2e::{Cluster, Server};
+use proto::etcdserverpb::{AlarmRequest, CompactionRequest, DeleteRangeRequest};
+
+use super::healing::put;
+use super::sick_disks::metric;
+use super::{FLAGS, wait_until_the_leader_drops_entries};
+use crate::etcd_tools::check_with_etcd_tools;
+use crate::timing::TIMEOUT;
+
+/// Overwrites keys, deletes more of them than one step may, and compacts.
+fn write_and_compact(cluster: &Cluster, leader: usize) {
+    (0..330).for_each(|number| put(cluster, &format!("k{:03}", number % 300), vec![b'v'; 200]));
+    let delete = DeleteRangeRequest { key: "k020".into(), range_end: "l".into(), prev_kv: false };
+    let revision = cluster.call_until_ok(leader, &delete).unwrap().header.unwrap().revision;
+    cluster.call_until_ok(leader, &CompactionRequest { revision, physical: true }).unwrap();
+}
+
+/// Waits for a check of the hashes that has begun after this call.
+fn wait_for_hash_check(cluster: &Cluster) {
+    let checks_of = |at| cluster.member(at).log().matches("finished peer corruption check").count();
+    let checks = || (0..3).map(checks_of).sum::<usize>();
+    let before = checks();
+    assert!(e2e::wait_until(TIMEOUT, || (checks() >= before + 2).then_some(())).is_some());
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn members_return_without_a_snapshot_and_compactions_raise_no_alarm() {
+    let (pintle, etcd) = Server::pintle_and_etcd();
+    let flags = ["--snapshot-count=50", "--snapshot-catchup-entries=5", "--corrupt-check-time=1s"];
+    let flags = [&FLAGS[..], &flags].concat();
+    let mut cluster = Cluster::start("large", &[&pintle, &pintle, &etcd], &flags).unwrap();
+    for at in 0..2 {
+        cluster.add_flag(at, "--catch-up-log-bytes=1000000000");
+        cluster.add_flag(at, "--compaction-scan=never");
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
+    cluster.kill(2).unwrap();
+    let leader = wait_until_the_leader_drops_entries(&cluster);
+    write_and_compact(&cluster, leader);
+    cluster.restart(2).unwrap();
+    wait_for_hash_check(&cluster);
+    let sent = |at| metric(&cluster, at, "pintle_server_catch_up_entries_total");
+    assert!(sent(0).max(sent(1)) > 200);
+    assert!(!cluster.member(2).log().contains("applied snapshot"));
+
+    cluster.move_leader(2).unwrap();
+    write_and_compact(&cluster, 2);
+    wait_for_hash_check(&cluster);
+    put(&cluster, "last", Vec::new());
+    cluster.check_equal_hashes().unwrap();
+    assert_eq!(cluster.call_until_ok(0, &AlarmRequest::default()).unwrap().alarms, []);
+    let hashes = [0, 2].map(|at| {
+        cluster.stop(at).unwrap();
+        let mut command = std::process::Command::new(e2e::etcd_binary("etcdutl"));
+        command.arg("hashkv").arg(cluster.member(at).data_dir().join("member/snap/db"));
+        e2e::run(&mut command, "", cluster.temp_dir().path()).unwrap().stdout
+    });
+    assert!(!hashes[0].is_empty() && hashes[0] == hashes[1], "{hashes:?}");
+    check_with_etcd_tools(&cluster.member(0).data_dir(), cluster.temp_dir().path(), "compacted");
+}

@@ -1,0 +1,47 @@
+//! Members that behave as with a large store, although the simulated data is small: they apply
+//! requests on another thread, compact by the index, and send entries from their disks.
+
+use std::time::Duration;
+
+use env::{Disk as _, Random};
+
+use super::Cluster;
+use super::cases::Case;
+use super::event_queue::HostIndex;
+
+pub(super) fn set_options(options: &mut node::Options, random: &mut Random) {
+    options.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
+    options.catchup_entries = options.catchup_entries.min(30);
+    options.keys_per_step = random.index(4);
+    options.compaction_scan = Some(false);
+}
+
+impl Cluster {
+    /// Ends the due work of a member's other threads, and chooses the time of the next. During its
+    /// reads, every sixteenth segment of its log has a flipped bit.
+    pub(super) fn run_jobs(&mut self, host: HostIndex) {
+        if !self.plan.has_large_store {
+            return;
+        }
+        let longest_ms = if !self.is_calm && self.random.chance(1, 100) { 2000 } else { 3 };
+        let job_time = Duration::from_micros(self.random.below(longest_ms * 1000));
+        let machine = &mut self.hosts[host];
+        let (now, dir) = (machine.clock.set(self.events.now()), machine.wal_dir().to_owned());
+        let Some(member) = &mut machine.member else { return };
+        member.set_job_time(job_time);
+        if !member.has_due_jobs(now) {
+            return;
+        }
+        let cases = &mut self.report.cases;
+        cases.record_if(member.state().is_applying(), Case::LongApply);
+        cases.record_if(member.old_entries_read() > 0, Case::EntriesFromDisk);
+        let mut damaged = machine.disk.list(&dir).unwrap_or_default();
+        damaged.retain(|name| name.contains("2-"));
+        let bit = Random::new(machine.id).below(8 * 8000);
+        // The disk may be off.
+        let flip = |name: &String| drop(machine.disk.flip_bit(&dir.join(name), bit));
+        damaged.iter().for_each(flip);
+        cases.record_if(!member.run_due_jobs(now), Case::FailedLogRead);
+        damaged.iter().for_each(flip);
+    }
+}
