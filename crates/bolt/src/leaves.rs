@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::checksums::checksum;
 use crate::cursor::find_leaf;
 use crate::meta::page_header;
+use crate::node::MAX_DEPTH;
 use crate::page::{Page, PageKind};
 use crate::walk::{PageSet, add_nodes};
 use crate::{Bucket, Error, FreePageSearch};
@@ -134,6 +135,24 @@ impl Bucket {
             Err(Error::corrupt(0, "a bucket within a bucket"))
         } else {
             Ok(Leaf(page))
+        }
+    }
+
+    /// Asks the system to read the leaves of these keys in the background, all at the same time.
+    /// It does nothing for leaves of one page, for which asking costs as much as most reads.
+    pub fn prefetch(&self, keys: impl Iterator<Item = impl AsRef<[u8]>>) {
+        let pager = self.snapshot.pager();
+        let (pages, mut previous) = (pager.guessed_pages(), None);
+        for key in keys.take_while(|_| pages > 1) {
+            let child = |page: &Page| page.child(page.child_index(key.as_ref()));
+            // The branches are cached, so the path through the cache ends with the leaf.
+            let path =
+                std::iter::successors(child(&self.root), |id| child(&*pager.cache.find(*id)?));
+            if let Some(id) = path.take(MAX_DEPTH).last()
+                && previous.replace(id) != Some(id)
+            {
+                pager.prefetch(id, pages);
+            }
         }
     }
 

@@ -98,7 +98,8 @@ fn read_file(
         return Err(OpenError::Truncated { path: path.to_path_buf(), len: file_len, expected });
     }
     // Pages that are read before the checksums are known must not get into the cache.
-    let unverified = Pager { file, page_size, cache: PageCache::new(0), checksums: None };
+    let unverified =
+        Pager { file, page_size, cache: PageCache::new(0), checksums: None, leaf_pages: 1.into() };
     let loader = Loader { pager: &unverified, high_water: meta.high_water };
     let checksums = checksums.map(|it| Checksums::load(it, &meta, has_both_metas, loader));
     let pager = Pager { cache: PageCache::new(options.cache_bytes), checksums, ..unverified };

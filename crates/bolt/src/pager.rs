@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use env::File;
@@ -16,6 +17,9 @@ use crate::page::{
 /// The number of bytes that suffice to see what most leaves contain. No page is smaller.
 const LEAF_START_LEN: usize = 1024;
 
+/// The most pages that are read before it is known whether they belong to a leaf.
+const MAX_GUESSED_PAGES: u64 = 64;
+
 /// Reads and checks the pages of the file.
 #[derive(Debug)]
 pub(crate) struct Pager {
@@ -23,6 +27,8 @@ pub(crate) struct Pager {
     pub(crate) page_size: usize,
     pub(crate) cache: PageCache,
     pub(crate) checksums: Option<Checksums>,
+    /// The number of pages of the leaf that was loaded last, as a guess for the next ones.
+    pub(crate) leaf_pages: AtomicU64,
 }
 
 impl Pager {
@@ -35,6 +41,10 @@ impl Pager {
             return Ok(page);
         }
         let page = Arc::new(self.read(id, high_water)?);
+        // Leaves with buckets are the roots, which say nothing about those with values.
+        if page.kind() == PageKind::Leaf && !page.has_buckets() {
+            self.leaf_pages.store(page.run().len.min(MAX_GUESSED_PAGES), Ordering::Relaxed);
+        }
         self.cache.insert(Arc::clone(&page));
         Ok(page)
     }
@@ -89,21 +99,36 @@ impl Pager {
         if id < 2 || id >= high_water {
             return Err(Error::corrupt(id, "page out of range"));
         }
-        let mut bytes = vec![0; self.page_size];
-        self.fill(&mut bytes, id)?;
+        // With a good guess, a long leaf takes one read of the disk instead of two.
+        let mut bytes = vec![0; self.guessed_pages() as usize * self.page_size];
+        let read = self.file.read_at(&mut bytes, id * self.page_size as u64);
+        let read_len = read.map_err(Error::io(READ_PAGE))? / self.page_size * self.page_size;
+        let first = bytes.get_mut(..self.page_size).unwrap_or_default();
+        if read_len == 0 {
+            self.fill(first, id)?
+        } else {
+            self.verify(first, id)?
+        }
         let (_, _, _, overflow) =
             page_header(&bytes).ok_or(Error::corrupt(id, "shorter than a page header"))?;
         let pages = u64::from(overflow) + 1;
         if id.saturating_add(pages) > high_water {
             return Err(Error::corrupt(id, "overflow past the high water mark"));
         }
-        if overflow > 0 {
-            bytes.resize(pages as usize * self.page_size, 0);
-            if let Some(rest) = bytes.get_mut(self.page_size..) {
-                self.fill(rest, id + 1)?;
-            }
-        }
+        bytes.resize(pages as usize * self.page_size, 0);
+        bytes.shrink_to_fit();
+        let read_len = read_len.max(self.page_size);
+        self.fill_unverified(
+            bytes.get_mut(read_len..).unwrap_or_default(),
+            id + self.pages_for(read_len),
+        )?;
+        self.verify(bytes.get_mut(self.page_size..).unwrap_or_default(), id + 1)?;
         Ok(bytes.into())
+    }
+
+    /// Returns the number of pages that the next leaf probably has.
+    pub(crate) fn guessed_pages(&self) -> u64 {
+        self.leaf_pages.load(Ordering::Relaxed)
     }
 
     /// Reads the start of a page that is in use.
@@ -121,6 +146,10 @@ impl Pager {
     /// checksum gets one.
     pub(crate) fn fill(&self, bytes: &mut [u8], id: u64) -> Result<(), Error> {
         self.fill_unverified(bytes, id)?;
+        self.verify(bytes, id)
+    }
+
+    fn verify(&self, bytes: &mut [u8], id: u64) -> Result<(), Error> {
         let Some(checksums) = &self.checksums else { return Ok(()) };
         for (id, page) in (id..).zip(bytes.chunks_exact_mut(self.page_size)) {
             let found = checksum(page);
@@ -147,9 +176,9 @@ impl Pager {
         self.file.read_exact_at(bytes, id * self.page_size as u64).map_err(Error::io(READ_PAGE))
     }
 
-    /// Asks the system to read a page in the background.
-    pub(crate) fn prefetch(&self, id: u64) {
-        self.file.prefetch(id.saturating_mul(self.page_size as u64), self.page_size as u64);
+    /// Asks the system to read pages in the background.
+    pub(crate) fn prefetch(&self, id: u64, pages: u64) {
+        self.file.prefetch(id.saturating_mul(self.page_size as u64), pages * self.page_size as u64);
     }
 
     /// Returns the number of pages that `len` bytes need.

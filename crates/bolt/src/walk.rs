@@ -127,9 +127,9 @@ pub(crate) fn add_nodes(
             continue;
         }
         // The disk then works on many of the next reads at the same time.
-        children.clone().for_each(|child| loader.pager.prefetch(child));
+        children.clone().for_each(|child| loader.pager.prefetch(child, 1));
         for child in children.clone() {
-            loader.load(child)?.child(0).inspect(|first| loader.pager.prefetch(*first));
+            loader.load(child)?.child(0).inspect(|first| loader.pager.prefetch(*first, 1));
         }
         pending.extend(children.rev());
     }

@@ -320,6 +320,9 @@ impl Backend {
             Some(tx) => tx.bucket(KEY_BUCKET)?,
             None => None,
         };
+        if let Some(bucket) = &bucket {
+            bucket.prefetch(revisions.iter().skip(1).map(|it| RecordKey::put(*it).encode()));
+        }
         for (value, revision) in out.iter_mut().zip(revisions) {
             if let (None, Some(bucket)) = (&value, &bucket) {
                 *value = bucket.get(RecordKey::put(*revision).encode().as_ref())?;

@@ -16,6 +16,8 @@ use crate::{Error, Revision};
 const KEYS_PER_LOCK: usize = 128;
 /// The size of the leaves from which one step deletes records, if it does not scan.
 const LEAF_BYTES_PER_STEP: usize = 4 << 20;
+/// The number of records whose leaves the disk reads at the same time.
+const PREFETCHED_RECORDS: usize = 256;
 
 /// A compaction in progress. It deletes data that can no longer be read, first from the index, then
 /// from the db file. The caller runs it in small steps, usually on a background thread.
@@ -211,8 +213,13 @@ impl CompactJob {
         let obsolete = self.obsolete.as_mut().expect("the job does not scan");
         let bucket = self.shared.backend.snapshot().bucket(KEY_BUCKET)?;
         let (mut keys, mut leaf_bytes, mut leaf_end) = (Vec::new(), 0, Bytes::new());
-        for change in obsolete.iter().rev().take(limit) {
-            let key = RecordKey { revision: change.revision(), tombstone: change.is_tombstone() };
+        let key_of =
+            |it: &Change| RecordKey { revision: it.revision(), tombstone: it.is_tombstone() };
+        let next = obsolete.iter().rev().take(limit).map(key_of);
+        if let Some(bucket) = &bucket {
+            bucket.prefetch(next.clone().take(PREFETCHED_RECORDS).map(RecordKey::encode));
+        }
+        for key in next {
             if let Some(bucket) = bucket.as_ref().filter(|_| *key.encode().as_ref() > *leaf_end) {
                 if leaf_bytes >= LEAF_BYTES_PER_STEP {
                     break;

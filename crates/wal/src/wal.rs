@@ -17,6 +17,9 @@ use crate::segment::{self, SegmentName};
 /// The number of zeros written ahead of the log if no job has filled the whole segment with them.
 /// A write of this size is large: zeros would cost it more than they save.
 const ZERO_AHEAD_BYTES: usize = 256 << 10;
+/// Writes of entries with this average size count as large too. Such entries fill a segment within
+/// seconds, and writing its zeros at that rate would delay the syncs.
+const LARGE_ENTRY_BYTES: usize = 8 << 10;
 static ZEROS: [u8; ZERO_AHEAD_BYTES] = [0; ZERO_AHEAD_BYTES];
 
 /// The limit of unsynced data. The log syncs by itself before an append would exceed it. A single
@@ -72,6 +75,8 @@ pub struct Wal {
     tail: Tail,
     /// The number of bytes written since the last sync.
     unsynced: u64,
+    /// Whether the entries of the last append were large.
+    has_large_entries: bool,
     broken: bool,
     next: NextSegment,
 }
@@ -186,6 +191,7 @@ impl Wal {
             locked,
             tail,
             unsynced: 0,
+            has_large_entries: false,
             broken: false,
             next: NextSegment::new(Arc::clone(disk), dir, options.segment_bytes),
         }
@@ -309,6 +315,10 @@ impl Wal {
             return Ok(MustSync::No);
         }
         let mut must_sync = !entries.is_empty();
+        let bytes: usize = entries.iter().map(|entry| entry.data.len()).sum();
+        if let Some(average) = bytes.checked_div(entries.len()) {
+            self.has_large_entries = average >= LARGE_ENTRY_BYTES;
+        }
         for entry in entries {
             self.limit_unsynced(entry.data.len())?;
             self.encoder.encode_entry(entry);
@@ -434,7 +444,7 @@ impl Wal {
         self.written_bytes += bytes.len() as u64;
         self.unsynced += bytes.len() as u64;
         let room = self.options.segment_bytes.saturating_sub(tail.offset);
-        if bytes.len() >= ZERO_AHEAD_BYTES {
+        if bytes.len() >= ZERO_AHEAD_BYTES || self.has_large_entries {
             tail.large_bytes += bytes.len() as u64;
         } else if self.options.sync && tail.offset > tail.zeroed_to && room > 0 {
             // A sync takes half as long again when it must also record that preallocated space is

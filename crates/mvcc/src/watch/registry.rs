@@ -353,7 +353,7 @@ impl Registry {
             let handle = WatcherHandle { slot: *slot, serial };
             if *needs_prev_kv {
                 // The history reader reads the previous value and then delivers the event.
-                self.move_to_group(handle, Group::IndexLookup, revision);
+                self.move_to_group(handle, Group::HistoryScan, revision);
                 delivery.counters.slow.add(1);
                 continue;
             }
