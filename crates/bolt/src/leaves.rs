@@ -156,9 +156,12 @@ impl Bucket {
         }
     }
 
-    /// Returns the size in bytes and the last key of the leaf to which a key belongs.
-    pub fn leaf_around(&self, key: &[u8]) -> Result<(usize, Bytes), Error> {
+    /// Returns the keys and the sizes of the values in the leaf to which a key belongs.
+    pub fn sizes_around(&self, key: &[u8]) -> Result<Vec<(Bytes, usize)>, Error> {
         let leaf = find_leaf(&self.root, self.snapshot.loader(), key)?;
-        Ok((leaf.bytes().len(), leaf.key_bytes(leaf.count().saturating_sub(1))))
+        Ok(Leaf(&leaf)
+            .pairs()
+            .map(|(key, value)| (leaf.bytes().slice_ref(key), value.len()))
+            .collect())
     }
 }

@@ -82,8 +82,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
 pub trait File: Send + Sync + std::fmt::Debug {
     /// Reads up to `buf.len()` bytes at `offset`. Reads fewer only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Like [`File::read_at`], but fails with `WouldBlock` if the bytes are not in memory. It waits
-    /// for them if the file system cannot tell.
+    /// Like [`File::read_at`], but fails with `WouldBlock` if the bytes are not in memory, and with
+    /// `Unsupported` if the file system cannot tell.
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.read_at(buf, offset)
     }

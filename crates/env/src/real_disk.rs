@@ -154,7 +154,7 @@ impl File for RealFile {
         match preadv2(&self.file, &mut [io::IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT) {
             Ok(count) if count == buf.len() => Ok(count),
             Ok(_) | Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(_) => self.read_at(buf, offset),
+            Err(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 

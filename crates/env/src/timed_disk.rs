@@ -150,7 +150,11 @@ impl File for TimedFile {
             return self.track("read", || self.file.read_at(buf, offset));
         };
         match self.track("read", || self.file.read_cached_at(buf, offset)) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !timeout.is_zero() => {
+            read if timeout.is_zero() => read,
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                self.track("read", || self.file.read_at(buf, offset))
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.read_within(timeout, buf, offset)
             }
             read => read,

@@ -195,6 +195,11 @@ impl CompactJob {
         if is_small || finished != self.previous {
             return Ok(None);
         }
+        // If no key is left, etcd's `HashKV` depends on the progress of its compaction, and only a
+        // stored hash keeps its leader from a false alarm. That scan deletes nearly all it reads.
+        if !self.shared.retains_any_for_hash(self.revision)? {
+            return Ok(None);
+        }
         let mut tombstones = Vec::new();
         let mut from = Some(RecordKey::put(Revision::new(self.previous.max(0), 0)));
         while let Some(start) = from {
@@ -212,7 +217,8 @@ impl CompactJob {
     fn delete_obsolete(&mut self, limit: usize) -> Result<(), Error> {
         let obsolete = self.obsolete.as_mut().expect("the job does not scan");
         let bucket = self.shared.backend.snapshot().bucket(KEY_BUCKET)?;
-        let (mut keys, mut leaf_bytes, mut leaf_end) = (Vec::new(), 0, Bytes::new());
+        let (mut keys, mut leaf_bytes, mut deleted_bytes) = (Vec::new(), 0, 0);
+        let mut leaf: Vec<(Bytes, usize)> = Vec::new();
         let key_of =
             |it: &Change| RecordKey { revision: it.revision(), tombstone: it.is_tombstone() };
         let next = obsolete.iter().rev().take(limit).map(key_of);
@@ -220,16 +226,20 @@ impl CompactJob {
             bucket.prefetch(next.clone().take(PREFETCHED_RECORDS).map(RecordKey::encode));
         }
         for key in next {
-            if let Some(bucket) = bucket.as_ref().filter(|_| *key.encode().as_ref() > *leaf_end) {
+            let encoded = key.encode();
+            let is_beyond_leaf = leaf.last().is_none_or(|(last, _)| **last < *encoded.as_ref());
+            if let Some(bucket) = bucket.as_ref().filter(|_| is_beyond_leaf) {
                 if leaf_bytes >= LEAF_BYTES_PER_STEP {
                     break;
                 }
-                let (bytes, end) = bucket.leaf_around(key.encode().as_ref())?;
-                (leaf_bytes, leaf_end) = (leaf_bytes + bytes, end);
+                leaf = bucket.sizes_around(encoded.as_ref())?;
+                leaf_bytes += leaf.iter().map(|(_, size)| size).sum::<usize>();
             }
+            let found = leaf.binary_search_by(|(stored, _)| (**stored).cmp(encoded.as_ref()));
+            deleted_bytes += found.map_or(0, |at| leaf[at].1);
             keys.push(key);
         }
-        self.shared.backend.delete_records(&keys, leaf_bytes);
+        self.shared.backend.delete_records(&keys, leaf_bytes - deleted_bytes);
         self.deleted += keys.len();
         obsolete.truncate(obsolete.len() - keys.len());
         if obsolete.is_empty() {

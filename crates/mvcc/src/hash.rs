@@ -205,7 +205,7 @@ impl Shared {
     }
 
     /// Returns true if [`RetentionRule::Hash`] retains at least one record.
-    fn retains_any_for_hash(&self, revision: i64) -> Result<bool, Error> {
+    pub(crate) fn retains_any_for_hash(&self, revision: i64) -> Result<bool, Error> {
         let live = self.count_keys_at(revision);
         if live == 0 {
             return Ok(false);

@@ -203,6 +203,8 @@ pub(crate) struct RaftLoop {
     stop_at: Option<Duration>,
     /// The term of this member as leader, once it has applied the first entry of that term.
     leader_term: Option<u64>,
+    /// The index of the last change of the members that this leader has appended.
+    last_conf_change: u64,
     /// The time at which this member has last become the leader.
     elected_at: Duration,
     /// A hard state that is not in the log yet. It has no new term or vote.
@@ -267,6 +269,7 @@ impl RaftLoop {
             received_snapshot: None,
             stop_at: None,
             leader_term: None,
+            last_conf_change: 0,
             elected_at: now,
             // The commit index comes from the db file, and the one in the log may be older. The
             // next start would ignore a snapshot beyond the one in the log, though its entries are
@@ -316,7 +319,7 @@ impl RaftLoop {
     fn try_step(&mut self, now: Duration, input: &mut Input) -> Result<FollowUp, Fatal> {
         self.now = now;
         self.pending_reads.applied(self.parts.state.applied().index);
-        self.pending_applies.touched_keys = 0;
+        self.pending_applies.begin_step();
         self.check_contact();
         // Messages come first: a member that was suspended must not act on an outdated state.
         for event in input.peer_events.drain(..) {
@@ -325,6 +328,7 @@ impl RaftLoop {
         for command in input.commands.drain(..) {
             self.run_command(command)?;
         }
+        self.continue_applies()?;
         if self.stop_at.is_some_and(|at| at <= now) {
             return Err(Fatal::Removed);
         }
@@ -386,6 +390,11 @@ impl RaftLoop {
             self.round_confirmed(read.index.0, &read.context.encoded);
         }
         self.update_lessor();
+        let mut new_entries = ready.append.iter().flat_map(|append| &append.entries);
+        if let Some(change) = new_entries.rfind(|entry| entry.body.is_conf_change()) {
+            self.last_conf_change = change.id.index.0;
+            self.update_leader_flags();
+        }
         // A leader sends its messages before it appends the entries itself.
         self.send(&mut ready.messages);
         let conf_change = ready
@@ -461,7 +470,9 @@ impl RaftLoop {
     /// Publishes whether this member leads, and whether its reads need a quorum. A sole voter that
     /// has applied an entry of its term has applied everything ever acknowledged.
     fn update_leader_flags(&self) {
-        let without_quorum = self.leader_term.is_some() && self.is_sole_voter();
+        // A new voter may apply its promotion, and acknowledge writes, before this member does.
+        let is_settled = self.last_conf_change <= self.parts.state.applied().index;
+        let without_quorum = self.leader_term.is_some() && self.is_sole_voter() && is_settled;
         self.context.member_status.reads_without_quorum.set(without_quorum);
         self.context.member_status.leads.set(self.leader_term.is_some());
         self.context.lessor.lock().is_sole_voter = without_quorum;
@@ -548,6 +559,9 @@ impl RaftLoop {
 
     /// Returns the time of the next step that is due without input.
     pub(crate) fn wake_at(&self) -> Duration {
+        if self.pending_applies.can_continue() {
+            return self.now;
+        }
         let also = [self.campaign_at(), self.give_up_at, self.stop_at, self.batch.due_at()];
         also.into_iter().flatten().fold(self.next_tick, Duration::min)
     }

@@ -132,7 +132,8 @@ impl Stepped {
             job.run()?;
         }
         let _ = self.views().hub.poll_catch_up(&mut task::Context::from_waker(Waker::noop()));
-        Ok(())
+        // Work that takes no time belongs to this call.
+        if self.has_due_jobs(now) { self.step(now) } else { Ok(()) }
     }
 
     /// Returns the results since the last call, with the ids of the requests.

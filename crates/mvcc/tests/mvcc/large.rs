@@ -137,3 +137,15 @@ fn an_update_of_an_evicted_value_leaves_its_watcher_synced() {
     }
     assert_eq!((hub.stats().slow_watchers, hub.stats().pending_events), (0, 3));
 }
+
+#[test]
+fn a_compaction_that_leaves_no_key_stores_its_hash() {
+    let options = Options { compaction_scan_bytes: 0, ..Options::default() };
+    let mut store = Store::open(open_backend(&SimDisk::new(1)), options).unwrap();
+    let mut txn = store.writer.txn();
+    txn.put(b"a", b"", 0);
+    txn.delete_range(&single("a"));
+    let revision = txn.finish().revision;
+    finish(&mut store.writer.compact(revision).unwrap());
+    assert_eq!(store.reader.hash_kv(revision).unwrap().compact_revision, -1);
+}

@@ -7,6 +7,7 @@
 mod batches;
 mod catch_up;
 pub(super) mod cluster;
+mod large;
 
 use std::cell::{RefCell, RefMut};
 use std::path::Path;

@@ -26,11 +26,16 @@ use crate::{Error, Fatal};
 /// Time for which a removed member continues, so that others receive its last messages.
 const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
+/// A step leaves further entries to the next one, so that a backlog does not hold up heartbeats.
+const BYTES_PER_STEP: u64 = 32 << 20;
+/// Applying the smallest entry takes about as long as this many more bytes.
+const BYTES_PER_ENTRY: u64 = 1024;
+
 /// A function that the raft loop calls after each newly applied entry. It must not wait.
 pub type Tap = Box<dyn FnMut(proto::raftpb::Entry, &state::State) + Send>;
 type MakeTap = Box<dyn FnOnce(&state::Views) -> Tap + Send>;
 
-/// The committed entries that wait while another thread applies a request.
+/// The committed entries that wait for the next step, or while another thread applies a request.
 #[derive(Default)]
 pub(super) struct PendingApplies {
     batches: VecDeque<ApplyBatch>,
@@ -39,10 +44,27 @@ pub(super) struct PendingApplies {
     /// The entry that is being applied, if the tap gets it afterwards.
     tapped: Option<proto::raftpb::Entry>,
     /// The keys that the entries of this step have read or deleted.
-    pub(super) touched_keys: usize,
+    touched_keys: usize,
+    /// The entries of this step, each with its size and [`BYTES_PER_ENTRY`].
+    applied_bytes: u64,
     /// A new tap and a received snapshot wait too.
     make_tap: Option<MakeTap>,
     pub(super) snapshot: Option<ReceivedSnapshot>,
+}
+
+impl PendingApplies {
+    pub(super) fn begin_step(&mut self) {
+        (self.touched_keys, self.applied_bytes) = (0, 0);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// Returns whether entries only wait for the next step.
+    pub(super) fn can_continue(&self) -> bool {
+        !self.is_empty() && self.running.is_none()
+    }
 }
 
 /// The entries that raft has returned together.
@@ -81,12 +103,16 @@ impl RaftLoop {
             {
                 tap(previous, &self.parts.state);
             }
+            if self.pending_applies.applied_bytes > BYTES_PER_STEP {
+                break;
+            }
             let Some(entry) = batch.rest.next() else {
                 self.finish_batch()?;
                 continue;
             };
             let (index, applied) = (entry.id.index.0, self.parts.state.applied().index);
             assert!(index <= applied.saturating_add(1), "no gap from entry {applied} to {index}");
+            self.pending_applies.applied_bytes += entry.size() + BYTES_PER_ENTRY;
             let is_tapped = self.tap.is_some() && index > applied;
             self.pending_applies.tapped = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;
@@ -106,7 +132,7 @@ impl RaftLoop {
         self.compact_log()
     }
 
-    /// Answers the request that another thread has applied, and goes on with what has waited.
+    /// Answers the request that another thread has applied.
     pub(super) fn on_long_apply_done(&mut self, result: LongApplyResult) -> Result<(), Fatal> {
         // The loop may be closed by now.
         let Some((request, begun)) = self.pending_applies.running.take() else { return Ok(()) };
@@ -114,6 +140,14 @@ impl RaftLoop {
         self.finish_request(&request, begun, applied);
         if let Some(make_tap) = self.pending_applies.make_tap.take() {
             self.set_tap(make_tap);
+        }
+        self.continue_applies()
+    }
+
+    /// Goes on with the entries that earlier steps have left, and then with a received snapshot.
+    pub(super) fn continue_applies(&mut self) -> Result<(), Fatal> {
+        if !self.pending_applies.can_continue() {
+            return Ok(());
         }
         self.apply_pending()?;
         self.pending_reads.applied(self.parts.state.applied().index);
@@ -153,7 +187,7 @@ impl RaftLoop {
             return;
         }
         self.promote_lessor(at);
-        self.leader_term = Some(term);
+        (self.leader_term, self.last_conf_change) = (Some(term), 0);
         self.update_leader_flags();
     }
 

@@ -27,7 +27,7 @@ impl RaftLoop {
     /// Passes a received snapshot to raft, which decides whether it is installed, unless it is of
     /// another history.
     pub(super) fn offer_snapshot(&mut self, received: ReceivedSnapshot) -> Result<(), Fatal> {
-        if self.parts.state.is_applying() {
+        if !self.pending_applies.is_empty() {
             self.pending_applies.snapshot = Some(received);
             return Ok(());
         }

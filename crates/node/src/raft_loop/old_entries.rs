@@ -41,6 +41,10 @@ pub(super) struct OldEntries {
 struct MemberLag {
     /// The last entry that the member has. A follower can only estimate it.
     index: Option<u64>,
+    /// The most bytes that the db file has had in use since the member was last current. `None` if
+    /// this process has never seen it take part. Its log may then be of another history, with the
+    /// same terms by chance, which a snapshot would reveal or repair.
+    peak_bytes: Option<u64>,
     is_reading: bool,
     transfer: Transfer,
 }
@@ -112,35 +116,47 @@ impl Transfer {
 
 impl RaftLoop {
     /// Returns the most entries and segments that a member gets instead of a snapshot.
-    fn catch_up_limits(&self, is_after_snapshot: bool) -> (u64, usize) {
-        let segments =
-            |bytes: u64| usize::try_from(bytes / self.options.segment_bytes).unwrap_or(usize::MAX);
-        if let Some(bytes) = self.options.catch_up_log_bytes {
-            return (u64::MAX, segments(bytes));
-        }
-        if is_after_snapshot {
-            return (u64::MAX, usize::MAX);
-        }
+    fn catch_up_limits(&self, peak_bytes: Option<u64>, is_after_snapshot: bool) -> (u64, usize) {
         let views = self.parts.state.views();
-        let in_use = views.backend.db().size_in_use();
+        let (in_use, configured) =
+            (views.backend.db().size_in_use(), self.options.catch_up_log_bytes);
         // The member may apply the entries faster than it compacts, and must not raise an alarm.
-        let room = views.quota().limit().map_or(u64::MAX, |quota| quota.saturating_sub(in_use) / 2);
-        (in_use / SNAPSHOT_BYTES_PER_ENTRY, segments(in_use.min(room)))
+        let quota = views.quota().limit().unwrap_or(u64::MAX);
+        let room = peak_bytes.map_or(0, |peak| quota.saturating_sub(peak) / 2);
+        let (entries, bytes) = match configured {
+            _ if is_after_snapshot => (u64::MAX, configured.unwrap_or(u64::MAX)),
+            Some(bytes) => (u64::MAX, bytes.min(room)),
+            None => (in_use / SNAPSHOT_BYTES_PER_ENTRY, in_use.min(room)),
+        };
+        (entries, usize::try_from(bytes / self.options.segment_bytes).unwrap_or(usize::MAX))
     }
 
     /// Notes how far the log of each member reaches. Call it with each tick.
     pub(super) fn track_lags(&mut self) {
         let (status, peers) = (self.parts.raft.status(), self.context.peers.get());
+        let in_use = self.parts.state.views().backend.db().size_in_use();
         let members = &mut self.old_entries.members;
         members.retain(|id, _| status.progress.iter().any(|(member, _)| member == id));
         let (is_leader, in_memory) =
             (status.soft_state.role == StateRole::Leader, status.first_index);
         for (id, progress) in status.progress.iter().filter(|(id, _)| *id != status.id) {
             let lag = members.entry(*id).or_default();
-            let is_connected = peers.is_some_and(|peers| peers.active_for(id.get()).is_some());
+            let connected_for = peers.and_then(|peers| peers.active_for(id.get()));
+            let is_connected = connected_for.is_some();
             let (matched, state) = (progress.matched(), progress.state());
-            if !is_leader || (state == ProgressState::Replicate && matched >= in_memory) {
+            let is_current = match is_leader {
+                true => state == ProgressState::Replicate && matched.next() >= in_memory,
+                false => {
+                    status.soft_state.leader.is_some()
+                        && connected_for > Some(self.options.election_timeout)
+                }
+            };
+            if is_current || !is_leader {
                 lag.transfer = Transfer::default();
+            }
+            let has_acknowledged = is_leader && matched.0 > 0;
+            if is_current || has_acknowledged || lag.peak_bytes.is_some() {
+                lag.peak_bytes = lag.peak_bytes.filter(|_| !is_current).max(Some(in_use));
             }
             // A member was probably not far behind while it was connected.
             let estimate = lag.index.filter(|_| !is_connected).unwrap_or(in_memory.prev().0);
@@ -163,7 +179,8 @@ impl RaftLoop {
             let is_connected = peers.is_some_and(|peers| peers.active_for(id.get()).is_some());
             let has_snapshot =
                 lag.transfer.is_after_snapshot || progress.pending_snapshot().is_some();
-            let (_, max_segments) = self.catch_up_limits(has_snapshot && is_connected);
+            let (_, max_segments) =
+                self.catch_up_limits(lag.peak_bytes, has_snapshot && is_connected);
             let is_needed = status.soft_state.role == StateRole::Leader || !is_connected;
             is_needed.then_some(LogNeed { index: lag.index?, max_segments })
         });
@@ -175,9 +192,9 @@ impl RaftLoop {
     pub(super) fn serve_old_entries(&mut self) -> Result<(), Fatal> {
         let mut hopeless = Vec::new();
         for (id, progress) in self.parts.raft.members_behind() {
-            let is_after_snapshot =
-                self.old_entries.members.entry(id).or_default().transfer.is_after_snapshot;
-            let (max_entries, max_segments) = self.catch_up_limits(is_after_snapshot);
+            let lag = self.old_entries.members.entry(id).or_default();
+            let (peak_bytes, is_after_snapshot) = (lag.peak_bytes, lag.transfer.is_after_snapshot);
+            let (max_entries, max_segments) = self.catch_up_limits(peak_bytes, is_after_snapshot);
             let MemberLag { is_reading, transfer, .. } =
                 self.old_entries.members.entry(id).or_default();
             let missing = self.parts.raft.status().last_index.0.saturating_sub(progress.next().0);

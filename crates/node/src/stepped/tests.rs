@@ -328,3 +328,30 @@ fn a_member_stops_working_after_a_failed_log_sync() {
     assert!(!member.seal());
     assert!(matches!(member.close(), Err(Fatal::Failed)));
 }
+
+#[test]
+fn a_sole_voter_confirms_reads_while_a_change_of_the_members_is_not_applied() {
+    let (disk, clock) = (SimDisk::new(1), ManualClock::default());
+    let mut member = bootstrap(&disk, &clock);
+    put_acknowledged(&mut member, &clock);
+    member.sync_inline(false);
+    member.change_members(&MemberChange::Promote(state::MemberId(2)));
+    for is_applied in [false, true] {
+        member.step(clock.now()).expect("the step succeeds");
+        assert_eq!(member.context.member_status.reads_without_quorum.is_set(), is_applied);
+        member.sync();
+    }
+}
+
+#[test]
+fn a_long_backlog_is_applied_in_several_steps() {
+    let (disk, clock) = (SimDisk::new(1), ManualClock::default());
+    let mut member = bootstrap(&disk, &clock);
+    put_acknowledged(&mut member, &clock);
+    (0..40_000).for_each(|_| _ = member.propose(put("k")));
+    member.step(clock.now()).expect("the step succeeds");
+    let answered = member.outcomes().len();
+    assert!(answered < 40_000 && member.wake_at() == clock.now());
+    member.step(clock.now()).expect("the step succeeds");
+    assert_eq!(answered + member.outcomes().len(), 40_000);
+}

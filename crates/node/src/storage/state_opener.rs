@@ -31,8 +31,9 @@ impl StateOpener {
         };
         let checks_hashes = options.is_feature_enabled("CompactHashCheck");
         let compaction_scan_bytes = match options.compaction_scan {
-            None if !checks_hashes => mvcc::Options::COMPACTION_SCAN_BYTES,
-            None | Some(true) => u64::MAX,
+            _ if checks_hashes => u64::MAX,
+            None => mvcc::Options::COMPACTION_SCAN_BYTES,
+            Some(true) => u64::MAX,
             Some(false) => 0,
         };
         Self {

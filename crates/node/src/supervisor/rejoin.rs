@@ -341,6 +341,7 @@ impl Rejoin {
                 updated: self.updated,
                 may_replace: self.options.auto_rejoin,
                 may_return: self.options.rejoin_if_removed,
+                is_strict: self.options.strict_reconfig_check,
                 is_delayed: self.environment.clock.now() < self.delayed_until,
                 has_seen_all_voters: self.has_seen_all_voters,
                 time: self.unused_time(),

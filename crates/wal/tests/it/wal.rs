@@ -166,7 +166,7 @@ fn the_next_segment_gets_zeros_only_after_small_appends() {
         wal.next_segment_job().unwrap().run().unwrap();
         disk.changes() - before
     };
-    assert!(writes_of_job(128 << 10) >= writes_of_job(512 << 10) + 4);
+    assert!(writes_of_job(4 << 10) >= writes_of_job(16 << 10) + 4);
 }
 
 #[test]

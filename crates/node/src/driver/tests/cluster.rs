@@ -46,7 +46,7 @@ impl PeerTransport for Network {
     }
 
     fn active_for(&self, _: u64) -> Option<Duration> {
-        None
+        Some(Duration::ZERO)
     }
 
     fn renew_lease(&self, _: u64, _: i64) -> PeerResponse<i64> {
@@ -77,14 +77,21 @@ pub(in crate::driver) struct Member {
 }
 
 impl Member {
-    fn start(number: usize, disk: SimDisk, clock: &ManualClock, network: &Arc<Network>) -> Self {
+    fn start(
+        number: usize,
+        disk: SimDisk,
+        clock: &ManualClock,
+        network: &Arc<Network>,
+        configure: fn(&mut Options),
+    ) -> Self {
         let members = (0..3).map(|it| (format!("m{it}"), [format!("http://m{it}:2380")]));
-        let options = Options {
+        let mut options = Options {
             bootstrap: Some(Bootstrap::with_new(members, "")),
             // A step makes up for ten ticks at most, so no jump of the clock starts an election.
             election_ticks: 30,
             snapshot_count: 5,
             catchup_entries: 2,
+            catch_up_log_bytes: Some(0),
             max_snapshots: 1,
             max_wals: 1,
             compaction_batch: 50,
@@ -92,6 +99,7 @@ impl Member {
             page_cache_bytes: 0,
             ..Options::new(format!("m{number}"), "/data")
         };
+        configure(&mut options);
         let environment =
             Environment { disk: Arc::new(disk.clone()), clock: Arc::new(clock.clone()) };
         let Bootstrapped { context, mut raft_loop, .. } =
@@ -142,7 +150,7 @@ impl Member {
     }
 
     /// Installs a snapshot at once.
-    fn install(&self, message: &SnapshotMessage, db: &DbSnapshot) {
+    pub(super) fn install(&self, message: &SnapshotMessage, db: &DbSnapshot) {
         let Node { context, driver } = &self.node;
         let mut file = ReceivedFile::create(Arc::clone(context), message.index()).unwrap();
         file.write(&db.bytes().unwrap()).unwrap();
@@ -171,8 +179,13 @@ pub(in crate::driver) struct Cluster {
 
 impl Cluster {
     pub(in crate::driver) fn new(seed: u64) -> Self {
+        Self::with_options(seed, |_| {})
+    }
+
+    pub(super) fn with_options(seed: u64, configure: fn(&mut Options)) -> Self {
         let (clock, network) = (ManualClock::default(), Arc::default());
-        let members = [0, 1, 2].map(|it| Member::start(it, SimDisk::new(seed), &clock, &network));
+        let members =
+            [0, 1, 2].map(|it| Member::start(it, SimDisk::new(seed), &clock, &network, configure));
         Self {
             members,
             clock,
@@ -189,7 +202,7 @@ impl Cluster {
     /// Restarts the tested member after a power failure.
     pub(super) fn crash(&mut self) {
         let disk = self.members[TESTED].disk.crash();
-        self.members[TESTED] = Member::start(TESTED, disk, &self.clock, &self.network);
+        self.members[TESTED] = Member::start(TESTED, disk, &self.clock, &self.network, |_| {});
         (self.keeps_snapshot, self.kept_snapshot) = (false, None);
         self.report_snapshot(self.members[TESTED].node.member_id(), false);
     }

@@ -68,6 +68,8 @@ pub(super) struct Local<'a> {
     pub(super) may_replace: bool,
     /// Whether it joins again after an operator has removed it.
     pub(super) may_return: bool,
+    /// `--strict-reconfig-check`, which the others probably have too.
+    pub(super) is_strict: bool,
     /// Whether it has seen a removal within `--rejoin-delay`.
     pub(super) is_delayed: bool,
     /// Whether it has found `--max-voters` voters, and so will stay a learner.
@@ -116,6 +118,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), Strin
         updated: None,
         may_replace: true,
         may_return: false,
+        is_strict: false,
         is_delayed: false,
         has_seen_all_voters: false,
         time: 0,
@@ -199,7 +202,8 @@ impl Round<'_> {
     /// Checks that enough voters run for `--strict-reconfig-check` to accept a new learner.
     fn check_voters_for_addition(&self, list: &MemberList) -> Result<(), Action> {
         let voters = list.voters().count();
-        if voters == 1 || self.answers.running_voters(list) >= quorum(voters + 1) {
+        let has_enough = voters == 1 || self.answers.running_voters(list) >= quorum(voters + 1);
+        if has_enough || !self.local.is_strict {
             return Ok(());
         }
         Err(Action::Wait(

@@ -15,6 +15,8 @@ const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 struct Vacancy {
     peer_urls: Vec<String>,
+    /// The number of members before the removal. With as many again, another machine has the place.
+    members: usize,
     /// The time until which the removal is expected; `None` once it has happened.
     expected_until: Option<Duration>,
 }
@@ -31,9 +33,9 @@ pub(crate) struct Vacancies(BTreeMap<MemberId, Vacancy>);
 
 impl Vacancies {
     /// Notes that a listed member is about to remove its id.
-    pub(crate) fn announce(&mut self, now: Duration, member: Member) {
+    pub(crate) fn announce(&mut self, now: Duration, member: Member, members: usize) {
         let expected_until = Some(now + ANNOUNCEMENT_TIME);
-        self.0.insert(member.id, Vacancy { peer_urls: member.peer_urls, expected_until });
+        self.0.insert(member.id, Vacancy { peer_urls: member.peer_urls, members, expected_until });
     }
 
     /// Takes the member list after each change.
@@ -42,9 +44,10 @@ impl Vacancies {
             let was_open = vacancy.is_open(now);
             let has_url =
                 |it: &&Member| it.peer_urls.iter().any(|it| vacancy.peer_urls.contains(it));
-            let is_filled = members.iter().filter(has_url).any(|member| member.id != *old_id);
+            let mut is_filled = members.iter().filter(has_url).any(|member| member.id != *old_id);
             if members.iter().all(|member| member.id != *old_id) {
                 vacancy.expected_until = None;
+                is_filled |= members.len() >= vacancy.members;
             }
             was_open && !is_filled
         });
@@ -67,7 +70,7 @@ mod tests {
     #[test]
     fn a_place_is_remembered_until_another_id_has_its_url() {
         let (mut vacancies, later) = (Vacancies::default(), ANNOUNCEMENT_TIME * 100);
-        vacancies.announce(Duration::ZERO, member(1, "a"));
+        vacancies.announce(Duration::ZERO, member(1, "a"), 2);
         vacancies.note_members(Duration::ZERO, &[]);
         vacancies.note_members(later, &[member(2, "b")]);
         assert_eq!(vacancies.given_up_ids(later), [1]);
@@ -77,9 +80,17 @@ mod tests {
     }
 
     #[test]
+    fn a_place_is_forgotten_when_another_machine_has_taken_it() {
+        let mut vacancies = Vacancies::default();
+        vacancies.announce(Duration::ZERO, member(1, "a"), 1);
+        vacancies.note_members(Duration::ZERO, &[member(2, "b")]);
+        assert!(vacancies.given_up_ids(Duration::ZERO).is_empty());
+    }
+
+    #[test]
     fn a_removal_long_after_its_announcement_is_that_of_an_operator() {
         let mut vacancies = Vacancies::default();
-        vacancies.announce(Duration::ZERO, member(1, "a"));
+        vacancies.announce(Duration::ZERO, member(1, "a"), 1);
         vacancies.note_members(ANNOUNCEMENT_TIME, &[]);
         assert!(vacancies.given_up_ids(ANNOUNCEMENT_TIME).is_empty());
     }

@@ -1,0 +1,75 @@
+//! Members that are behind the entries in memory, and requests that take long.
+
+use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, PutRequest};
+
+use super::cluster::{Cluster, TESTED};
+use crate::Options;
+
+fn with_log_on_disk(options: &mut Options) {
+    options.catch_up_log_bytes = Some(1 << 30);
+}
+
+/// Writes about eight segments.
+fn write_much(cluster: &mut Cluster) {
+    for _ in 0..50 {
+        let put =
+            PutRequest { key: "k".into(), value: vec![1; 10_000].into(), ..Default::default() };
+        cluster.write(InternalRaftRequest { put: Some(put), ..Default::default() });
+    }
+}
+
+/// Lets the tested member catch up. Returns whether it has done so without a snapshot.
+fn catches_up_from_log(cluster: &mut Cluster) -> bool {
+    (cluster.isolated, cluster.keeps_snapshot) = (None, true);
+    (0..10).for_each(|_| cluster.settle());
+    let has_all = cluster.members[TESTED].store().hash_kv(0).ok() == cluster.hashes.last().copied();
+    assert_eq!(has_all, cluster.kept_snapshot.is_none());
+    has_all
+}
+
+fn returns_from_log(configure: fn(&mut Options)) -> bool {
+    let mut cluster = Cluster::with_options(1, configure);
+    cluster.make_leader(1);
+    cluster.settle();
+    cluster.isolated = Some(TESTED);
+    write_much(&mut cluster);
+    catches_up_from_log(&mut cluster)
+}
+
+#[test]
+fn a_member_returns_from_the_log_unless_that_is_too_long_or_could_fill_its_quota() {
+    assert!(returns_from_log(with_log_on_disk));
+    assert!(!returns_from_log(|options| options.catch_up_log_bytes = Some(200_000)));
+    assert!(!returns_from_log(|options| {
+        with_log_on_disk(options);
+        options.quota_bytes = 1 << 20;
+    }));
+}
+
+#[test]
+fn a_member_that_was_never_seen_gets_one_snapshot_however_long_that_takes() {
+    let mut cluster = Cluster::with_options(1, with_log_on_disk);
+    cluster.isolated = Some(TESTED);
+    write_much(&mut cluster);
+    assert!(!catches_up_from_log(&mut cluster));
+    write_much(&mut cluster);
+    let (message, db) = cluster.kept_snapshot.take().unwrap();
+    cluster.members[TESTED].install(&message, &db);
+    cluster.report_snapshot(message.to(), true);
+    assert!(catches_up_from_log(&mut cluster));
+}
+
+#[test]
+fn a_leader_goes_on_leading_while_it_applies_a_request() {
+    let mut cluster = Cluster::with_options(1, |options| options.keys_per_step = 2);
+    cluster.make_leader(TESTED);
+    let before = (0..3).map(|_| cluster.put()).max().unwrap();
+    let delete = DeleteRangeRequest { key: "z".into(), range_end: "{".into(), prev_kv: false };
+    cluster.write(InternalRaftRequest { delete_range: Some(delete), ..Default::default() });
+    (0..100).for_each(|_| cluster.tick());
+    assert_eq!(cluster.put(), before + 2);
+    assert!(cluster.members[TESTED].node.status().is_leader());
+    assert_eq!(cluster.members[TESTED].store().current_revision(), before);
+    cluster.settle();
+    assert_eq!(cluster.members[TESTED].store().current_revision(), before + 2);
+}
