@@ -278,7 +278,7 @@ impl Shared {
         if request.is_in_index_order() {
             scan.max_bytes = max_bytes;
         }
-        // Only reads of single keys bring values back into memory. A list would displace all others.
+        // Only reads of single keys bring values back into memory. A list would displace the rest.
         let mut evicted = None;
         if let KeyRange::Single(key) = &request.keys {
             scan.read_single_key(&index, key);

@@ -4,7 +4,7 @@
 //! `stall` and `space` each have the guarantee of one task, and its decisions as pure code. The
 //! tasks wait neither for the disk nor for the raft loop, so they go on during a stall.
 
-pub(crate) mod space;
+mod space;
 mod stall;
 
 use std::sync::Arc;

@@ -702,13 +702,13 @@ pub const OPTIONS: &[OptionRow] = &[
         "catch-up-log-bytes",
         INT,
         "-1",
-        "Bytes of log for members that are behind. -1 follows the size of the data; 0 is none.",
+        "Bytes of log to keep for members that are behind; -1 follows the size of the data.",
     ),
     extension(
         "compaction-scan",
         TEXT,
         "auto",
-        "Whether a compaction reads and hashes all records: auto (up to 1 GiB), always or never.",
+        "Whether a compaction hashes all records: auto (up to 1 GiB), always or never.",
     ),
     once_experimental(
         "value-memory-bytes",

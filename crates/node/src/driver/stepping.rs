@@ -12,9 +12,9 @@ use env::nanos;
 use super::Driver;
 use crate::Fatal;
 use crate::context::Context;
+use crate::driver::workers::FileJob;
 use crate::raft_loop::queue::Input;
 use crate::raft_loop::{FollowUp, RaftLoop};
-use crate::storage::snapshot::FileJob;
 
 /// With a longer queue, the raft thread runs the step: the threads of requests have other work.
 const INLINE_LIMIT: usize = 4;

@@ -10,15 +10,23 @@ use state::LongApply;
 use crate::context::Context;
 use crate::driver::Driver;
 use crate::driver::cpu_holder::CpuHolder;
-use crate::raft_loop::RaftLoop;
 use crate::raft_loop::log_writer::LogJob;
 use crate::raft_loop::queue::Command;
+use crate::raft_loop::{LogReadJob, RaftLoop};
 use crate::storage::compaction_thread::{CompactionPace, CompactionThread, CompactionWorker};
 use crate::storage::db::{Committer, DbWorker};
 use crate::storage::scrub::Scrub;
-use crate::storage::snapshot::FileJob;
+use crate::storage::snapshot::{PurgeJob, SnapshotJob};
 use crate::storage::vacuum::Vacuum;
 use crate::{Fatal, Options};
+
+/// The work of the thread `snapshots`.
+#[derive(Debug)]
+pub(crate) enum FileJob {
+    WriteSnapshot(Box<SnapshotJob>),
+    Purge(PurgeJob),
+    ReadLog(LogReadJob),
+}
 
 /// The threads that do work for the raft loop. In a channel of jobs, `None` ends the thread.
 pub(crate) struct Workers {

@@ -7,22 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::DiskSpace;
-
 use crate::Options;
 use crate::driver::Driver;
 use crate::status::signed;
+use crate::storage::disk_reserve::wanted_bytes;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Space for four log segments.
-const LOG_RESERVE_BYTES: u64 = 256_000_000;
-/// Upper limit of the tenth of a disk that should stay free, as disks can be huge.
-const MAX_SHARE_BYTES: u64 = 2 << 30;
-
-/// Returns the number of bytes that should be available on a disk that has a db file of this size.
-pub(crate) fn wanted_bytes(space: DiskSpace, db_bytes: u64) -> u64 {
-    (space.total_bytes / 10).min(MAX_SHARE_BYTES).max(db_bytes + LOG_RESERVE_BYTES)
-}
 
 /// Returns whether to warn. A warning ends only with a tenth more, so that it does not flap.
 fn is_low(available: u64, wanted: u64, was_low: bool) -> bool {
@@ -72,6 +62,8 @@ pub(crate) async fn watch_space(driver: &Driver, options: &Options) {
 
 #[cfg(test)]
 mod tests {
+    use env::DiskSpace;
+
     use super::*;
 
     const MB: u64 = 1_000_000;

@@ -42,8 +42,8 @@ struct MemberLag {
     /// The last entry that the member has. A follower can only estimate it.
     index: Option<u64>,
     /// The most bytes that the db file has had in use since the member was last current. `None` if
-    /// this process has never seen it take part. Its log may then be of another history, with the
-    /// same terms by chance, which a snapshot would reveal or repair.
+    /// this process has never seen it lead or acknowledge. Its log may be of another history, with
+    /// the same terms by chance, which a snapshot would reveal or repair.
     peak_bytes: Option<u64>,
     is_reading: bool,
     transfer: Transfer,
@@ -141,15 +141,12 @@ impl RaftLoop {
             (status.soft_state.role == StateRole::Leader, status.first_index);
         for (id, progress) in status.progress.iter().filter(|(id, _)| *id != status.id) {
             let lag = members.entry(*id).or_default();
-            let connected_for = peers.and_then(|peers| peers.active_for(id.get()));
-            let is_connected = connected_for.is_some();
+            let is_connected = peers.is_some_and(|peers| peers.active_for(id.get()).is_some());
             let (matched, state) = (progress.matched(), progress.state());
             let is_current = match is_leader {
                 true => state == ProgressState::Replicate && matched.next() >= in_memory,
-                false => {
-                    status.soft_state.leader.is_some()
-                        && connected_for > Some(self.options.election_timeout)
-                }
+                // A connection shows nothing: the member may be waiting for a snapshot.
+                false => status.soft_state.leader == Some(*id),
             };
             if is_current || !is_leader {
                 lag.transfer = Transfer::default();

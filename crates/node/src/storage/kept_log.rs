@@ -7,7 +7,7 @@ use std::path::Path;
 
 use env::{Disk, DiskSpace};
 
-use crate::monitor::space::wanted_bytes;
+use crate::storage::disk_reserve::wanted_bytes;
 
 /// The part of the log that one member needs.
 #[derive(Debug, Clone, Copy)]

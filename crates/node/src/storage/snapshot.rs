@@ -16,8 +16,6 @@ use wal::Wal;
 
 use crate::Fatal;
 use crate::observability::metrics::Metrics;
-use crate::raft_loop::LogReadJob;
-use crate::status::signed;
 use crate::storage::damage::remove_checksums;
 use crate::storage::kept_log::KeptLog;
 use crate::storage::v2_keys_marker::{self, has_v2_keys};
@@ -268,7 +266,8 @@ impl PurgeJob {
     pub(crate) fn run(self) -> Result<(), Fatal> {
         if self.max_wals > 0 {
             let extra = self.kept_log.extra_segments(&*self.disk, &self.wal_dir, self.max_wals)?;
-            self.metrics.catch_up_log_bytes.set(signed(extra as u64 * self.kept_log.segment_bytes));
+            let extra_bytes = extra as u64 * self.kept_log.segment_bytes;
+            self.metrics.catch_up_log_bytes.set(extra_bytes.cast_signed());
             wal::purge(&*self.disk, &self.wal_dir, self.max_wals + extra)?;
         }
         if self.max_snapshots > 0 {
@@ -278,14 +277,6 @@ impl PurgeJob {
         self.removed_files.free();
         Ok(())
     }
-}
-
-/// The work of the thread `snapshots`.
-#[derive(Debug)]
-pub(crate) enum FileJob {
-    WriteSnapshot(Box<SnapshotJob>),
-    Purge(PurgeJob),
-    ReadLog(LogReadJob),
 }
 
 /// Returns the record of a snapshot in the log.

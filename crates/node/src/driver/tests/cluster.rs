@@ -46,7 +46,7 @@ impl PeerTransport for Network {
     }
 
     fn active_for(&self, _: u64) -> Option<Duration> {
-        Some(Duration::ZERO)
+        Some(Duration::from_secs(60))
     }
 
     fn renew_lease(&self, _: u64, _: i64) -> PeerResponse<i64> {

@@ -60,6 +60,21 @@ fn a_member_that_was_never_seen_gets_one_snapshot_however_long_that_takes() {
 }
 
 #[test]
+fn a_new_leader_does_not_trust_a_member_that_it_was_only_connected_to() {
+    let mut cluster = Cluster::with_options(1, with_log_on_disk);
+    cluster.isolated = Some(TESTED);
+    let leader =
+        if cluster.leader().member_id() == cluster.members[1].node.member_id() { 1 } else { 2 };
+    cluster.isolated = None;
+    cluster.settle();
+    cluster.isolated = Some(TESTED);
+    (0..20).for_each(|_| _ = cluster.put());
+    cluster.make_leader(3 - leader);
+    (0..40).for_each(|_| _ = cluster.put());
+    assert!(!catches_up_from_log(&mut cluster));
+}
+
+#[test]
 fn a_leader_goes_on_leading_while_it_applies_a_request() {
     let mut cluster = Cluster::with_options(1, |options| options.keys_per_step = 2);
     cluster.make_leader(TESTED);

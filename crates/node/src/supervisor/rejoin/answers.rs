@@ -219,15 +219,10 @@ impl Answers {
 
     /// Returns whether enough voters of a list run for a quorum.
     pub(super) fn show_quorum_of(&self, list: &MemberList) -> bool {
-        self.running_voters(list) >= quorum(list.voters().count())
-    }
-
-    /// Returns the number of the voters of a list that have answered as members of its cluster.
-    pub(super) fn running_voters(&self, list: &MemberList) -> usize {
         let runs = |member: &&Member| {
             let mut lists = self.at(&member.peer_urls).filter_map(|answer| answer.list.as_ref());
             lists.any(|theirs| theirs.cluster_id == list.cluster_id)
         };
-        list.voters().filter(runs).count()
+        list.voters().filter(runs).count() >= quorum(list.voters().count())
     }
 }

@@ -199,10 +199,12 @@ impl Round<'_> {
         }
     }
 
-    /// Checks that enough voters run for `--strict-reconfig-check` to accept a new learner.
+    /// Checks that enough voters run for `--strict-reconfig-check` to accept a new learner. One
+    /// that waits to replace itself counts too, because it may need the place of this learner.
     fn check_voters_for_addition(&self, list: &MemberList) -> Result<(), Action> {
         let voters = list.voters().count();
-        let has_enough = voters == 1 || self.answers.running_voters(list) >= quorum(voters + 1);
+        let answering = list.voters().filter(|it| self.answers.at(&it.peer_urls).next().is_some());
+        let has_enough = voters == 1 || answering.count() >= quorum(voters + 1);
         if has_enough || !self.local.is_strict {
             return Ok(());
         }

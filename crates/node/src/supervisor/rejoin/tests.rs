@@ -294,9 +294,10 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
         answers.quorum.as_mut().unwrap().obstacle = Some("no rights".to_owned());
         assert_says(&open(&case).next_action(&case.policy, &answers).unwrap(), "Wait", "no rights");
         if is_learner {
+            let silent = case.at_urls.pop();
             assert_says(&case.act(&mut open(&case)), "Wait", "too few voters run");
+            case.at_urls.extend(silent);
         }
-        (1..3).for_each(|at| case.at_urls[at].list = Some(case.list.clone()));
         assert_eq!(open(&case).old_ids(), [0; 0]);
         (0..2).for_each(|_| assert_says(&case.act(&mut open(&case)), "Remove", ""));
         assert_eq!(case.start(&Case::options()).is_ok(), is_learner, "it may still be promoted");

@@ -15,7 +15,7 @@ const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 struct Vacancy {
     peer_urls: Vec<String>,
-    /// The number of members before the removal. With as many again, another machine has the place.
+    /// The number of members without any vacancy. With as many, another machine has the place.
     members: usize,
     /// The time until which the removal is expected; `None` once it has happened.
     expected_until: Option<Duration>,
@@ -34,6 +34,7 @@ pub(crate) struct Vacancies(BTreeMap<MemberId, Vacancy>);
 impl Vacancies {
     /// Notes that a listed member is about to remove its id.
     pub(crate) fn announce(&mut self, now: Duration, member: Member, members: usize) {
+        let members = members + self.0.values().filter(|it| it.expected_until.is_none()).count();
         let expected_until = Some(now + ANNOUNCEMENT_TIME);
         self.0.insert(member.id, Vacancy { peer_urls: member.peer_urls, members, expected_until });
     }
