@@ -52,6 +52,7 @@ pub(crate) struct LargeOptions {
 pub(crate) enum Part {
     Compaction,
     Load,
+    CompactingLoad,
     Restart,
     Return,
     Join,
@@ -60,13 +61,21 @@ pub(crate) enum Part {
 
 impl Part {
     /// The compaction is first, because other parts leave old versions that it would delete too.
-    pub(crate) const ALL: [Part; 6] =
-        [Part::Compaction, Part::Load, Part::Restart, Part::Return, Part::Join, Part::Deletion];
+    pub(crate) const ALL: [Part; 7] = [
+        Part::Compaction,
+        Part::Load,
+        Part::CompactingLoad,
+        Part::Restart,
+        Part::Return,
+        Part::Join,
+        Part::Deletion,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Part::Compaction => "compaction",
             Part::Load => "load",
+            Part::CompactingLoad => "compacting-load",
             Part::Restart => "restart",
             Part::Return => "return",
             Part::Join => "join",
@@ -77,7 +86,8 @@ impl Part {
     fn measure(self, store: &mut Store, options: &LargeOptions) -> anyhow::Result<Vec<Figure>> {
         match self {
             Part::Compaction => compaction::compact(store, options),
-            Part::Load => kubernetes::run_load(store, options),
+            Part::Load => kubernetes::run_load(store, options, false),
+            Part::CompactingLoad => kubernetes::run_load(store, options, true),
             Part::Restart => recovery::restart(store),
             Part::Return => recovery::return_to_cluster(store, options),
             Part::Join => recovery::join(store),
@@ -142,6 +152,7 @@ fn describe(options: &LargeOptions) -> String {
         text += &match part {
             Part::Compaction => format!("Compaction: {versions} old versions. "),
             Part::Load => format!("Load: {rate} guarded updates per second for {time:?}. "),
+            Part::CompactingLoad => "Compacting load: the load during a compaction. ".to_owned(),
             Part::Restart => "Restart: after SIGKILL, with a cold cache. ".to_owned(),
             Part::Return => format!("Return: with a cold cache, after {writes} small writes. "),
             Part::Join => "Join: as a learner, under 5 MB of writes per second. ".to_owned(),

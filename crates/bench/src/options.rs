@@ -124,6 +124,7 @@ parts of large
   compaction                 compact old versions physically
   load                       send guarded updates, beside three watches with prev_kv and ten
                              progress requests per second each, and list 500 objects per second
+  compacting-load            send this load while the history of the earlier parts is compacted
   restart                    kill a member, and restart it with a cold cache
   return                     the same with missed writes, beside 100 puts per second; needs three
                              members

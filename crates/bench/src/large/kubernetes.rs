@@ -11,8 +11,8 @@ use env::{Clock, RealClock};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    Compare, RangeRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
-    WatchResponse,
+    CompactionRequest, Compare, RangeRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchResponse,
 };
 use proto::rpc;
 use tokio::task::{JoinSet, spawn_local};
@@ -66,8 +66,13 @@ impl WatchRecord {
     }
 }
 
-/// Runs the load, and waits until each watch has all events.
-pub(super) fn run_load(store: &mut Store, options: &LargeOptions) -> anyhow::Result<Vec<Figure>> {
+/// Runs the load, and waits until each watch has all events. If it `compacts`, the history of the
+/// earlier parts is compacted meanwhile, and it waits for that too.
+pub(super) fn run_load(
+    store: &mut Store,
+    options: &LargeOptions,
+    compacts: bool,
+) -> anyhow::Result<Vec<Figure>> {
     store.server.settle()?;
     let (endpoints, cpu_before) = (store.server.endpoints()?, store.cpu()?);
     let load = Rc::new(Load {
@@ -77,14 +82,23 @@ pub(super) fn run_load(store: &mut Store, options: &LargeOptions) -> anyhow::Res
         padding: value(1, options.value_size.saturating_sub(8)),
         watches: Default::default(),
     });
-    let (updates, pages) = block_on(async {
+    let (updates, pages, ()) = block_on(async {
         let mut watches = JoinSet::new();
         for (at, endpoint) in endpoints.iter().cycle().take(WATCHES).enumerate() {
             let (sender, body) = open_watch(endpoint).await?;
             watches.spawn_local(Rc::clone(&load).watch(at, sender, body));
         }
-        let requests =
-            async { tokio::try_join!(load.update_all(&endpoints, options), load.list(&endpoints)) };
+        let leader = Connection::open(&endpoints[0]).await?;
+        let revision = current_revision(&leader).await?;
+        let compact = async {
+            if compacts {
+                leader.unary(&CompactionRequest { revision, physical: true }).await?;
+            }
+            anyhow::Ok(())
+        };
+        let requests = async {
+            tokio::try_join!(load.update_all(&endpoints, options), load.list(&endpoints), compact)
+        };
         tokio::select! {
             latencies = requests => latencies,
             Some(ended) = watches.join_next() => {
