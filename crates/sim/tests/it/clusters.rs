@@ -84,7 +84,6 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("checks of healthy backups", sum.backups.health_checks),
         ("long applies", sum.cases.of(Case::LongApply)),
         ("entries from a disk", sum.cases.of(Case::EntriesFromDisk)),
-        ("failed reads of a log", sum.cases.of(Case::FailedLogRead)),
         ("joins", sum.cases.of(Case::Join)),
         ("replacements", sum.cases.of(Case::Replacement)),
         ("late voters", sum.cases.of(Case::LateVoter)),
@@ -100,6 +99,12 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
 fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
     let plan = ClusterPlan { has_wrong_wall_clocks: true, ..ClusterPlan::default() };
     reach_cluster_case(0, Case::RepeatedStartTime, |_| plan);
+}
+
+#[test]
+fn members_catch_up_although_a_read_of_old_entries_fails() {
+    let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
+    reach_cluster_case(26, Case::FailedLogRead, |_| plan);
 }
 
 #[test]
