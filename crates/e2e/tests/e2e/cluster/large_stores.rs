@@ -38,8 +38,11 @@ fn members_return_without_a_snapshot_and_compactions_raise_no_alarm() {
         cluster.stop(at).unwrap();
         cluster.restart(at).unwrap();
     }
-    cluster.move_leader(0).unwrap();
-    wait_for_hash_check(&cluster);
+    // Both have led the third member then, in case a busy machine causes an election.
+    for at in [1, 0] {
+        cluster.move_leader(at).unwrap();
+        wait_for_hash_check(&cluster);
+    }
     cluster.kill(2).unwrap();
     let leader = wait_until_the_leader_drops_entries(&cluster);
     write_and_compact(&cluster, leader);
