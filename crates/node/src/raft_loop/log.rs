@@ -25,8 +25,8 @@ const MAX_KEPT_BYTES_WITHOUT_PEERS: u64 = 128 << 10;
 /// Limit in bytes of the applied entries that are kept in memory for members that are behind. Those
 /// that are further behind get entries from the disk, or a snapshot.
 const MAX_KEPT_BYTES: u64 = 128 << 20;
-/// The same limit while a snapshot is being sent, if no entries are sent from the disk. The
-/// receiver needs the entries since then, or else another snapshot.
+/// The same limit while a snapshot is being sent. The receiver needs the entries since then, and
+/// the disk may have no space to keep them.
 const MAX_KEPT_BYTES_DURING_SNAPSHOT: u64 = 512 << 20;
 
 /// A part of the log that is queued or written, but not known to be durable yet.
@@ -206,12 +206,7 @@ impl RaftLoop {
         });
         let storage = self.parts.raft.storage();
         let first = storage.first_index().0;
-        let has_only_memory = self.options.catch_up_log_bytes == Some(0);
-        let limit = if sending && has_only_memory {
-            MAX_KEPT_BYTES_DURING_SNAPSHOT
-        } else {
-            MAX_KEPT_BYTES
-        };
+        let limit = if sending { MAX_KEPT_BYTES_DURING_SNAPSHOT } else { MAX_KEPT_BYTES };
         let keep_from = if storage.bytes() > limit {
             // Drops half of them, so that this is not due again soon.
             first + applied.index.saturating_sub(first) / 2
