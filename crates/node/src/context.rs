@@ -105,7 +105,7 @@ impl Context {
         // With the lock taken first, a removal at the same time is noted afterwards.
         let mut vacancies = self.vacancies();
         if let Some(member) = views.members.member(state::MemberId(id)) {
-            vacancies.announce(self.now(), member, views.members.list().len());
+            vacancies.announce(self.now(), member, views.members.membership().voters().count());
         }
     }
 

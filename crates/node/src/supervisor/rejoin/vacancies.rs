@@ -15,8 +15,9 @@ const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 struct Vacancy {
     peer_urls: Vec<String>,
-    /// The number of members without any vacancy. With as many, another machine has the place.
-    members: usize,
+    /// The number of voters without any vacancy. With as many, another machine has the place.
+    /// `None` for the place of a learner, which no other machine takes.
+    voters: Option<usize>,
     /// The time until which the removal is expected; `None` once it has happened.
     expected_until: Option<Duration>,
 }
@@ -33,14 +34,17 @@ pub(crate) struct Vacancies(BTreeMap<MemberId, Vacancy>);
 
 impl Vacancies {
     /// Notes that a listed member is about to remove its id.
-    pub(crate) fn announce(&mut self, now: Duration, member: Member, members: usize) {
-        let members = members + self.0.values().filter(|it| it.expected_until.is_none()).count();
+    pub(crate) fn announce(&mut self, now: Duration, member: Member, voters: usize) {
+        let vacant =
+            self.0.values().filter(|it| it.voters.is_some() && it.expected_until.is_none());
+        let voters = (!member.is_learner).then_some(voters + vacant.count());
         let expected_until = Some(now + ANNOUNCEMENT_TIME);
-        self.0.insert(member.id, Vacancy { peer_urls: member.peer_urls, members, expected_until });
+        self.0.insert(member.id, Vacancy { peer_urls: member.peer_urls, voters, expected_until });
     }
 
     /// Takes the member list after each change.
     pub(crate) fn note_members(&mut self, now: Duration, members: &[Member]) {
+        let voters = members.iter().filter(|member| !member.is_learner).count();
         self.0.retain(|old_id, vacancy| {
             let was_open = vacancy.is_open(now);
             let has_url =
@@ -48,7 +52,7 @@ impl Vacancies {
             let mut is_filled = members.iter().filter(has_url).any(|member| member.id != *old_id);
             if members.iter().all(|member| member.id != *old_id) {
                 vacancy.expected_until = None;
-                is_filled |= members.len() >= vacancy.members;
+                is_filled |= vacancy.voters.is_some_and(|all| voters >= all);
             }
             was_open && !is_filled
         });
@@ -84,6 +88,8 @@ mod tests {
     fn a_place_is_forgotten_when_another_machine_has_taken_it() {
         let mut vacancies = Vacancies::default();
         vacancies.announce(Duration::ZERO, member(1, "a"), 1);
+        vacancies.note_members(Duration::ZERO, &[Member { is_learner: true, ..member(2, "b") }]);
+        assert_eq!(vacancies.given_up_ids(Duration::ZERO), [1], "it may never get a vote");
         vacancies.note_members(Duration::ZERO, &[member(2, "b")]);
         assert!(vacancies.given_up_ids(Duration::ZERO).is_empty());
     }
