@@ -191,7 +191,7 @@ pub use history::{AnotherHistory, Contradiction, HistoryCheck, Verdict};
 pub use message::{Body, Message};
 pub use quorum::VoteResult;
 pub use quorum::joint::JointConfig;
-pub use raft::SnapshotStatus;
+pub use raft::{MAX_OVERLAP, SnapshotStatus};
 pub use raw_node::RawNode;
 pub use read_only::{ReadOnlyOption, ReadState};
 pub use ready::{AppendTicket, ApplyTicket, PendingAppend, Ready, StorageAppend, StorageApply};

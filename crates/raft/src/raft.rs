@@ -12,6 +12,8 @@ mod transfer;
 pub(crate) use leader::payload_bytes;
 pub use snapshot::SnapshotStatus;
 
+pub use follower::MAX_OVERLAP;
+
 use crate::conf_change::ConfState;
 use crate::conf_changer;
 use crate::config::{Config, limit};

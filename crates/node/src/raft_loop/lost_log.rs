@@ -79,6 +79,9 @@ impl RaftLoop {
         if message.term != status.hard_state.term || status.soft_state.role != StateRole::Leader {
             return Ok(());
         }
+        if reject.is_some() {
+            self.old_entries.on_rejection(message.from, index.0);
+        }
         let is_lost = reject.is_some()
             && status.progress.iter().any(|(id, member)| {
                 *id == message.from

@@ -69,7 +69,10 @@ impl RaftLoop {
             }
             PeerEvent::Unreachable(id) => self.parts.raft.report_unreachable(id),
             PeerEvent::SnapshotSent(id, arrived) => self.on_snapshot_sent(id, arrived),
-            PeerEvent::Disconnected(id) => self.on_disconnected(id),
+            PeerEvent::Disconnected(id) => {
+                self.old_entries.on_disconnected(id);
+                self.on_disconnected(id);
+            }
             PeerEvent::Connected(id) => self.on_connected(id),
         }
         Ok(())

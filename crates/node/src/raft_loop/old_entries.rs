@@ -45,6 +45,9 @@ struct MemberLag {
     /// this process has never seen it lead or acknowledge. Its log may be of another history, with
     /// the same terms by chance, which a snapshot would reveal or repair.
     peak_bytes: Option<u64>,
+    /// A committed entry that the member has had. No probe begins before it, so a member that
+    /// returns with the files of another history cannot match at an older entry.
+    known_index: u64,
     is_reading: bool,
     transfer: Transfer,
 }
@@ -93,6 +96,19 @@ impl OldEntries {
         self.members.entry(id).or_default().transfer.needs_snapshot = true;
     }
 
+    /// Notes that a member has rejected the entries after this index.
+    pub(super) fn on_rejection(&mut self, id: NodeId, index: u64) {
+        let Some(MemberLag { known_index, transfer, .. }) = self.members.get_mut(&id) else {
+            return;
+        };
+        transfer.needs_snapshot |= transfer.last_probe == Some(index) && index <= *known_index;
+    }
+
+    /// The usual limits apply to what a member misses from now on.
+    pub(super) fn on_disconnected(&mut self, id: NodeId) {
+        self.members.entry(id).or_default().transfer.is_after_snapshot = false;
+    }
+
     pub(super) fn on_snapshot_arrived(&mut self, id: NodeId) {
         let transfer = Transfer { is_after_snapshot: true, ..Transfer::default() };
         self.members.entry(id).or_default().transfer = transfer;
@@ -101,7 +117,7 @@ impl OldEntries {
 
 impl Transfer {
     /// Returns the index after which the next message to a member begins.
-    fn next_start(&mut self, progress: &Progress) -> u64 {
+    fn next_start(&mut self, progress: &Progress, known_index: u64) -> u64 {
         let index = progress.next().prev().0;
         if progress.state() != ProgressState::Probe {
             self.first_probe = None;
@@ -110,7 +126,7 @@ impl Transfer {
         let distance = self.first_probe.get_or_insert(index).saturating_sub(index);
         let is_repeated = self.last_probe == Some(index);
         let start = if is_repeated { index } else { index.saturating_sub(distance) };
-        *self.last_probe.insert(start.max(progress.matched().0))
+        *self.last_probe.insert(start.max(progress.matched().0).max(known_index))
     }
 }
 
@@ -150,6 +166,12 @@ impl RaftLoop {
             };
             if is_current || !is_leader {
                 lag.transfer = Transfer::default();
+            }
+            if is_current {
+                let commit = status.hard_state.commit;
+                let index = if is_leader { matched.min(commit) } else { commit };
+                // The member may ask for its last entries again, to compare them.
+                lag.known_index = index.0.saturating_sub(raft::MAX_OVERLAP + 1);
             }
             let has_acknowledged = is_leader && matched.0 > 0;
             if is_current || has_acknowledged || lag.peak_bytes.is_some() {
@@ -192,7 +214,7 @@ impl RaftLoop {
             let lag = self.old_entries.members.entry(id).or_default();
             let (peak_bytes, is_after_snapshot) = (lag.peak_bytes, lag.transfer.is_after_snapshot);
             let (max_entries, max_segments) = self.catch_up_limits(peak_bytes, is_after_snapshot);
-            let MemberLag { is_reading, transfer, .. } =
+            let MemberLag { is_reading, transfer, known_index, .. } =
                 self.old_entries.members.entry(id).or_default();
             let missing = self.parts.raft.status().last_index.0.saturating_sub(progress.next().0);
             if transfer.needs_snapshot || max_segments == 0 || missing > max_entries {
@@ -212,7 +234,8 @@ impl RaftLoop {
             } else {
                 self.options.segment_bytes.div_ceil(MESSAGES_PER_SEGMENT) as usize
             };
-            let (after, bookmarks) = (transfer.next_start(progress), transfer.bookmarks.clone());
+            let after = transfer.next_start(progress, *known_index);
+            let bookmarks = transfer.bookmarks.clone();
             self.follow_up.log_reads.push(LogReadJob {
                 disk: Arc::clone(&self.context.environment.disk),
                 dir: self.parts.snapshots.wal_dir.clone(),

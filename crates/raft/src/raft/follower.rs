@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 /// Largest number of forwarded proposals in one message.
 const MAX_FORWARDED: usize = 64;
 /// Largest number of committed entries that a follower asks for again.
-const MAX_OVERLAP: u64 = 16;
+pub const MAX_OVERLAP: u64 = 16;
 
 impl<P: Payload, S: Storage<P>> Raft<P, S> {
     pub(super) fn step_follower(&mut self, message: Message<P>) -> Result<(), StepError> {

@@ -39,9 +39,9 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     ) {
         let (commit, first) = (self.log.committed(), self.log.first_index());
         let Some(progress) = self.progress_if_leader(to) else { return };
-        let is_earlier_probe = progress.state() == ProgressState::Probe
-            && (progress.matched()..progress.next()).contains(&prev.index);
-        let is_wanted = is_earlier_probe || progress.next() == prev.index.next();
+        let is_other_probe = progress.state() == ProgressState::Probe
+            && (progress.matched()..=commit).contains(&prev.index);
+        let is_wanted = is_other_probe || progress.next() == prev.index.next();
         if !is_wanted || progress.is_paused() || progress.next() >= first {
             return;
         }

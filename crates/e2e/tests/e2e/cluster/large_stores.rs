@@ -3,7 +3,7 @@
 use e2e::{Cluster, Server};
 use proto::etcdserverpb::{AlarmRequest, CompactionRequest, DeleteRangeRequest};
 
-use super::healing::put;
+use super::healing::{put, wait_for_log};
 use super::sick_disks::metric;
 use super::{FLAGS, wait_until_the_leader_drops_entries};
 use crate::etcd_tools::check_with_etcd_tools;
@@ -66,4 +66,22 @@ fn members_return_without_a_snapshot_and_compactions_raise_no_alarm() {
     });
     assert!(!hashes[0].is_empty() && hashes[0] == hashes[1], "{hashes:?}");
     check_with_etcd_tools(&cluster.member(0).data_dir(), cluster.temp_dir().path(), "compacted");
+}
+
+#[test]
+fn a_member_that_returns_on_an_older_volume_gets_no_entries_on_top_of_it() {
+    let flags = ["--snapshot-catchup-entries=5", "--catch-up-log-bytes=1000000000"];
+    let flags = [&FLAGS[..], &flags, &["--unsafe-no-fsync", "--corrupt-check-time=1s"]].concat();
+    let mut cluster = Cluster::start("old-volume", &[&Server::pintle(); 3], &flags).unwrap();
+    put(&cluster, "first", Vec::new());
+    cluster.save_data(2).unwrap();
+    write_and_compact(&cluster, 0);
+    // Its followers learn that it has these entries, but the next leader has no acknowledgement.
+    cluster.move_leader(2).unwrap();
+    wait_for_hash_check(&cluster);
+    cluster.kill(2).unwrap();
+    wait_until_the_leader_drops_entries(&cluster);
+    cluster.roll_back(2).unwrap();
+    cluster.restart_without_waiting(2).unwrap();
+    wait_for_log(&cluster, 2, "applied snapshot");
 }
