@@ -73,6 +73,9 @@ pub struct Config {
     /// Whether the driver may still have entries that the storage has compacted. A leader then
     /// sends no snapshot by itself, see [`crate::RawNode::members_behind`].
     pub driver_has_old_entries: bool,
+    /// Whether the heartbeats that confirm a read go only to voters. etcd-io/raft also sends them
+    /// to learners, whose answers do not count.
+    pub reads_ask_only_voters: bool,
     /// Records events for the TLA+ specification until [`crate::RawNode::take_trace`] returns them.
     /// There is no limit: the driver must take them regularly.
     pub trace: bool,
@@ -103,6 +106,7 @@ impl Config {
             step_down_on_removal: true,
             request_overlap: false,
             driver_has_old_entries: false,
+            reads_ask_only_voters: false,
             trace: false,
         }
     }

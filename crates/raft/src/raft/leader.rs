@@ -163,11 +163,15 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
     }
 
     pub(super) fn broadcast_heartbeat(&mut self) {
+        self.send_heartbeats(false);
+    }
+
+    fn send_heartbeats(&mut self, only_to_voters: bool) {
         let context = self.read_only.heartbeat_context();
         let committed = self.log.committed();
         for at in 0..self.tracker.peers.len() {
             let (to, progress) = self.tracker.peers.at(at);
-            if to != self.id {
+            if to != self.id && !(only_to_voters && progress.is_learner()) {
                 // Not beyond the matching index: the follower would commit whatever entries it has
                 // there.
                 let commit = progress.matched().min(committed);
@@ -302,7 +306,7 @@ impl<P: Payload, S: Storage<P>> Raft<P, S> {
         if let Some(number) = self.read_only.heartbeat_context() {
             self.read_only.ack(self.id, number);
         }
-        self.broadcast_heartbeat();
+        self.send_heartbeats(self.config.reads_ask_only_voters);
     }
 
     fn respond_to_confirmed_reads(&mut self) {
