@@ -174,6 +174,8 @@ impl From<node::Error> for Status {
             node::Error::NoDowngrade => NO_DOWNGRADE,
             node::Error::NoClusterVersion => NO_CLUSTER_VERSION,
             node::Error::OlderMembers { .. }
+            | node::Error::LowerLearnerLimit { .. }
+            | node::Error::UnknownLearnerLimit { .. }
             | node::Error::MemberTooOld(_)
             | node::Error::TxnHarmsEtcd { .. }
             | node::Error::V2Unsupported { .. } => {

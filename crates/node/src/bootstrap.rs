@@ -500,6 +500,7 @@ impl Bootstrapper<'_> {
             election_jitter: Some((self.options.election_ticks / 2).max(1)),
             request_overlap: self.options.protections.history_check,
             driver_has_old_entries: self.options.catch_up_log_bytes != Some(0),
+            reads_ask_only_voters: true,
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,
             ..raft::Config::new(id)
@@ -509,10 +510,9 @@ impl Bootstrapper<'_> {
     /// Returns the members to connect to until the log has listed them.
     fn bootstrap_peers(&self) -> Vec<Peer> {
         match &self.options.bootstrap {
-            Some(Bootstrap::New { members } | Bootstrap::Join { members, .. }) => members
-                .iter()
-                .map(|member| Peer { id: member.id.0, urls: member.peer_urls.clone() })
-                .collect(),
+            Some(Bootstrap::New { members } | Bootstrap::Join { members, .. }) => {
+                members.iter().cloned().map(Peer::from).collect()
+            }
             None => Vec::new(),
         }
     }

@@ -69,6 +69,9 @@ pub(crate) struct Limits {
     /// Whether changes of the members that endanger the quorum are refused.
     pub(crate) strict_reconfig: bool,
     pub(crate) max_learners: usize,
+    pub(crate) learner_serves_clients: bool,
+    /// Whether this member needs a free place for a learner after a loss of its data.
+    pub(crate) auto_rejoin: bool,
 }
 
 impl Limits {
@@ -80,6 +83,8 @@ impl Limits {
             election_timeout: options.tick * options.election_ticks,
             strict_reconfig: options.strict_reconfig_check,
             max_learners: options.max_learners,
+            learner_serves_clients: options.learner_serves_clients,
+            auto_rejoin: options.auto_rejoin,
         }
     }
 }
@@ -88,6 +93,11 @@ impl Context {
     /// Returns the time of the monotonic clock.
     pub(crate) fn now(&self) -> Duration {
         self.environment.clock.now()
+    }
+
+    /// Returns whether this member is a learner with `--learner-serves-clients`.
+    pub(crate) fn is_serving_learner(&self) -> bool {
+        self.limits.learner_serves_clients && self.member_status.learner.is_set()
     }
 
     /// Returns the directory of the db file and the snapshots.

@@ -43,6 +43,27 @@ pub enum Error {
     /// The learner is too far behind the leader's log.
     #[error("can only promote a learner member which is in sync with leader")]
     LearnerNotReady,
+    /// One member would reject a learner that others accept.
+    #[error(
+        "too many learner members in cluster: member {member} has --max-learners={limit}, and \
+         others have more. Give all members the same value"
+    )]
+    LowerLearnerLimit {
+        /// The id of that member.
+        member: state::MemberId,
+        /// Its `--max-learners`.
+        limit: usize,
+    },
+    /// One member might reject a learner that others accept.
+    #[error(
+        "too many learner members in cluster: member {member} is down or runs etcd, so its \
+         --max-learners is unknown. Start it with pintle. If all members have the same value, you \
+         can instead ask a member of etcd, or one with --strict-reconfig-check=false"
+    )]
+    UnknownLearnerLimit {
+        /// The id of that member.
+        member: state::MemberId,
+    },
     /// The data of this member (its id in hexadecimal) differs from that of others.
     #[error("{0} found data inconsistency with peers")]
     Inconsistent(String),

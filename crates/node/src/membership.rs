@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster_version;
 mod leadership;
+mod learner_limit;
 mod no_leader_warning;
 
 use std::time::Duration;
@@ -100,6 +101,11 @@ impl<'a> Membership<'a> {
             version_compat::check_learner(self.driver.views().members.cluster_version())?;
         }
         self.check_add(&member)?;
+        // All members reject a URL that is in use before they look at their limit.
+        let is_listed = |other: &MemberPb| other.peer_urls.iter().any(|it| peer_urls.contains(it));
+        if is_learner && !self.list().iter().any(is_listed) {
+            self.check_learner_limits().await?;
+        }
         let members = self.propose_conf_change(|id| member_change::add(id, &member)).await?;
         Ok((MemberPb::from(&member), members))
     }

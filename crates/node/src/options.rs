@@ -52,6 +52,8 @@ pub struct Options {
     pub request_bytes: usize,
     /// `--max-learners`.
     pub max_learners: usize,
+    /// `--learner-serves-clients`.
+    pub learner_serves_clients: bool,
     /// `--strict-reconfig-check`.
     pub strict_reconfig_check: bool,
     /// `--auto-compaction-mode` and `--auto-compaction-retention`.
@@ -231,6 +233,7 @@ impl Options {
             batch_limit: 10_000,
             request_bytes: 1_572_864,
             max_learners: 1,
+            learner_serves_clients: false,
             strict_reconfig_check: true,
             auto_compaction: AutoCompaction::Off,
             compaction_batch: 1000,

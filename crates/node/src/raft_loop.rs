@@ -5,7 +5,8 @@
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
 //! `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`, `unrenewed_file`,
-//! `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`.
+//! `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`,
+//! `serving_learner`.
 
 mod apply;
 pub(crate) mod batch;
@@ -24,6 +25,7 @@ mod old_entries;
 mod propose;
 pub(crate) mod queue;
 mod read_index;
+mod serving_learner;
 mod supervision;
 mod unrenewed_file;
 mod v2;
@@ -66,6 +68,7 @@ pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
 use propose::{Marker, MemberChangeProposal};
 use read_index::PendingReads;
+use serving_learner::AgeCheck;
 
 /// Ticks in which a starting member receives a message of the leader, if there is one.
 const TICKS_TO_HEAR: u32 = 3;
@@ -173,6 +176,7 @@ pub(crate) struct RaftLoop {
     pending_requests: HashMap<u64, PendingRequest>,
     batch: Batch,
     catch_up: CatchUp,
+    age_check: AgeCheck,
     /// Requests that wait for a leader, or for this member to catch up.
     held_proposals: Vec<Proposal>,
     /// Changes of the members that wait for a leader.
@@ -248,6 +252,7 @@ impl RaftLoop {
             pending_requests: HashMap::new(),
             batch: Batch::default(),
             catch_up: CatchUp::new(now),
+            age_check: AgeCheck::default(),
             held_proposals: Vec::new(),
             held_changes: Vec::new(),
             held_forwarded: Vec::new(),
@@ -337,6 +342,7 @@ impl RaftLoop {
         self.batch.proposals.append(&mut input.proposals);
         let has_proposed = self.propose_batch();
         self.pending_reads.add(&mut input.reads);
+        self.serve_as_learner();
         self.process_ready_states()?;
         if self.propose_held() | self.supervise() {
             self.process_ready_states()?;
@@ -612,6 +618,7 @@ impl RaftLoop {
                 self.next_tick = now + self.options.tick;
             }
         }
+        self.forget_silent_leader();
         self.has_leader_timed_out = had_leader && self.leader().is_none();
         self.campaign_if_due();
         self.give_up_if_due();

@@ -10,6 +10,7 @@ use std::time::Duration;
 use env::TimedDisk;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use state::MemberId;
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, bootstrap};
@@ -88,11 +89,39 @@ impl Running {
     }
 
     /// Publishes the name and the client URLs of this member to the cluster. Then it is ready to
-    /// serve clients.
+    /// serve clients. A serving learner that is cut off does not wait for this if it has served
+    /// before; [`Running::watch`] publishes them later.
     pub async fn publish(&self) -> Result<(), crate::Error> {
         tokio::select! {
             published = self.publish_attributes() => published,
+            () = self.wait_until_cut_off_with_data() => Ok(()),
             never = self.node.membership().warn_without_leader() => match never {},
+        }
+    }
+
+    async fn wait_until_cut_off_with_data(&self) {
+        let status = &self.node.context.member_status;
+        // A learner that has never served may have only the first part of the log.
+        let has_served = || {
+            let own = self.node.driver.views().members.member(MemberId(self.node.member_id()));
+            own.is_some_and(|own| !own.client_urls.is_empty())
+        };
+        loop {
+            status.wait_for_cut_off(true).await;
+            status.wait_until_applied().await;
+            if has_served() {
+                return;
+            }
+            status.wait_for_cut_off(false).await;
+        }
+    }
+
+    async fn publish_if_missing(&self) {
+        while !self.node.context.member_status.published.is_set() {
+            if let Err(error) = self.publish_attributes().await {
+                tracing::warn!(%error, "failed to publish local member to cluster through raft");
+                tokio::time::sleep(self.options.request_timeout()).await;
+            }
         }
     }
 
@@ -109,6 +138,7 @@ impl Running {
             ..Default::default()
         })
         .await?;
+        self.node.context.member_status.published.set(true);
         let timeout = self.options.request_timeout();
         self.node.context.member_log().published(
             &self.options.name,
@@ -152,6 +182,7 @@ impl Running {
         let Options { corrupt_check_interval, compact_hash_check_interval, .. } = self.options;
         self.node.context.member_status.serves.set(true);
         tokio::join!(
+            self.publish_if_missing(),
             self.watch_versions(),
             self.node.v2().watch_support(),
             self.watch_downgrade(),
@@ -207,6 +238,7 @@ impl Running {
                 return Err(crate::Error::Stopped);
             }
             tokio::time::sleep(LEADER_POLL).await;
+            self.node.context.member_status.wait_for_cut_off(false).await;
         }
     }
 

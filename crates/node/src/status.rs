@@ -46,6 +46,7 @@ impl<'a> Status<'a> {
             has_keys: self.driver.views().reader.current_revision() > 1,
             priority: self.context.leader_priority,
             max_learners: self.context.limits.max_learners,
+            auto_rejoin: self.context.limits.auto_rejoin,
             wants_vote: self.context.member_status.wants_vote.is_set(),
         })
     }
@@ -183,14 +184,22 @@ impl<'a> Status<'a> {
         self.context.member_status.learner.is_set()
     }
 
+    /// Returns whether this member is a learner without `--learner-serves-clients`.
+    pub fn refuses_clients(self) -> bool {
+        self.is_learner() && !self.context.limits.learner_serves_clients
+    }
+
     /// Tells the other members whether this learner is about to ask for its promotion.
     pub fn set_wants_vote(self, wants_vote: bool) {
         self.context.member_status.wants_vote.set(wants_vote);
     }
 
-    /// Returns whether this learner has its final role, because there are enough voters.
-    pub fn stays_learner(self) -> bool {
-        self.is_learner() && self.context.member_status.stays_learner.is_set()
+    /// Returns whether this member is a learner that has not reached its final role. One that will
+    /// serve as a learner may not know yet that it is one.
+    pub fn is_unready_learner(self) -> bool {
+        let status = &self.context.member_status;
+        let is_starting = self.context.limits.learner_serves_clients && !status.serves.is_set();
+        is_starting || (self.is_learner() && !status.stays_learner.is_set())
     }
 
     /// Records that this learner has its final role.

@@ -67,6 +67,8 @@ pub(crate) enum DiskState {
 pub(crate) struct Observations<'a> {
     /// Whether it has begun to serve clients.
     pub(crate) serves: bool,
+    /// Whether it is a serving learner, whose clients may reach no other member.
+    pub(crate) is_serving_learner: bool,
     pub(crate) has_leader: bool,
     pub(crate) commit_index: u64,
     pub(crate) disk: DiskState,
@@ -161,7 +163,7 @@ impl Supervisor {
     /// Returns the actions that are due. To be called about ten times a second.
     pub(crate) fn step(&mut self, now: Duration, seen: &Observations<'_>) -> Vec<Action> {
         let mut actions = self.step_backups(now, seen);
-        if self.settings.move_clients && seen.serves {
+        if self.settings.move_clients && seen.serves && !seen.is_serving_learner {
             let patience = self.settings.election_timeout;
             actions.extend(self.clients.step(now, patience, seen, &self.peers));
         }

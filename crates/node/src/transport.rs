@@ -27,6 +27,14 @@ pub struct Peer {
     pub id: u64,
     /// Its peer URLs, as they were configured.
     pub urls: Vec<String>,
+    /// Whether it is a learner, for which no commit waits.
+    pub is_learner: bool,
+}
+
+impl From<state::Member> for Peer {
+    fn from(member: state::Member) -> Self {
+        Self { id: member.id.0, urls: member.peer_urls, is_learner: member.is_learner }
+    }
 }
 
 /// An error of a request to another member.
@@ -137,6 +145,12 @@ pub trait PeerTransport: Send + Sync + 'static {
 
     /// Requests the report of a member. By default the request fails.
     fn report(&self, _member: u64) -> PeerResponse<PeerReport> {
+        Box::pin(std::future::ready(Err(PeerError::NotFound)))
+    }
+
+    /// Requests the `--max-learners` of a member. One of etcd fails with [`PeerError::NotFound`],
+    /// as all do by default.
+    fn max_learners(&self, _member: u64) -> PeerResponse<usize> {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 

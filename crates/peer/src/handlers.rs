@@ -295,6 +295,7 @@ fn attach_stream(
             shared.report_unreachable(from);
         }
     };
+    peer.pace.note_contact();
     let AttachedStream { body, replaced_stream, dropped_messages } =
         peer.writer(stream_type).attach(close_connection, on_disconnect);
     if replaced_stream {

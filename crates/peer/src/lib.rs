@@ -27,7 +27,7 @@
 //! This crate does not depend on keys, users or clients.
 //!
 //! Files in reading order: `codec`, `headers`, `write_timeout`, `http_client`, `rejection`,
-//! `cluster_info`, `member_status`, `append_counter`, `stream_writer`, `remote_peer`,
+//! `cluster_info`, `member_status`, `append_counter`, `stream_writer`, `retry_pace`, `remote_peer`,
 //! `stream_reader`, `pipeline`, `snapshot_sender`, `probe`, `lease_renewals`, `transport`,
 //! `url_mismatch`, `authorizer`, `server`, `handlers`, `snapshot_receiver`.
 
@@ -47,6 +47,7 @@ mod pipeline;
 mod probe;
 mod rejection;
 mod remote_peer;
+mod retry_pace;
 mod server;
 mod snapshot_receiver;
 mod snapshot_sender;

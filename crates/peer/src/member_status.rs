@@ -41,6 +41,8 @@ struct StatusJson {
     priority: i64,
     max_learners: usize,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    auto_rejoin: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     wants_vote: bool,
     /// The last fields are missing while the member waits.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +76,7 @@ pub(crate) fn encode_with(
     report: Option<&PeerReport>,
     given_up_ids: &[u64],
 ) -> String {
-    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, wants_vote } =
+    let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, .. } =
         *status;
     let reaches = report.and_then(|it| it.reaches.as_ref());
     let roles = report.iter().flat_map(|it| &it.backups);
@@ -85,7 +87,8 @@ pub(crate) fn encode_with(
         has_keys,
         priority,
         max_learners,
-        wants_vote,
+        auto_rejoin: status.auto_rejoin,
+        wants_vote: status.wants_vote,
         declines_leadership: report.map(|it| it.declines),
         log_sync_micros: report.and_then(|it| it.sync_duration?.as_micros().try_into().ok()),
         has_slow_disk: report.and_then(|it| it.has_slow_disk),
@@ -106,7 +109,7 @@ fn decode_role((place, text): (String, String)) -> Option<(String, BackupRole)> 
     Some((place, RoleJson::deserialize(&mut serde_json::Deserializer::from_str(&text)).ok()?))
 }
 
-fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
+pub(crate) fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
     let json: StatusJson = serde_json::from_slice(body).ok()?;
     let id = |text: String| u64::from_str_radix(&text, 16);
     let status = PeerStatus {
@@ -117,6 +120,7 @@ fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
         has_keys: json.has_keys,
         priority: json.priority,
         max_learners: json.max_learners,
+        auto_rejoin: json.auto_rejoin,
         wants_vote: json.wants_vote,
     };
     Some((status, json.given_up_ids.into_iter().map(id).collect::<Result<_, _>>().ok()?))

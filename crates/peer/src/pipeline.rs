@@ -70,6 +70,7 @@ async fn post_message(
     let append_counter = peer.append_counter.as_ref().filter(|_| is_append(message));
     match result.unwrap_or(Err(RequestError::Timeout)) {
         Ok(_) => {
+            peer.pace.note_contact();
             let sent = shared.metrics.sent_bytes.with_label_values(&[peer.id_text.as_str()]);
             sent.inc_by(bytes.len() as u64);
             if let Some(counter) = append_counter {

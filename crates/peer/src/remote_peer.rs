@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use proto::raftpb::Message;
+use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -15,6 +15,7 @@ use crate::lease_renewals::RenewalQueue;
 use crate::metrics::Metrics;
 use crate::pipeline::Pipeline;
 use crate::rejection::{Rejection, Rejections};
+use crate::retry_pace::RetryPace;
 use crate::stream_writer::{PushResult, StreamWriter};
 
 /// Another member.
@@ -33,6 +34,7 @@ pub(crate) struct RemotePeer {
     pub(crate) msgapp_writer: Arc<StreamWriter>,
     pub(crate) message_writer: Arc<StreamWriter>,
     pub(crate) pipeline: Pipeline,
+    pub(crate) pace: RetryPace,
     /// Missing if appends are not counted.
     pub(crate) append_counter: Option<Arc<AppendCounter>>,
     pub(crate) pool: ConnectionPool,
@@ -76,6 +78,7 @@ impl RemotePeer {
             msgapp_writer: new_writer(StreamType::MsgApp),
             message_writer: new_writer(StreamType::Message),
             pipeline,
+            pace: RetryPace::default(),
             append_counter,
             pool: ConnectionPool::new(dialer),
             renewals: OnceLock::new(),
@@ -150,7 +153,11 @@ impl RemotePeer {
         let is_queued = match result {
             PushResult::Queued => true,
             PushResult::QueueFull => false,
-            PushResult::NoStream(message) => self.pipeline.push(*message),
+            PushResult::NoStream(message) => {
+                let is_heartbeat = message.r#type() == MessageType::MsgHeartbeat;
+                let is_skipped = is_heartbeat && !self.pace.posts_heartbeat();
+                is_skipped || self.pipeline.push(*message)
+            }
         };
         if !is_queued {
             self.metrics.sent_failures.with_label_values(&[self.id_text.as_str()]).inc();
@@ -193,6 +200,7 @@ impl RemotePeer {
 
     /// Records that a stream from the member is connected.
     pub(crate) fn stream_connected(&self) {
+        self.pace.note_contact();
         self.rejections.clear(self.id);
         let mut active = self.active_streams();
         active.count += 1;

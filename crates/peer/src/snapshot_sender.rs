@@ -12,7 +12,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Frame;
 use node::{DbSnapshot, SnapshotMessage};
 use proto::Message as _;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::http_client::{self, RequestError};
@@ -80,7 +80,8 @@ async fn send_and_log(
     let sending = scopeguard::guard(sending, |gauge| gauge.dec());
     let begun = Instant::now();
     let url = peer.url();
-    let result = post_snapshot(shared, &url, message, db_snapshot).await;
+    let turn = peer.pace.is_learner().then_some(&shared.learner_snapshot_turn);
+    let result = post_snapshot(shared, &url, message, db_snapshot, turn).await;
     drop(sending);
     match result {
         Ok(()) => {
@@ -119,6 +120,7 @@ async fn post_snapshot(
     url: &str,
     message: SnapshotMessage,
     db_snapshot: DbSnapshot,
+    turn: Option<&Mutex<()>>,
 ) -> Result<(), RequestError> {
     let encoding = tokio::task::spawn_blocking(move || {
         let message = message.encode();
@@ -164,7 +166,7 @@ async fn post_snapshot(
         }
     };
     let reading_file = async {
-        read_chunks(header_bytes.freeze(), db_snapshot, chunks).await;
+        read_chunks(header_bytes.freeze(), db_snapshot, chunks, turn).await;
         std::future::pending().await
     };
     tokio::select! {
@@ -177,6 +179,7 @@ async fn read_chunks(
     header_bytes: Bytes,
     db_snapshot: DbSnapshot,
     chunks: mpsc::Sender<io::Result<Bytes>>,
+    turn: Option<&Mutex<()>>,
 ) {
     let mut next = Ok(header_bytes);
     let mut offset = 0;
@@ -186,6 +189,10 @@ async fn read_chunks(
         if chunks.send(next).await.is_err() || failed || offset >= db_snapshot.len() {
             return;
         }
+        let _turn = match turn {
+            Some(turn) => Some(turn.lock().await),
+            None => None,
+        };
         next = db_snapshot
             .read(offset, CHUNK_BYTES)
             .await

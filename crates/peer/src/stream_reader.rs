@@ -1,7 +1,6 @@
 //! Streams from another member, which this member requests.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -15,10 +14,8 @@ use crate::codec::{Decoder, StreamType};
 use crate::headers::{self, Version};
 use crate::http_client::{self, RequestError};
 use crate::remote_peer::RemotePeer;
+use crate::retry_pace::RETRY_PAUSE;
 use crate::transport::Shared;
-
-/// Pause between two attempts.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The body of a stream, and the state of its decoding.
 struct IncomingStream {
@@ -86,7 +83,7 @@ pub(crate) async fn read_streams(
                 }
             }
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        peer.pace.pause(peer.id).await;
     }
 }
 

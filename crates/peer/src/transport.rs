@@ -83,6 +83,9 @@ pub(crate) struct Shared {
     pub(crate) rejections: Rejections,
     /// Counts appends if the member serves the v2 API, which shows their number.
     append_counter: Option<Arc<TotalCounter>>,
+    /// Held while a chunk of a snapshot is read for a learner. So all learners together load the
+    /// disk like one, and one with a slow link holds up no other.
+    pub(crate) learner_snapshot_turn: tokio::sync::Mutex<()>,
     pub(crate) stop: watch::Sender<bool>,
 }
 
@@ -102,6 +105,7 @@ impl Transport {
             peers: RwLock::default(),
             remotes: Mutex::default(),
             rejections: Rejections::default(),
+            learner_snapshot_turn: tokio::sync::Mutex::default(),
             stop,
         });
         runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
@@ -301,15 +305,17 @@ impl PeerTransport for Transport {
             }
             is_member
         });
-        for Peer { id, urls } in others {
+        for Peer { id, urls, is_learner } in others {
             if let Some(peer) = peers.get(&id) {
                 peer.set_urls(urls);
+                peer.pace.set_learner(is_learner);
                 continue;
             }
             if let Some(remote) = shared.remotes().remove(&id) {
                 remote.stop();
             }
             let peer = shared.new_peer(id, urls);
+            peer.pace.set_learner(is_learner);
             for stream_type in [StreamType::MsgApp, StreamType::Message] {
                 let reader =
                     stream_reader::read_streams(Arc::clone(shared), Arc::clone(&peer), stream_type);
@@ -341,6 +347,8 @@ impl PeerTransport for Transport {
                 peers_to_wake.push(peer);
             }
         }
+        // The streams are written in this order, and commits wait only for voters.
+        peers_to_wake.sort_by_key(|peer| peer.pace.is_learner());
         peers_to_wake.into_iter().for_each(|peer| peer.wake());
     }
 
@@ -457,6 +465,15 @@ impl PeerTransport for Transport {
                 Err(PeerError::NotFound) => Ok(PeerReport::default()),
                 Err(error) => Err(error),
             }
+        })
+    }
+
+    fn max_learners(&self, member: u64) -> PeerResponse<usize> {
+        let shared = Arc::clone(&self.shared);
+        self.shared.spawn_request(async move {
+            let response = shared.request(member, || get(crate::member_status::PATH)).await;
+            let status = crate::member_status::decode(&response.map_err(peer_error)?);
+            Ok(status.ok_or_else(|| malformed_response(&"no status of a member"))?.0.max_learners)
         })
     }
 

@@ -254,6 +254,7 @@ impl Healer {
             has_keys: false,
             priority: config.raft.leader_priority,
             max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
+            auto_rejoin: config.healing.auto_rejoin,
             wants_vote: false,
         }
     }
@@ -337,6 +338,7 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
         initial_members: None,
         restores_snapshot: false,
         max_voters: config.healing.max_voters,
+        is_permanent_learner: config.healing.is_permanent_learner(),
     }
 }
 

@@ -62,6 +62,7 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         batch_limit: to_usize(config.storage.batch_limit),
         request_bytes: to_usize(config.limits.max_request_bytes),
         max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
+        learner_serves_clients: config.healing.learner_serves_clients,
         auto_compaction: auto_compaction(config.compaction.auto),
         compaction_batch: to_usize(config.compaction.batch_limit),
         compaction_pause: config.compaction.sleep_interval,

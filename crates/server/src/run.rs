@@ -251,6 +251,9 @@ async fn serve(
             joined = join(config, running) => joined?,
             healed = rolled_back => return rejoin_after(healed),
         }
+        if config.healing.is_permanent_learner() {
+            running.node().status().stay_learner();
+        }
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
         listeners.serve_clients(logger, server).map_err(as_kind(Error::Listen))?;

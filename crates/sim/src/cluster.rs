@@ -35,6 +35,7 @@ mod operator;
 mod plan;
 mod renewals;
 mod rollbacks;
+mod serving_learners;
 mod slow_disks;
 mod supervision;
 mod v2_clients;
@@ -265,6 +266,9 @@ impl Cluster {
             return self.run_until(self.plan.time);
         }
         self.add_initial_healers();
+        if self.plan.has_serving_learners {
+            self.add_serving_learners();
+        }
         for event in [Event::Fault, Event::DataLoss, Event::Operator] {
             self.events.schedule_after(Duration::from_millis(self.random.below(3000)), event);
         }

@@ -153,7 +153,7 @@ impl Check {
             }
             Self::SerializableRead => read(node, true).await,
             Self::LinearizableRead => read(node, false).await,
-            Self::NonLearner if node.status().is_learner() && !node.status().stays_learner() => {
+            Self::NonLearner if node.status().is_unready_learner() => {
                 Err("not supported for learner".into())
             }
             Self::NonLearner => Ok(()),

@@ -173,7 +173,7 @@ impl Host for Services {
         rpc: &Rpc<Self>,
         request: Option<&Bytes>,
     ) -> Result<(), Status> {
-        if self.node.status().is_learner() && !rpc.is_served_by_learner(request) {
+        if self.node.status().refuses_clients() && !rpc.is_served_by_learner(request) {
             return Err(error::NOT_FOR_LEARNERS);
         }
         let label = if matches!(rpc.kind, Kind::Unary(_)) { "unary" } else { "stream" };

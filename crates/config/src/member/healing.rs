@@ -20,6 +20,8 @@ pub struct Healing {
     pub auto_promote: bool,
     /// The number of voters from which it does not ask; `None` for no limit.
     pub max_voters: Option<usize>,
+    /// Answer all calls of clients while this member is a learner.
+    pub learner_serves_clients: bool,
     /// Join again after a removal.
     pub rejoin_if_removed: bool,
     /// The time for which a member that has seen a removal does not add itself.
@@ -47,6 +49,11 @@ pub struct Healing {
 }
 
 impl Healing {
+    /// Returns whether the member serves clients as a learner, and never asks for a vote.
+    pub fn is_permanent_learner(&self) -> bool {
+        self.learner_serves_clients && !self.auto_promote
+    }
+
     /// Returns whether the member calls the others to join, or to be promoted.
     pub fn is_on(&self) -> bool {
         self.asks_others || self.auto_promote
@@ -70,6 +77,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
             _ => settings.flag("auto-promote"),
         },
         max_voters: usize::try_from(settings.uint("max-voters")).ok().filter(|most| *most > 0),
+        learner_serves_clients: settings.flag("learner-serves-clients"),
         rejoin_if_removed: settings.flag("rejoin-if-removed"),
         rejoin_delay: settings.duration("rejoin-delay").to_std(),
         rejoin_delay_at_start: settings.flag("rejoin-delay-at-start"),

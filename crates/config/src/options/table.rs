@@ -530,6 +530,7 @@ pub const OPTIONS: &[OptionRow] = &[
         .second_line("On by default with --join or --auto-rejoin."),
     extension("max-voters", UINT32, "7", "Stay a learner if the cluster has this many voters.")
         .second_line("Applies to --auto-promote. 0 is no limit."),
+    extension("learner-serves-clients", BOOL, "false", "As a learner, answer like a follower."),
     extension(
         "rejoin-if-removed",
         BOOL,

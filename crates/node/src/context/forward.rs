@@ -8,7 +8,8 @@ impl Context {
     /// `result` converts the response; if it returns `None`, the call is repeated at the next tick.
     ///
     /// The call is repeated at once when another member leads: one that is frozen or cut off
-    /// neither responds nor closes its connections. There is no time limit.
+    /// neither responds nor closes its connections. There is no time limit, except at a serving
+    /// learner that is cut off.
     pub(crate) async fn call_leader<T, R, F: Future<Output = Result<T, Error>>>(
         &self,
         here: impl Fn() -> F,
@@ -17,6 +18,9 @@ impl Context {
     ) -> Result<T, Error> {
         let status = &self.member_status;
         while !status.stopped.is_set() {
+            if status.cut_off.is_set() {
+                return Err(Error::NoLeader);
+            }
             let leader = status.leader.read();
             if leader == self.member_id {
                 match here().await {

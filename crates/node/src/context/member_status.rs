@@ -47,8 +47,15 @@ pub(crate) struct MemberStatus {
     pub(crate) learner: Flag,
     /// This learner is about to ask for its promotion.
     pub(crate) wants_vote: Flag,
-    /// This learner does not ask for its promotion, because there are enough voters.
+    /// This learner does not ask for its promotion, and is ready as it is.
     pub(crate) stays_learner: Flag,
+    /// This serving learner hears from no leader, and refuses all that needs one.
+    pub(crate) cut_off: Flag,
+    /// A serving learner has all writes that were acknowledged before this time: milliseconds of
+    /// the member's clock plus one, or zero if it knows no such time.
+    current_at: Number,
+    /// The member has published its name and client URLs since its start.
+    pub(crate) published: Flag,
     /// The member has begun to serve clients.
     pub(crate) serves: Flag,
     /// The member is stopping or has failed.
@@ -122,6 +129,22 @@ impl MemberStatus {
             }
             changed.await;
         }
+    }
+
+    /// Waits until [`Self::cut_off`] has this value.
+    pub(crate) async fn wait_for_cut_off(&self, is_cut_off: bool) {
+        while self.cut_off.is_set() != is_cut_off {
+            self.ticked.notified().await;
+        }
+    }
+
+    /// Returns a time before which all acknowledged writes have been applied here.
+    pub(crate) fn current_at(&self) -> Option<Duration> {
+        self.current_at.read().checked_sub(1).map(Duration::from_millis)
+    }
+
+    pub(crate) fn set_current_at(&self, time: Duration) {
+        self.current_at.set(millis(time) + 1);
     }
 
     /// Waits until a member with another id leads.

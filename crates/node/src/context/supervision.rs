@@ -27,6 +27,7 @@ impl Context {
         others.retain(|member| member.id.0 != self.member_id);
         let seen = Observations {
             serves: status.serves.is_set(),
+            is_serving_learner: self.is_serving_learner(),
             has_leader: status.leader.read() != 0,
             commit_index: status.committed.read(),
             disk: status.disk_state(),

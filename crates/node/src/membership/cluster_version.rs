@@ -272,6 +272,7 @@ impl<'a> Versions<'a> {
     pub(crate) async fn wait_for_cluster_version(self) -> Result<(), Error> {
         let mut is_logged = false;
         while !self.context.member_status.stopped.is_set() {
+            self.context.member_status.wait_for_cut_off(false).await;
             match self.driver.read_barrier().await {
                 Err(Error::NoLeader | Error::LeaderLost | Error::Timeout) => continue,
                 other => other?,

@@ -4,8 +4,8 @@ use std::sync::OnceLock;
 
 use prometheus::core::Collector;
 use prometheus::{
-    Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, exponential_buckets,
+    Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+    Opts, Registry, exponential_buckets,
 };
 use state::MemberId;
 
@@ -62,6 +62,7 @@ metrics! {
     log_lost: IntGauge = IntGauge::new("pintle_server_raft_log_lost", "Whether or not this member has lost a part of its raft log and does not vote. 1 if so, 0 otherwise.");
     pending_sync: IntGauge = IntGauge::new("pintle_disk_pending_sync_milliseconds", "The age of the oldest sync or other disk operation that has not returned yet. 0 if there is none.");
     catch_up_log_bytes: IntGauge = IntGauge::new("pintle_server_catch_up_log_bytes", "The size of the log segments that are kept beyond --max-wals for members that are behind.");
+    leader_contact_age: GaugeVec = GaugeVec::new(Opts::new("pintle_server_leader_contact_age_seconds", "The time since a leader last confirmed that this serving learner had all data. Infinite if none has since its start."), &[]);
     catch_up_entries: IntCounter = IntCounter::new("pintle_server_catch_up_entries_total", "The total number of entries that were read from the log on disk for members that are behind.");
     disk_stalled: IntGauge = IntGauge::new("pintle_disk_stalled", "Whether or not a disk operation in progress has exceeded --disk-stall-timeout. 1 if so, 0 otherwise.");
     disk_available_bytes: IntGauge = IntGauge::new("pintle_disk_available_bytes", "The free space on the disk of the data directory, or on that of the log if it is tighter there.");

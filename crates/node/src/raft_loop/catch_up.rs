@@ -47,14 +47,16 @@ impl CatchUp {
 }
 
 impl RaftLoop {
+    pub(super) fn has_had_no_contact_for(&self, election_timeouts: u32) -> bool {
+        self.now >= self.catch_up.contact_at + self.options.election_timeout * election_timeouts
+    }
+
     /// Begins to catch up if the contact is lost. Call it before the messages of a step, which may
     /// have waited during a suspension.
     pub(super) fn check_contact(&mut self) {
         if !self.has_other_voters() {
             self.catch_up = CatchUp::new(self.now);
-        } else if self.now >= self.catch_up.contact_at + self.options.election_timeout
-            && !self.catch_up.is_pending()
-        {
+        } else if self.has_had_no_contact_for(1) && !self.catch_up.is_pending() {
             let (read, result) = oneshot::channel();
             self.catch_up.read = Some(result);
             self.pending_reads.add(&mut vec![read]);

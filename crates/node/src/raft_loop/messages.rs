@@ -243,9 +243,7 @@ impl RaftLoop {
         let views = &self.parts.state.views().members;
         self.context.vacancies().note_members(self.now, &views.list());
         let Some(transport) = self.context.peers.get() else { return };
-        let members = views.list().into_iter();
-        let mut peers: Vec<_> =
-            members.map(|member| Peer { id: member.id.0, urls: member.peer_urls }).collect();
+        let mut peers: Vec<_> = views.list().into_iter().map(Peer::from).collect();
         // A new member must answer its leader before its own log lists that one.
         for bootstrap_peer in &self.parts.bootstrap_peers {
             let is_listed = peers.iter().any(|peer| peer.id == bootstrap_peer.id);

@@ -149,6 +149,15 @@ impl RaftLoop {
         }
     }
 
+    /// Fails the held requests of callers. They were never proposed, so they have no effect.
+    pub(super) fn refuse_held(&mut self) {
+        let proposals = self.held_proposals.extract_if(.., |held| held.answer.is_some());
+        let changes = self.held_changes.drain(..).map(|change| change.answer);
+        for answer in proposals.filter_map(|held| held.answer).chain(changes) {
+            let _ = answer.send(Err(Error::NoLeader));
+        }
+    }
+
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
         let has_proposals = !self.held_proposals.is_empty() && !self.catch_up.is_pending();

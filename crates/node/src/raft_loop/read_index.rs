@@ -10,6 +10,7 @@ use bytes::Bytes;
 use raft::StepError;
 
 use super::RaftLoop;
+use crate::Error;
 use crate::raft_loop::queue::Read;
 use crate::wire::Payload;
 
@@ -54,6 +55,16 @@ impl PendingReads {
         let mut all: Vec<Read> = self.rounds.drain(..).flat_map(|round| round.reads).collect();
         all.append(&mut self.waiting);
         self.waiting = all;
+    }
+
+    /// Fails all reads, because there is no leader.
+    pub(super) fn refuse_all(&mut self) {
+        self.retry_unconfirmed();
+        let confirmed = self.confirmed.drain(..).flat_map(|(_, reads)| reads);
+        for read in self.waiting.drain(..).chain(confirmed) {
+            // The caller may have gone away.
+            let _ = read.send(Err(Error::NoLeader));
+        }
     }
 
     /// Forgets the reads whose callers have gone away. Returns whether a repetition has become due.

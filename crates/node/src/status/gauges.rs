@@ -59,6 +59,13 @@ impl Status<'_> {
             let remote = member.id.to_string();
             metrics.known_peers.with_label_values(&[me.as_str(), remote.as_str()]).set(1);
         }
+        if self.context.is_serving_learner() {
+            let age = |time| self.context.now().saturating_sub(time).as_secs_f64();
+            let age = self.context.member_status.current_at().map_or(f64::INFINITY, age);
+            metrics.leader_contact_age.with_label_values::<&str>(&[]).set(age);
+        } else {
+            metrics.leader_contact_age.reset();
+        }
         metrics.alarms.reset();
         for alarm in self.alarms() {
             let kind = AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |it| it.as_str_name());

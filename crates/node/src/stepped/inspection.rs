@@ -8,6 +8,16 @@ use state::{EntryId, LeaseId, State, Views};
 use super::Stepped;
 
 impl Stepped {
+    /// Returns whether this is a serving learner that refuses all that needs a leader.
+    pub fn is_cut_off(&self) -> bool {
+        self.context.member_status.cut_off.is_set()
+    }
+
+    /// Returns the time before which a serving learner claims to have all acknowledged writes.
+    pub fn current_at(&self) -> Option<Duration> {
+        self.context.member_status.current_at()
+    }
+
     /// Returns the status of the raft node.
     pub fn raft(&self) -> raft::Status<'_> {
         self.raft_loop.status()

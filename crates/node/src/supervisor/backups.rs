@@ -345,6 +345,7 @@ mod tests {
                     self.supervisor.note_report(now, id, report);
                 }
                 let seen = Observations {
+                    is_serving_learner: false,
                     serves: true,
                     has_leader: true,
                     commit_index: self.commit_index,

@@ -125,6 +125,7 @@ mod tests {
             let now = Duration::from_millis(ms);
             let is_stalled = outage.stall.contains(&ms);
             let seen = Observations {
+                is_serving_learner: false,
                 commit_index: 0,
                 serves: true,
                 has_leader: true,

@@ -23,8 +23,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const UNFORMED_QUERY: &str = "allow_unformed=true";
 /// The number of different requests for streams that are remembered.
 const MAX_STREAM_REQUESTS: usize = 256;
-/// The time for which such a request counts. Members repeat it ten times per second, for as long as
-/// they look for the member here.
+/// The time for which such a request counts. Members repeat it about every second or more often,
+/// for as long as they look for the member here.
 const STREAM_REQUEST_TIME: Duration = Duration::from_secs(5);
 const METRICS: &str = "# HELP pintle_member_waiting Whether this member waits to join its cluster.
 # TYPE pintle_member_waiting gauge

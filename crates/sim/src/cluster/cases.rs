@@ -32,6 +32,10 @@ cases! {
     EntriesFromDisk,
     /// Such a read fails.
     FailedLogRead,
+    /// A serving learner answers a write.
+    LearnerAnswer,
+    /// One that is cut off refuses it.
+    LearnerRefusal,
     /// A voter is started for the first time after the last fault.
     VoterAddedLate,
     /// A leader hands over to a member with a higher `--leader-priority`.

@@ -7,10 +7,12 @@ use node::Error;
 use state::RangeReply;
 
 use super::Cluster;
+use super::cases::Case;
 use super::client_workload::{ClientRequest, ClientWorkload};
 use super::event_queue::{Event, HostIndex};
 use super::plan::ClusterBug;
 use super::renewals::Origin;
+use super::serving_learners::Acknowledgement;
 use crate::check::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request, Timestamp};
 use crate::model_reply::ModelReply;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -22,6 +24,7 @@ pub(super) struct ClientHistory {
     /// The id of each operation in the log, for operations without an answer.
     pub(super) ids: Vec<Option<u64>>,
     pub(super) leases: Vec<LeaseRecord>,
+    pub(super) acknowledgements: Vec<Acknowledgement>,
     /// The highest revision of all compaction requests.
     pub(super) compacted: i64,
 }
@@ -95,6 +98,7 @@ impl Cluster {
                 (true, true) => state.workload.read(),
                 (true, false) => state.workload.write(),
             });
+        self.check_data_age(host)?;
         self.send_request(client, host, client_request)
     }
 
@@ -128,7 +132,9 @@ impl Cluster {
                 return self.end(client, RequestResult::ReadConfirmed);
             }
             ClientRequest::Kv(Request::Range(_))
-                if self.plan.bug == Some(ClusterBug::NoReadBarrier) =>
+                if self.plan.bug == Some(ClusterBug::NoReadBarrier)
+                    || (self.plan.bug == Some(ClusterBug::CutOffLearnerReads)
+                        && member.is_cut_off()) =>
             {
                 self.clients[client].pending = Some(pending);
                 return self.end(client, RequestResult::ReadConfirmed);
@@ -188,6 +194,11 @@ impl Cluster {
                             format!("rejected with {rejected:?}, expected {expected_answer:?}")
                         })?;
                     }
+                    RequestResult::Refused
+                }
+                // If it had an effect after all, the history would not be linearizable.
+                Err(Error::NoLeader) if member.is_cut_off() => {
+                    self.report.cases.record(Case::LearnerRefusal);
                     RequestResult::Refused
                 }
                 Err(_) => RequestResult::Unknown,
@@ -276,6 +287,7 @@ impl Cluster {
     ) -> CheckResult {
         self.timestamp += 1;
         self.report.answers += 1;
+        self.note_acknowledgement(pending.host, revision);
         let mut numbers = vec![client as u64, pending.request_number, revision.unsigned_abs()];
         numbers.push(self.now().as_micros() as u64);
         self.digest.record("answer", &numbers, &[]);

@@ -108,6 +108,7 @@ impl Healer {
                 initial_members,
                 restores_snapshot: false,
                 max_voters: None,
+                is_permanent_learner: false,
             },
             process: None,
             is_clone: false,

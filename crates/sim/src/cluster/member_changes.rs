@@ -9,6 +9,7 @@ use super::Cluster;
 use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
 use super::host::{Host, options_of, url};
+use super::serving_learners::LEARNERS;
 use crate::violation::CheckResult;
 
 /// Maximum number of members.
@@ -37,9 +38,12 @@ impl Cluster {
             return Ok(());
         };
         let list = member.views().members.list();
+        let learners = list.iter().filter(|member| member.is_learner).count();
+        let wanted = if self.plan.has_serving_learners { LEARNERS } else { 0 };
         let change = match self.random.below(10) {
-            0..5 if list.len() < MAX_MEMBERS => Some(self.addition(&list)),
-            0..7 => self.promotion(&list),
+            _ if learners < wanted => Some(self.addition(&list, true)),
+            0..5 if list.len() < MAX_MEMBERS => Some(self.addition(&list, false)),
+            0..7 => self.promotion(&list).filter(|_| wanted == 0 || learners > wanted),
             _ => self.removal(),
         };
         let Some(change) = change else { return Ok(()) };
@@ -53,7 +57,7 @@ impl Cluster {
         })
     }
 
-    fn addition(&mut self, list: &[Member]) -> MemberChange {
+    fn addition(&mut self, list: &[Member], needs_learner: bool) -> MemberChange {
         // Sometimes on the host of a removed member.
         let free_host = self.hosts.iter().position(|host| host.has_left);
         let host_index = free_host.filter(|_| self.random.chance(1, 2)).unwrap_or(self.hosts.len());
@@ -64,7 +68,7 @@ impl Cluster {
         // The time makes the id unique.
         let id = state::member_id(&urls, "", i64::try_from(self.timestamp).ok());
         self.joining.push(JoiningMember { id, url });
-        let is_learner = self.random.chance(3, 4);
+        let is_learner = needs_learner || self.random.chance(3, 4);
         MemberChange::Add(Member { id, peer_urls: urls, is_learner, ..Member::default() })
     }
 

@@ -39,6 +39,8 @@ pub struct ClusterPlan {
     pub auto_rejoin: bool,
     /// Whether the members use the mechanisms for large stores.
     pub has_large_store: bool,
+    /// Whether the cluster keeps two learners, which serve a part of the clients.
+    pub has_serving_learners: bool,
     /// A planted bug, to test the checkers.
     pub bug: Option<ClusterBug>,
 }
@@ -59,6 +61,7 @@ impl Default for ClusterPlan {
             healing: Healing::Off,
             auto_rejoin: false,
             has_large_store: false,
+            has_serving_learners: false,
             bug: None,
         }
     }
@@ -87,6 +90,7 @@ impl ClusterPlan {
             auto_rejoin: heals && random.chance(7, 8),
             moves_clients: random.chance(1, 2),
             has_large_store: random.chance(1, 2),
+            has_serving_learners: random.chance(1, 4),
             ..Self::default()
         }
     }
@@ -104,6 +108,10 @@ impl ClusterPlan {
         }
         if self.healing != Healing::Off {
             (common.auto_rejoin, common.max_learners) = (self.auto_rejoin, 1 + random.index(2));
+        }
+        if self.has_serving_learners {
+            common.learner_serves_clients = true;
+            common.max_learners += super::serving_learners::LEARNERS;
         }
         if self.has_large_store {
             super::large_store::set_options(&mut common, random);
@@ -168,6 +176,10 @@ pub enum ClusterBug {
     AlteredEntries,
     /// Linearizable reads are answered without a read barrier.
     NoReadBarrier,
+    /// The same, but only at a learner that is cut off.
+    CutOffLearnerReads,
+    /// A learner that is cut off reports its data as current.
+    FalseDataAge,
     /// Answers contain a wrong revision.
     WrongRevision,
     /// A watcher misses an event.

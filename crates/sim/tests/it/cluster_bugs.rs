@@ -198,3 +198,18 @@ fn detects_a_clone_that_removes_its_original() {
 fn detects_a_replaced_member_that_stays_out() {
     breaks_invariant(ClusterBug::HiddenReplacement, 17, "does not join again");
 }
+
+#[test]
+fn detects_a_learner_that_hides_that_it_is_cut_off() {
+    for (bug, checker, recorded) in [
+        (ClusterBug::CutOffLearnerReads, Checker::Linearizable, 18),
+        (ClusterBug::FalseDataAge, Checker::Answer, 38),
+    ] {
+        let plan =
+            ClusterPlan { bug: Some(bug), has_serving_learners: true, ..ClusterPlan::default() };
+        crate::recorded::reach_case(recorded, |seed| match run_cluster(seed, plan) {
+            Err(violation) if violation.checker == checker => Ok(1),
+            other => other.map(|_| 0),
+        });
+    }
+}

@@ -215,3 +215,10 @@ fn a_crashed_leader_is_replaced_quickly() {
         assert!(longest < Duration::from_secs(1), "of seeds from {first}: {longest:?}");
     }
 }
+
+#[test]
+fn learners_serve_clients_and_refuse_them_while_they_are_cut_off() {
+    let plan = |seed| ClusterPlan { has_serving_learners: true, ..ClusterPlan::mixed(seed) };
+    reach_cluster_case(0, Case::LearnerAnswer, plan);
+    reach_cluster_case(0, Case::LearnerRefusal, plan);
+}

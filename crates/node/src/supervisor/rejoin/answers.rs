@@ -30,6 +30,8 @@ pub struct PeerStatus {
     pub priority: i64,
     /// Its `--max-learners`.
     pub max_learners: usize,
+    /// Its `--auto-rejoin`.
+    pub auto_rejoin: bool,
     /// Whether it is a learner that is about to ask for its promotion.
     pub wants_vote: bool,
 }
@@ -182,6 +184,14 @@ impl Answers {
              promote or remove a learner with `etcdctl member`",
             learners.join(", ")
         ))
+    }
+
+    /// Returns the statuses of those voters of a list that have answered.
+    pub(super) fn voter_statuses<'a>(
+        &'a self,
+        list: &'a MemberList,
+    ) -> impl Iterator<Item = PeerStatus> {
+        list.voters().filter_map(|voter| self.at(&voter.peer_urls).find_map(|it| it.status))
     }
 
     /// Returns whether a voter of this list says that the id of this member was removed.

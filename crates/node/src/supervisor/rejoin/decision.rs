@@ -24,6 +24,8 @@ pub struct Policy {
     pub restores_snapshot: bool,
     /// `--max-voters`; `None` for no limit.
     pub max_voters: Option<usize>,
+    /// Whether it serves clients as a learner, and never asks for a vote.
+    pub is_permanent_learner: bool,
 }
 
 impl Policy {
@@ -318,21 +320,37 @@ impl Round<'_> {
         if !self.local.marker.is_some_and(|marker| marker.was_voter) {
             self.check_no_delay()?;
         }
-        if !was_member {
+        let stays_learner = self.local.has_seen_all_voters || self.policy.is_permanent_learner;
+        if !was_member && stays_learner {
+            self.check_own_limit(&quorum.list)?;
             self.check_spare_place(&quorum.list)?;
         }
         Ok(Step::Act(Action::AddLearner))
     }
 
+    /// Checks that a new member that will stay a learner accepts as many learners as the voters. It
+    /// may be off when further ones are added, and would reject them later.
+    fn check_own_limit(&self, list: &MemberList) -> Result<(), Action> {
+        let own = self.answers.at(&self.policy.peer_urls).find_map(|it| it.status);
+        let lowest = self.answers.voter_statuses(list).map(|it| it.max_learners).min();
+        match own.map(|own| own.max_learners).zip(lowest) {
+            Some((own, lowest)) if own < lowest => Err(Action::Wait(format!(
+                "this member would stay a learner with --max-learners={own}, but the voters have \
+                 {lowest}: give all members the same value"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that a new member that will stay a learner leaves a place for one that heals.
     fn check_spare_place(&self, list: &MemberList) -> Result<(), Action> {
-        if !self.local.has_seen_all_voters || !self.local.may_replace {
+        if !self.local.may_replace && !self.answers.voter_statuses(list).any(|it| it.auto_rejoin) {
             return Ok(());
         }
         self.answers.check_learner_places(list, &self.policy.peer_urls, 2).map_err(|reason| {
             Action::Wait(format!(
-                "this member would stay a learner because of --max-voters, and a member that loses \
-                 its data could not replace itself then. Beside this one, {reason}"
+                "this member would stay a learner, and a member that loses its data could not \
+                 replace itself then. Beside this one, {reason}"
             ))
         })
     }

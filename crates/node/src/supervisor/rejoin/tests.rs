@@ -43,6 +43,7 @@ impl Case {
             initial_members: Some(initial_members()),
             restores_snapshot: false,
             max_voters: None,
+            is_permanent_learner: false,
         };
         let cluster_id = policy.initial_cluster_id();
         let served = |member: Member| Member { client_urls: member.peer_urls.clone(), ..member };
@@ -59,6 +60,7 @@ impl Case {
                 has_keys,
                 priority,
                 max_learners,
+                auto_rejoin: false,
                 wants_vote,
             };
             Answer::new(url(at), Some(status), None)

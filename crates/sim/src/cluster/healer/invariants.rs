@@ -189,7 +189,7 @@ impl Cluster {
         })
     }
 
-    /// Returns whether each machine has a voter that serves, and the cluster lists no other member.
+    /// Returns whether each machine serves in its role, and the cluster lists no other member.
     pub(in crate::cluster) fn is_whole(&self) -> bool {
         let committed = &self.committed_state;
         let is_wanted = |at: &HostIndex| {
@@ -199,11 +199,15 @@ impl Cluster {
         };
         let wanted: Vec<HostIndex> = (0..self.hosts.len()).filter(is_wanted).collect();
         let list = committed.members();
-        let votes = |at: &HostIndex| {
+        let is_settled = |at: &HostIndex| {
             let (healer, id) = (&self.healers[*at], self.hosts[*at].id);
-            let is_voter = list.iter().any(|member| member.id.0 == id && !member.is_learner);
-            is_voter && healer.is_settled && healer.serves() && healer.missing_volume.is_none()
+            let is_learner = healer.policy.is_permanent_learner;
+            let has_role =
+                list.iter().any(|member| member.id.0 == id && member.is_learner == is_learner);
+            has_role && healer.is_settled && healer.serves() && healer.missing_volume.is_none()
         };
-        list.len() == wanted.len() && wanted.iter().all(votes) && committed.corrupt_ids().is_empty()
+        list.len() == wanted.len()
+            && wanted.iter().all(is_settled)
+            && committed.corrupt_ids().is_empty()
     }
 }

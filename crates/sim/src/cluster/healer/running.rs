@@ -26,7 +26,7 @@ impl Cluster {
         if !self.healers[host].serves() {
             return self.publish(host);
         }
-        if is_learner {
+        if is_learner && !self.healers[host].policy.is_permanent_learner {
             let request = Request::Propose(Box::new(node::no_op_request()));
             return self.call(host, host, Task::CatchUp(self.now()), request);
         }
@@ -60,7 +60,8 @@ impl Cluster {
             return self.handle_failure(host, &failure);
         }
         self.process(host).serves = true;
-        (self.healers[host].has_served, self.healers[host].may_vote) = (true, true);
+        let healer = &mut self.healers[host];
+        (healer.has_served, healer.may_vote) = (true, !healer.policy.is_permanent_learner);
         self.ids.served.insert(self.hosts[host].id);
         self.continue_with(host, Task::Watch);
         Ok(())
@@ -105,7 +106,7 @@ impl Cluster {
         self.call_voter(host, Task::Watch, Request::Change(change))
     }
 
-    /// Ends the healing of a member that votes.
+    /// Ends the healing of a member that has its final role.
     fn settle(&mut self, host: HostIndex) -> CheckResult {
         let machine = &mut self.hosts[host];
         machine.bit_flips.undo(&machine.disk);
