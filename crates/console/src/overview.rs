@@ -128,6 +128,8 @@ fn describe_status(id: u64, status: &StatusResponse, metrics: &Metrics) -> Value
     });
     json!({
         "is_leader": status.leader == id,
+        // An infinite age becomes `null`.
+        "data_age": metrics.data_age().map(|seconds| json!({ "seconds": seconds })),
         "has_leader": status.leader != 0,
         "program": if metrics.is_pintle() { "pintle" } else { "etcd" },
         "version": status.version,

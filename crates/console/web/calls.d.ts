@@ -17,6 +17,8 @@ export interface Settings {
 export interface Status {
   is_leader: boolean;
   has_leader: boolean;
+  /** Only a serving learner has it. */
+  data_age: { seconds: number | null } | null;
   program: string;
   version: string;
   revision: string;

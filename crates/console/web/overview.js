@@ -40,7 +40,7 @@ function verdict(members, { data, error }) {
   const [statuses, down] = [statusesOf(members), members.filter(isDown).length];
   /** @param {string} severity */
   const has = (severity) => data?.findings.some((finding) => finding.severity === severity);
-  // A learner does not notice that the leader is gone.
+  // A learner may not notice that the leader is gone.
   const voters = statusesOf(members.filter((member) => !member.is_learner));
   if (voters.length > 0 && !voters.some((status) => status.has_leader)) {
     return ['error', 'The cluster has no leader'];
@@ -98,7 +98,13 @@ function stateOf(member) {
   const problems = status.problems.map((it) =>
     badge('error', it.replace(/^.*alarm:|^etcdserver: /, '').trim()),
   );
-  return html`${role} ${problems}`;
+  return html`${role} ${problems} ${status.data_age && dataAge(status.data_age.seconds)}`;
+}
+
+/** @param {number | null} seconds */
+function dataAge(seconds) {
+  if (seconds === null) return html`<small>data not confirmed since its start</small>`;
+  return html`<small>data at most ${formatSeconds(Math.ceil(seconds))} old</small>`;
 }
 
 /** @param {Status} status */

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use cli::GoDuration;
 use print::finding::Finding;
-use proto::etcdserverpb::Member;
+use proto::etcdserverpb::{Member, StatusResponse};
 
 use crate::{Cluster, EndpointState, remedies};
 
 /// A member that is more entries behind has trouble.
 const MAX_LAG: u64 = 5000;
+/// The age in seconds from which the data of a serving learner is a problem.
+const MAX_DATA_AGE: f64 = 30.0;
 /// The largest difference between two clocks, in seconds. The times of replies are only exact to a
 /// second.
 const MAX_CLOCK_DIFFERENCE: i64 = 2;
@@ -33,6 +35,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         findings.extend(lost_log(cluster, state));
         findings.extend(no_rejoin(cluster, state));
         findings.extend(no_progress(cluster, state));
+        findings.extend(data_age(cluster, state));
         replication(cluster, state, &mut findings);
         latency(cluster, state, &mut findings);
     }
@@ -51,7 +54,13 @@ fn quorum(cluster: &Cluster, findings: &mut Vec<Finding>) {
         return;
     }
     let of_all = format!("{answering} of {count} voting members answer");
-    if cluster.working_endpoint().is_none() {
+    let is_current_learner = |(state, status): (&EndpointState, &StatusResponse)| {
+        status.leader != 0 && state.metrics.data_age().is_some_and(|age| age < MAX_DATA_AGE)
+    };
+    if answering == 0 && cluster.answering().any(is_current_learner) {
+        let text = "a learner reaches the leader, but no voting member answers from here";
+        findings.push(Finding::warning(text, "run this where the voters' client URLs are open"));
+    } else if cluster.working_endpoint().is_none() {
         let reason = cluster.endpoints.iter().find_map(|state| state.read.as_ref()?.as_ref().err());
         let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
         let remedy = match answering < needed {
@@ -162,6 +171,20 @@ fn no_progress(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
     Some(Finding::error(text, format!("check its disk and the leader's, and {network}")))
 }
 
+/// Tells how old the data of a serving learner may be.
+fn data_age(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
+    let (seconds, title) = (state.metrics.data_age()?, cluster.title(state));
+    let age = match Duration::try_from_secs_f64(seconds.ceil()) {
+        Ok(age) => format!("is at most {} old", GoDuration::from_std(age)),
+        Err(_) => "has not been confirmed by a leader since its start".to_owned(),
+    };
+    let text = format!("the data of the serving learner {title} {age}");
+    Some(match seconds < MAX_DATA_AGE && state.status.as_ref()?.leader != 0 {
+        true => Finding::info(text),
+        false => Finding::warning(text, "check its disk, and its connection to the voters"),
+    })
+}
+
 /// Finds members that have not joined yet, and those that clients cannot find.
 fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
     for member in cluster.members() {
@@ -184,10 +207,12 @@ fn member_list(cluster: &Cluster, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Returns whether a member is a learner because of `--max-voters`.
+/// Returns whether a member is meant to be a learner.
 fn stays_learner(cluster: &Cluster, id: u64) -> bool {
     let mut own = cluster.endpoints.iter().filter(|state| state.member_id == Some(id));
-    own.any(|state| state.metrics.value("pintle_member_stays_learner").is_some())
+    own.any(|state| {
+        state.is_serving_learner() || state.metrics.value("pintle_member_stays_learner").is_some()
+    })
 }
 
 /// Finds a member that runs with other peer URLs than the cluster has for it. The member reports
@@ -226,7 +251,10 @@ pub(crate) fn other_cluster(cluster: &Cluster) -> Option<Finding> {
 
 /// Compares the member lists. Members that are behind can have an older one.
 fn different_lists(cluster: &Cluster, findings: &mut Vec<Finding>) {
-    for state in cluster.endpoints.iter().filter(|state| has_other_list(cluster, state)) {
+    // A learner that is cut off has a finding of its own.
+    let is_cut_off = |it: &StatusResponse| it.is_learner && it.leader == 0;
+    let current = cluster.answering().filter(|(_, status)| !is_cut_off(status));
+    for (state, _) in current.filter(|(state, _)| has_other_list(cluster, state)) {
         let title = cluster.title(state);
         let text = format!("{title} has another member list than the other members");
         let list = cluster.command_at(&state.endpoint, "member list --consistency=s");

@@ -23,6 +23,12 @@ struct Sample {
 }
 
 impl Metrics {
+    /// Returns the highest possible age of a serving learner's data, in seconds. It is infinite if
+    /// no leader has confirmed the data since the learner's start.
+    pub fn data_age(&self) -> Option<f64> {
+        self.value("pintle_server_leader_contact_age_seconds")
+    }
+
     /// Returns the metrics of a server, and its clock in seconds since 1970.
     pub async fn read(client: &V2Client) -> Option<(Metrics, Option<i64>)> {
         let response = client.send(Method::GET, "/metrics", &[]).await.ok()?;

@@ -68,7 +68,7 @@ pub struct EndpointState {
     pub(crate) certificate: Option<CertificateInfo>,
     /// The status.
     pub status: Option<StatusResponse>,
-    /// The members that this one knows; empty for a learner, which does not tell.
+    /// The members that this one knows; empty for a learner that does not serve clients.
     pub(crate) members: Vec<Member>,
     /// The time of a linearizable read, or the reason why it failed.
     pub(crate) read: Option<Result<Duration, String>>,
@@ -98,6 +98,11 @@ impl EndpointState {
     pub(crate) fn has_lost_log(&self) -> bool {
         let mut errors = self.status.iter().flat_map(|status| &status.errors);
         errors.any(|error| error.starts_with("etcdserver: raft log lost"))
+    }
+
+    /// Returns whether the member is a learner with `--learner-serves-clients`.
+    pub(crate) fn is_serving_learner(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.is_learner) && !self.members.is_empty()
     }
 
     /// Returns the time since the member's start, in seconds.
@@ -219,7 +224,7 @@ async fn probe_writes(cluster: &mut Cluster, time_limit: Duration) {
             Err(error) => state.write_error = Some(reason(error)),
         }
     }
-    // A learner refuses the request, but must apply those of the voters.
+    // A learner may refuse the request, but must apply those of the voters.
     for state in &mut cluster.endpoints {
         if let (Some(status), Some(client)) = (&state.status, &state.client)
             && status.is_learner
@@ -305,11 +310,11 @@ impl Prober {
             }
         };
         state.member_id = status.header.map(|header| header.member_id);
-        // A learner answers neither of these, and without a leader the read would only wait.
-        let (answers, has_leader) = (!status.is_learner, status.leader != 0);
-        let members = async { if answers { read_members(client).await } else { Vec::new() } };
+        // Only the reads of voters show a quorum, and without a leader a read would only wait.
+        let (is_voter, has_leader) = (!status.is_learner, status.leader != 0);
+        let members = read_members(client);
         let read = async {
-            match (answers, has_leader) {
+            match (is_voter, has_leader) {
                 (false, _) => None,
                 (true, false) => Some(Err("there is no leader".to_owned())),
                 (true, true) => Some(measure_read(client).await),
