@@ -114,6 +114,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "replay" => (&CATCH_UP_OPTIONS, |arguments| catch_up(arguments, CatchUpCase::Replay)),
         "steady" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Steady)),
         "console" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Console)),
+        "learners" => (&LEARNERS_OPTIONS, |arguments| steady(arguments).map(Command::Learners)),
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
@@ -138,6 +139,7 @@ const COMPARE_OPTIONS: [&str; 11] = [
 ];
 const LEASES_OPTIONS: [&str; 9] =
     ["members", "tls", "delay", "target", "change", "leases", "ttl", "rounds", "dir"];
+const LEARNERS_OPTIONS: [&str; 5] = ["rounds", "dir", "value-size", "rate", "seconds"];
 const LARGE_OPTIONS: [&str; 10] = [
     "members",
     "parts",

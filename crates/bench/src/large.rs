@@ -2,12 +2,11 @@
 //!
 //! Each server is filled once, and the parts run on that cluster in the order of [`Part::ALL`].
 //!
-//! Files in reading order: `figures`, `store`, `compaction`, `kubernetes`, `page_cache`,
+//! Files in reading order: `store`, `compaction`, `kubernetes`, `page_cache`,
 //! `recovery`, `deletion`.
 
 mod compaction;
 mod deletion;
-mod figures;
 mod kubernetes;
 mod page_cache;
 mod recovery;
@@ -19,9 +18,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 
-use self::figures::{Figure, Results};
 use self::store::Store;
 use crate::compare::name_servers;
+use crate::figures::{self, Figure, Results};
 use crate::process::{Usage, reset_peak_memory};
 use crate::server::{Server, ServerFeatures};
 

@@ -13,6 +13,7 @@
 //!  bench large --pintle PATH --etcd PATH                       measures a store of gigabytes
 //!  bench runaway --pintle PATH --etcd PATH                     measures beside a runaway client
 //!  bench backups --pintle PATH                                 measures backups and a restore
+//!  bench learners --pintle PATH                                measures the cost of learners
 //!  bench console --pintle PATH                                 measures the web console
 //!
 //!  compare --starts--> server <--h2-- load (one thread, closed loop) --> histogram, counts
@@ -36,21 +37,25 @@
 //! Files in reading order: `options`, `arguments`, `grpc`, `requests`, `fill`, `auth`, `load`,
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
-//! `steady`, `scale`, `returning`, `large`, `runaway`, `backups`, `console`.
+//! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
+//! `console`.
 
 mod arguments;
 mod auth;
 mod backups;
 mod bounded;
+mod calls;
 mod catch_up;
 mod compare;
 mod console;
 mod event_counter;
 mod failover;
+mod figures;
 mod fill;
 mod grpc;
 mod http1;
 mod large;
+mod learners;
 mod lease_client;
 mod leases;
 mod load;
@@ -99,6 +104,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
         Command::Console(options) => print(&console::console(&options)?),
+        Command::Learners(options) => print(&learners::learners(&options)?),
         Command::Backups(options) => print(&backups::backups(&options)?),
         Command::Scale(options) => print(&scale::scale(&options)?),
         Command::Return(options) => print(&returning::return_to_cluster(&options)?),

@@ -81,6 +81,10 @@ bench steady [options]       measure the latency of puts while a member does oth
 bench backups [options]      measure puts without and with backups to a directory, and a restore
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
 
+bench learners [options]     measure the leader of three voters with watchers at a learner, and with
+                             16 learners that run, are stalled, or are off
+  --pintle PATH, --rounds, --dir, --value-size, --rate, --seconds as for steady
+
 bench console [options]      time the tree and searches of the web console, and puts beside them
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
 
@@ -182,6 +186,7 @@ pub(crate) enum Command {
     Scale(ScaleOptions),
     Return(ReturnOptions),
     Large(LargeOptions),
+    Learners(SteadyOptions),
     Runaway(RunawayOptions),
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) backups: bool,
     /// The web console of pintle.
     pub(crate) console: bool,
+    /// The number of serving learners of pintle that can be added.
+    pub(crate) learners: usize,
 }
 
 /// A cluster with one or more members on free loopback ports, with its own directory. Dropping it
@@ -101,16 +103,20 @@ impl Server {
         Ok(())
     }
 
-    /// Returns the name and URLs of one more member, for a cluster with the default features.
-    pub(crate) fn new_member_config(&self) -> anyhow::Result<MemberConfig> {
-        let config = member_configs(1, ServerFeatures::default())?.0.remove(0);
-        let name = "new".to_owned();
+    /// Returns the name and URLs of one more member, for a cluster without a relay.
+    pub(crate) fn new_member_config(
+        &self,
+        features: ServerFeatures,
+    ) -> anyhow::Result<MemberConfig> {
+        let config = member_configs(1, features)?.0.remove(0);
+        let name = format!("new{}", self.members.len());
         let cluster = format!("{},{name}={}", self.cluster, config.peer);
         Ok(MemberConfig { name, cluster, ..config })
     }
 
     /// Starts a member that the caller has added to the cluster, without waiting for it.
     pub(crate) fn start_new_member(&mut self, config: &MemberConfig) -> anyhow::Result<()> {
+        self.cluster.clone_from(&config.cluster);
         let program = self.members[0].program.clone();
         self.spawn_member(&program, config, &["--initial-cluster-state=existing".to_owned()])
     }
@@ -223,7 +229,7 @@ impl Server {
         Ok(())
     }
 
-    fn wait_until_ready(&mut self, at: usize) -> anyhow::Result<()> {
+    pub(crate) fn wait_until_ready(&mut self, at: usize) -> anyhow::Result<()> {
         let runtime = runtime()?;
         let member = &mut self.members[at];
         let ready = LocalSet::new().block_on(&runtime, async {
@@ -403,6 +409,10 @@ impl MemberConfig {
         .to_vec();
         if self.features.v2 {
             arguments.push("--enable-v2".to_owned());
+        }
+        if self.features.learners > 0 {
+            arguments.push(format!("--max-learners={}", self.features.learners));
+            arguments.push("--learner-serves-clients".to_owned());
         }
         if self.features.backups {
             arguments.push(format!("--backup-url={}", backup_dir(data_dir).display()));

@@ -5,10 +5,9 @@ use env::{Clock, RealClock};
 use proto::etcdserverpb::CompactionRequest;
 
 use super::LargeOptions;
-use super::figures::Figure;
-use super::store::{
-    OBJECTS, Store, block_on, current_revision, read_counter, retry, write_in_bulk,
-};
+use super::store::{OBJECTS, Store, current_revision, write_in_bulk};
+use crate::calls::{block_on, read_counter, retry};
+use crate::figures::Figure;
 use crate::grpc::Connection;
 
 const COMPACTIONS: &str = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count";

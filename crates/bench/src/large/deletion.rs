@@ -14,10 +14,9 @@ use proto::rpc;
 use tokio::task::spawn_local;
 
 use super::LargeOptions;
-use super::figures::Figure;
-use super::store::{
-    Prefix, SMALL_VALUE_BYTES, Store, block_on, call, connect_to_all, retry, write_in_bulk,
-};
+use super::store::{Prefix, SMALL_VALUE_BYTES, Store, connect_to_all, write_in_bulk};
+use crate::calls::{block_on, call, retry};
+use crate::figures::Figure;
 use crate::grpc::{Connection, frame};
 
 const SMALL_KEYS: Prefix = Prefix("small");

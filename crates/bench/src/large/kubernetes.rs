@@ -19,8 +19,9 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::interval;
 
 use super::LargeOptions;
-use super::figures::Figure;
-use super::store::{OBJECTS, Store, block_on, call, connect_to_all, current_revision, put, retry};
+use super::store::{OBJECTS, Store, connect_to_all, current_revision, put};
+use crate::calls::{block_on, call, retry};
+use crate::figures::Figure;
 use crate::grpc::{Body, Connection, frame};
 use crate::requests::{SplitMix64, value};
 use crate::streams::{nanoseconds, sent_time};

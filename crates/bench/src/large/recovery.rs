@@ -7,16 +7,14 @@ use env::{Clock, RealClock};
 use proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, RangeRequest};
 
 use super::LargeOptions;
-use super::figures::Figure;
 use super::page_cache::{evict, time_cold_read};
-use super::store::{
-    Prefix, SMALL_VALUE_BYTES, Store, block_on, call, current_revision, read_counter, retry,
-    write_singly,
-};
+use super::store::{Prefix, SMALL_VALUE_BYTES, Store, current_revision, write_singly};
+use crate::calls::{block_on, call, read_counter, retry};
+use crate::figures::Figure;
 use crate::grpc::Connection;
 use crate::paced::PacedLoad;
 use crate::process::Usage;
-use crate::server::Server;
+use crate::server::{Server, ServerFeatures};
 
 /// The writes of another client during a return.
 const BYSTANDER: PacedLoad = PacedLoad { keys: 1000, value_size: SMALL_VALUE_BYTES, rate: 100 };
@@ -60,7 +58,7 @@ pub(super) fn join(store: &mut Store) -> anyhow::Result<Vec<Figure>> {
     server.settle()?;
     let endpoints = server.endpoints()?;
     let (leader, at) = (&endpoints[0], endpoints.len());
-    let config = server.new_member_config()?;
+    let config = server.new_member_config(ServerFeatures::default())?;
     let request = MemberAddRequest { peer_urls: vec![config.peer.clone()], is_learner: true };
     block_on(async { call(&Connection::open(leader).await?, &request).await })?;
     measure_catch_up(server, at, JOIN_LOAD, leader, |server| {

@@ -4,30 +4,30 @@ use std::time::Duration;
 
 /// A measured number. Its name ends with its unit.
 #[derive(Debug)]
-pub(super) struct Figure {
+pub(crate) struct Figure {
     name: &'static str,
     value: f64,
     decimals: usize,
 }
 
 impl Figure {
-    pub(super) fn count(name: &'static str, count: u64) -> Figure {
+    pub(crate) fn count(name: &'static str, count: u64) -> Figure {
         Figure { name, value: count as f64, decimals: 0 }
     }
 
-    pub(super) fn megabytes(name: &'static str, bytes: u64) -> Figure {
+    pub(crate) fn megabytes(name: &'static str, bytes: u64) -> Figure {
         Figure { name, value: bytes as f64 / 1e6, decimals: 0 }
     }
 
-    pub(super) fn seconds(name: &'static str, time: Duration) -> Figure {
+    pub(crate) fn seconds(name: &'static str, time: Duration) -> Figure {
         Figure { name, value: time.as_secs_f64(), decimals: 2 }
     }
 
-    pub(super) fn millis(name: &'static str, time: Duration) -> Figure {
+    pub(crate) fn millis(name: &'static str, time: Duration) -> Figure {
         Figure { name, value: time.as_secs_f64() * 1e3, decimals: 1 }
     }
 
-    pub(super) fn ratio(name: &'static str, time: Duration, base: Duration) -> Figure {
+    pub(crate) fn ratio(name: &'static str, time: Duration, base: Duration) -> Figure {
         Figure { name, value: time.div_duration_f64(base), decimals: 2 }
     }
 
@@ -38,20 +38,20 @@ impl Figure {
 
 /// The figures of one server, each with the name of its part.
 #[derive(Debug)]
-pub(super) struct Results {
+pub(crate) struct Results {
     server: String,
     figures: Vec<(&'static str, Figure)>,
     /// The highest peak memory of all parts.
-    pub(super) peak_bytes: u64,
+    pub(crate) peak_bytes: u64,
 }
 
 impl Results {
-    pub(super) fn new(server: &str) -> Results {
+    pub(crate) fn new(server: &str) -> Results {
         Results { server: server.to_owned(), figures: Vec::new(), peak_bytes: 0 }
     }
 
     /// Adds the figures of a part, and prints them to standard error.
-    pub(super) fn add(&mut self, part: &'static str, mut figures: Vec<Figure>, peak_bytes: u64) {
+    pub(crate) fn add(&mut self, part: &'static str, mut figures: Vec<Figure>, peak_bytes: u64) {
         self.peak_bytes = self.peak_bytes.max(peak_bytes);
         figures.push(Figure::megabytes("peak RSS MB", peak_bytes));
         let texts: Vec<_> =
@@ -67,7 +67,7 @@ impl Results {
 
 /// Returns a table with a column for each server, and the ratios to the first etcd. All servers
 /// have the same figures in the same order, but one that has failed lacks the last ones.
-pub(super) fn render(servers: &[Results]) -> String {
+pub(crate) fn render(servers: &[Results]) -> String {
     let Some(longest) = servers.iter().max_by_key(|results| results.figures.len()) else {
         return String::new();
     };
