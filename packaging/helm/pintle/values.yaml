@@ -33,6 +33,22 @@ image:
 # Number of members. An odd number is best: 3 tolerate the failure of 1, 5 that of 2.
 replicaCount: 3
 
+# Own value: members without a vote that serve clients, behind the service NAME-learner.
+learners:
+  # A change restarts the voters, one after the other.
+  enabled: false
+  # At most 16.
+  replicaCount: 1
+  # The placement of the voters does not apply to learners.
+  affinity: {}
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  # Default: those of the voters.
+  resources: {}
+  # PreferClose sends clients to a learner in their zone.
+  trafficDistribution: ""
+
 auth:
   rbac:
     # Turn on authentication, with the user root.

@@ -5,8 +5,10 @@
 #   pod.sh ctl ARGUMENT...     etcdctl as root, with the addresses and certificates of the cluster
 #   pod.sh snapshot DIR COUNT  save a snapshot in DIR and delete old ones, so that COUNT remain
 #   pod.sh defrag              give the free space in all members back to the file system
-#   pod.sh remove-from N [URL] remove the members of the pods N and higher, before a scale-down.
-#                              The cluster need not answer if no pod runs at URL, that of pod N
+#   pod.sh remove-from N [URL [L]]
+#                              remove the members of the pods N and higher, and of the learners L
+#                              and higher, before a scale-down. The cluster need not answer if no
+#                              pod runs at URL, that of pod N
 set -eu
 
 # These files outlast restarts of the container, but not the pod. The first exists once a container
@@ -144,7 +146,8 @@ start() {
   is_initial_member || export ETCD_INITIAL_CLUSTER_STATE=existing
   set_cluster_options "${SNAPSHOT_FILE:-}" "${INITIAL_BACKUP_URL:-}"
   ! has_others || set_credentials
-  enable_auth "$@"
+  # The voters do that. A learner must also start while it cannot ask them.
+  [ -n "${IS_LEARNER:-}" ] || enable_auth "$@"
   exec_etcd "$@"
 }
 
@@ -163,6 +166,7 @@ probe() {
 }
 
 # Prints the id of the member of the highest pod in `members`, if its number is at least this one.
+# Learners from the number `kept_learners` on count too.
 highest_member_from() {
   printf '%s\n' "$members" | while IFS=', ' read -r id _ name peer_url _; do
     # A member that has never started has no name.
@@ -172,11 +176,14 @@ highest_member_from() {
     case $ordinal in '' | *[!0-9]*) continue ;; esac
     if [ "$name" = "$STATEFULSET_NAME-$ordinal" ] && [ "$ordinal" -ge "$1" ]; then
       echo "$ordinal $id"
+    elif [ "$name" = "$STATEFULSET_NAME-learner-$ordinal" ] && [ -n "$kept_learners" ]; then
+      [ "$ordinal" -lt "$kept_learners" ] || echo "$ordinal $id"
     fi
   done | sort -n | sed -n '$ s/.* //p'
 }
 
 remove_from() {
+  kept_learners=${3:-}
   [ "$1" -ge 1 ] || fail "remove-from $1: one member must remain"
   if ! members=$(as_root member list --command-timeout=2s); then
     # Before the first installation there is no cluster, and an upgrade may be a repair.

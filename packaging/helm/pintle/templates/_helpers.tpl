@@ -49,11 +49,16 @@
 
 {{/*
 Selector of services and policies. Without access to Kubernetes, the pods may be those of Bitnami's
-chart before version 9, which have no label for the component.
+chart before version 9, which have no label for the component. Learners have another component.
 */}}
 {{- define "pintle.podSelector" -}}
 {{- $selector := include "pintle.selector" . | fromYaml -}}
-{{- .existing.isKnown | ternary $selector (omit $selector "app.kubernetes.io/component") | toYaml -}}
+{{- and .existing.isKnown (not (include "pintle.learners" .)) | ternary $selector (omit $selector "app.kubernetes.io/component") | toYaml -}}
+{{- end -}}
+
+{{/* The number of learners, or nothing if they are off. With --reuse-values, an older release has no defaults. */}}
+{{- define "pintle.learners" -}}
+{{- with .Values.learners }}{{ if .enabled }}{{ int (dig "replicaCount" 1 .) }}{{ end }}{{ end -}}
 {{- end -}}
 
 {{/* Labels of the pods of jobs, which no selector of members matches. */}}

@@ -314,6 +314,11 @@ both. MY_POD_NAME and MY_POD_IP stay in front of the variables that refer to the
   value: /opt/bitnami/etcd/backup-key/{{ .keyFilename | default "backup.key" }}
 {{- end }}
 {{- end }}
+{{- if include "pintle.learners" . }}
+{{- /* One place stays free for a voter that replaces itself. */}}
+- name: ETCD_MAX_LEARNERS
+  value: "17"
+{{- end }}
 {{- include "pintle.configurationEnv" . }}
 {{- with .Values.extraEnvVars }}
 {{ include "pintle.render" (list $ .) }}
@@ -330,7 +335,8 @@ both. MY_POD_NAME and MY_POD_IP stay in front of the variables that refer to the
 {{- $ := .context -}}
 {{- $namespace := include "pintle.namespace" $ -}}
 {{- $services := list (printf "*.%s" (include "pintle.headless" $)) -}}
-{{- if eq .kind "client" }}{{ $services = append $services (include "pintle.fullname" $) }}{{ end -}}
+{{- $name := include "pintle.fullname" $ -}}
+{{- if eq .kind "client" }}{{ $services = concat $services (list $name (print $name "-learner")) }}{{ end -}}
 - localhost
 {{- range $services }}
 - {{ . | quote }}

@@ -11,7 +11,8 @@ spec:
   namespaceSelector:
     matchNames: [{{ include "pintle.namespace" $ }}]
   selector:
-    matchLabels: {{- include "pintle.selector" $ | nindent 6 }}
+    {{- $members := empty (include "pintle.learners" $) | ternary "selector" "podSelector" }}
+    matchLabels: {{- include (print "pintle." $members) $ | nindent 6 }}
   {{- if eq $kind "PodMonitor" }}
   podMetricsEndpoints:
   {{- else }}
@@ -46,8 +47,9 @@ spec:
       {{- if .rules }}
       rules: {{- include "pintle.alertRules" (list $ .rules) | nindent 8 }}
       {{- else }}
-      {{- $pods := printf `namespace="%s",pod=~"%s-[0-9]+"`
-        (include "pintle.namespace" $) (include "pintle.fullname" $) }}
+      {{- $pods := printf `namespace="%s",pod=~"%s-%s[0-9]+"`
+        (include "pintle.namespace" $) (include "pintle.fullname" $)
+        (empty (include "pintle.learners" $) | ternary "" "(learner-)?") }}
       {{- $manual := "file:///usr/share/doc/pintle/docs" }}
       {{- $file := $.Files.Get "files/alerts.yaml" | replace `job=~".*(etcd|pintle).*"` $pods
         | replace $manual (.manualUrl | default $manual | trimSuffix "/") | fromYaml }}

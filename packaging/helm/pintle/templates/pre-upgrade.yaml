@@ -9,7 +9,11 @@ pods the first member remains, from which a cluster of any size can grow.
 {{- include "pintle.readExisting" . }}
 {{- $count := int .Values.replicaCount }}
 {{- $isSmaller := gt (int (dig "spec" "replicas" 0 .existing.statefulSet)) $count }}
-{{- $events := or $isSmaller (not .existing.statefulSet)
+{{- $learners := int (include "pintle.learners" .) }}
+{{- $existingLearners := lookup "apps/v1" "StatefulSet" (include "pintle.namespace" .)
+  (printf "%s-learner" (include "pintle.fullname" .)) }}
+{{- $hasFewerLearners := gt (int (dig "spec" "replicas" 0 $existingLearners)) $learners }}
+{{- $events := or $isSmaller $hasFewerLearners (not .existing.statefulSet)
   | ternary "pre-upgrade,pre-rollback" "pre-rollback" }}
 {{- $hook := dict "helm.sh/hook" $events "helm.sh/hook-delete-policy"
   "before-hook-creation,hook-succeeded" }}
@@ -26,5 +30,5 @@ spec:
   ttlSecondsAfterFinished: 600
   template: {{- include "pintle.job"
     (dict "context" . "isHook" true "values" .Values.preUpgradeJob "args"
-    (list "remove-from" (toString $kept) $nextUrl)) | nindent 4 }}
+    (list "remove-from" (toString $kept) $nextUrl (toString $learners))) | nindent 4 }}
 {{- end }}

@@ -39,7 +39,8 @@ spec:
   {{- end }}
   {{- end }}
   {{- end }}
-  selector: {{- include "pintle.podSelector" . | nindent 4 }}
+  {{- $voters := empty (include "pintle.learners" .) | ternary "podSelector" "selector" }}
+  selector: {{- include (print "pintle." $voters) . | nindent 4 }}
   ports:
     {{- /* The port for metrics has no TLS, so it leaves the cluster only on request. */}}
     {{- $hasMetrics := and .Values.metrics.enabled (or .Values.metrics.useSeparateEndpoint
