@@ -20,6 +20,14 @@ impl Cluster {
         self.restart_without_waiting(index).map(|()| index)
     }
 
+    /// Adds a learner of pintle that serves clients, and waits until it does.
+    pub fn add_serving_learner(&mut self) -> anyhow::Result<usize> {
+        let index = self.prepare_member(&Server::pintle(), loopback(testkit::free_port()))?;
+        self.register_member(index, true)?;
+        self.add_flag(index, "--learner-serves-clients");
+        self.restart(index).map(|()| index)
+    }
+
     /// Starts a copy of a member's machine without its data, and returns its index at once. As with
     /// a copied hosts file, the peer URL leads the copy to itself, and all others to the original.
     pub fn start_clone(&mut self, original: usize) -> anyhow::Result<usize> {

@@ -29,6 +29,7 @@ mod no_leader;
 mod proxies;
 mod random_faults;
 mod recover;
+mod serving_learners;
 mod sick_disks;
 mod stale_reads;
 mod unusual_entries;

@@ -8,7 +8,7 @@ mod pods;
 mod values;
 
 use chart::Chart;
-use pods::Pods;
+use pods::{LEARNER, Pods};
 use serde_json::Value;
 
 /// Passwords are hashed quickly, elections are short, and the cluster accepts a new member even if
@@ -490,4 +490,30 @@ fn the_password_of_root_is_taken_whole_or_refused() {
 fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
     let found = objects.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
     found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_learner_joins_restarts_without_the_voters_and_is_removed_with_its_pod() {
+    let without = [&SECURE[..], &["--set=replicaCount=1"]].concat();
+    let mut pods =
+        Pods::install("helm-learner", &[&without[..], &["--set=learners.enabled=true"]].concat());
+    pods.start(LEARNER);
+    pods.start(0);
+    pods.wait_for_readiness(LEARNER, true);
+    let listed = pods.ctl(&["member", "list"]).stdout;
+    assert!(
+        listed.lines().any(|it| it.contains("etcd-learner-0") && it.ends_with("true")),
+        "{listed}"
+    );
+    pods.delete_pod(0);
+    pods.wait_for_log(LEARNER, "hears from no leader");
+    pods.delete_pod(LEARNER);
+    pods.start(LEARNER);
+    pods.wait_for_readiness(LEARNER, true);
+    pods.start(0);
+    pods.wait_for_readiness(0, true);
+    pods.upgrade(&without);
+    assert_eq!(pods.run_hook().code, 0);
+    pods.wait_for_members(1);
 }

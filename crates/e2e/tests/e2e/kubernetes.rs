@@ -23,10 +23,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(300);
 fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
     let server = Server::pintle();
     let programs = Programs::find();
-    let folder = e2e::TempDir::new("kubernetes-certs");
-    let authority = CertificateAuthority::new(folder.path()).unwrap();
-    authority.issue("server", 10).unwrap();
-    authority.issue("client", 11).unwrap();
+    let (_folder, authority) = issue_certificates();
     let flags = flags(&authority);
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&server; 3], &flags).unwrap();
@@ -47,11 +44,25 @@ fn kube_apiserver_keeps_thousands_of_objects_while_leaders_are_killed() {
 
 #[test]
 #[ignore = "needs kube-apiserver"]
+fn kube_apiserver_runs_at_a_learner_under_leaders_of_pintle_and_etcd() {
+    let ((pintle, etcd), programs) = (Server::pintle_and_etcd(), Programs::find());
+    let (_folder, authority) = issue_certificates();
+    let flags = flags(&authority);
+    let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+    let mut cluster = Cluster::start("kubernetes", &[&pintle, &etcd, &pintle], &flags).unwrap();
+    let learner = cluster.add_serving_learner().unwrap();
+    cluster.move_leader(1).unwrap();
+    let mut apiserver = programs.start_apiserver(&cluster, &[learner], &authority);
+    let client = programs.start_client(&apiserver, &cluster);
+    // Only a member of pintle can follow the first leader.
+    kill_leaders(&mut cluster, client, &mut apiserver);
+    cluster.check_equal_hashes().unwrap();
+}
+
+#[test]
+#[ignore = "needs kube-apiserver"]
 fn kube_apiserver_continues_on_a_restored_backup() {
-    let (backup, folder) = (Backup::in_directory(), e2e::TempDir::new("kubernetes-certs"));
-    let authority = CertificateAuthority::new(folder.path()).unwrap();
-    authority.issue("server", 10).unwrap();
-    authority.issue("client", 11).unwrap();
+    let (backup, (_folder, authority)) = (Backup::in_directory(), issue_certificates());
     let flags = [flags(&authority), vec![backup.flag(), QUICK_UPLOADS.to_owned()]].concat();
     let flags: Vec<_> = flags.iter().map(String::as_str).collect();
     let mut cluster = Cluster::start("kubernetes", &[&Server::pintle()], &flags).unwrap();
@@ -73,6 +84,14 @@ fn kube_apiserver_continues_on_a_restored_backup() {
     apiserver.wait_for_config_maps(&["before"]);
     apiserver.create_config_map("restored");
     apiserver.wait_for_config_maps(&["before", "restored"]);
+}
+
+fn issue_certificates() -> (e2e::TempDir, CertificateAuthority) {
+    let folder = e2e::TempDir::new("kubernetes-certs");
+    let authority = CertificateAuthority::new(folder.path()).unwrap();
+    authority.issue("server", 10).unwrap();
+    authority.issue("client", 11).unwrap();
+    (folder, authority)
 }
 
 /// Output of the client at the end of each part.

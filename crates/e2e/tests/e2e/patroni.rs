@@ -25,12 +25,31 @@ fn patroni_fails_over_and_back_with_the_v2_api() {
     fail_over_and_back(Api::V2, &[&FLAGS[..], &["--enable-v2"]].concat());
 }
 
+#[test]
+#[ignore = "needs Patroni"]
+fn patroni_runs_at_a_learner_that_is_50_ms_away() {
+    let mut cluster = Cluster::start("patroni", &[&Server::pintle()], &FLAGS).unwrap();
+    let learner = cluster.add_serving_learner().unwrap();
+    cluster.delay_all(std::time::Duration::from_millis(50));
+    let mut nodes = Nodes::start(Programs::find(), Api::V3, &cluster, &[learner]).unwrap();
+    let first = primary_and_replica(&nodes, None);
+    nodes.sql(first, "create table t (n int primary key)").unwrap();
+    write(&nodes, first, 1);
+    nodes.kill(first).unwrap();
+    let is_primary = || nodes.sql(1 - first, "select not pg_is_in_recovery()").ok();
+    poll(|| is_primary().filter(|it| it == "t")).expect("the replica becomes the primary");
+    assert_row_count(&nodes, 1 - first, 100);
+    let (_, metrics) = cluster.member(0).get("/metrics").unwrap();
+    let is_txn = |it: &&str| it.starts_with("grpc_server_started_total{grpc_method=\"Txn\"");
+    assert!(metrics.lines().find(is_txn).unwrap().ends_with(" 0"), "Patroni has used the voter");
+}
+
 fn fail_over_and_back(api: Api, flags: &[&str]) {
     let pintle = Server::pintle();
     let programs = Programs::find();
     let mut cluster = Cluster::start("patroni", &[&pintle; 3], flags).unwrap();
     cluster.wait_for_leader().unwrap();
-    let mut nodes = Nodes::start(programs, api, &cluster).unwrap();
+    let mut nodes = Nodes::start(programs, api, &cluster, &[0, 1, 2]).unwrap();
     let first = primary_and_replica(&nodes, None);
     let second = 1 - first;
     nodes.sql(first, "create table t (n int primary key)").unwrap();

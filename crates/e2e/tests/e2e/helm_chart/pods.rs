@@ -19,6 +19,8 @@ use super::find;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The highest number of pods in a test, and one more: the scripts look for the next pod.
 const MAX_PODS: usize = 5;
+/// The number that stands for the pod of the first learner.
+pub(super) const LEARNER: usize = MAX_PODS;
 /// Names and numbers of the ports of a container.
 const PORTS: [(&str, u16); 3] = [("client", 2379), ("peer", 2380), ("metrics", 9090)];
 
@@ -51,7 +53,7 @@ impl Pods {
         let mut links = Command::new(&server.path);
         let linked = e2e::run(links.arg("install-links").arg(&programs), "", chart.dir());
         assert_eq!(linked.unwrap().code, 0);
-        let numbers = (0..MAX_PODS).flat_map(|at| PORTS.map(|(_, port)| (at, port)));
+        let numbers = (0..=LEARNER).flat_map(|at| PORTS.map(|(_, port)| (at, port)));
         let ports = numbers.map(|key| (key, e2e::free_port())).collect();
         let objects = chart.render(arguments);
         Self { chart, programs, objects, ports, containers: BTreeMap::new() }
@@ -186,7 +188,8 @@ impl Pods {
 
     /// Returns whether the readiness probe of a pod succeeds, or `None` if it gets no answer.
     fn is_ready(&self, ordinal: usize) -> Option<bool> {
-        let pod = &find(&self.objects, "StatefulSet", "etcd")["spec"]["template"]["spec"];
+        let pod =
+            &find(&self.objects, "StatefulSet", set_name(ordinal))["spec"]["template"]["spec"];
         let path = pod["containers"][0]["readinessProbe"]["httpGet"]["path"].as_str().unwrap();
         let mut stream = TcpStream::connect(("127.0.0.1", self.ports[&(ordinal, 9090)])).ok()?;
         stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: pod\r\n\r\n").as_bytes()).ok()?;
@@ -238,7 +241,7 @@ impl Pods {
     }
 
     fn container_of_pod(&self, ordinal: usize) -> Container {
-        let set = find(&self.objects, "StatefulSet", "etcd");
+        let set = find(&self.objects, "StatefulSet", set_name(ordinal));
         self.container(&set["spec"]["template"]["spec"], &self.pod_dir(ordinal), Some(ordinal))
     }
 
@@ -290,7 +293,7 @@ impl Pods {
         command.args(&words[1..]).env_clear().current_dir(self.chart.dir());
         command.env("PATH", format!("{}:/usr/bin:/bin", self.programs.display()));
         command.env("TMPDIR", container.with_local_path("/tmp"));
-        let pod = container.ordinal.map(|at| format!("etcd-{at}")).unwrap_or_default();
+        let pod = container.ordinal.map(pod_name).unwrap_or_default();
         for variable in container.spec["env"].as_array().unwrap() {
             let value = variable["value"].as_str().unwrap_or(&pod).replace("$(MY_POD_NAME)", &pod);
             let mut value = self.with_local_hosts(&container.with_local_path(&value));
@@ -308,11 +311,20 @@ impl Pods {
     fn with_local_hosts(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for ((at, port), local) in &self.ports {
-            let address = format!("etcd-{at}.etcd-headless.default.svc.cluster.local:{port}");
+            let address =
+                format!("{}.etcd-headless.default.svc.cluster.local:{port}", pod_name(*at));
             text = text.replace(&address, &format!("127.0.0.1:{local}"));
         }
         text
     }
+}
+
+fn set_name(ordinal: usize) -> &'static str {
+    if ordinal == LEARNER { "etcd-learner" } else { "etcd" }
+}
+
+fn pod_name(ordinal: usize) -> String {
+    format!("{}-{}", set_name(ordinal), ordinal % LEARNER)
 }
 
 impl Container {

@@ -147,3 +147,22 @@ fn a_rendering_without_kubernetes_harms_no_running_cluster() {
         assert_eq!(find(&objects, "Secret", name)["immutable"], true, "{name}");
     }
 }
+
+#[test]
+#[ignore = "needs Helm"]
+fn learners_have_their_own_service_and_do_not_count_for_the_budget() {
+    let objects = Chart::find("helm-learners")
+        .render(&["--set=learners.enabled=true,learners.nodeSelector.site=b,nodeSelector.site=a"]);
+    let spec = |kind, name| &find(&objects, kind, name)["spec"];
+    let pods = ["etcd", "etcd-learner"].map(|name| &spec("StatefulSet", name)["template"]);
+    assert_eq!(pods.map(|pod| &pod["spec"]["nodeSelector"]["site"]), ["a", "b"]);
+    for (selector, expected) in [
+        (&spec("Service", "etcd")["selector"], [true, false]),
+        (&spec("Service", "etcd-learner")["selector"], [false, true]),
+        (&spec("Service", "etcd-headless")["selector"], [true, true]),
+        (&spec("NetworkPolicy", "etcd")["podSelector"]["matchLabels"], [true, true]),
+        (&spec("PodDisruptionBudget", "etcd")["selector"]["matchLabels"], [true, false]),
+    ] {
+        assert_eq!(pods.map(|pod| selects(selector, &pod["metadata"]["labels"])), expected);
+    }
+}

@@ -137,13 +137,18 @@ struct Node {
 
 impl Nodes {
     /// Starts both nodes, which elect the primary.
-    pub(super) fn start(programs: Programs, api: Api, cluster: &Cluster) -> anyhow::Result<Self> {
+    pub(super) fn start(
+        programs: Programs,
+        api: Api,
+        cluster: &Cluster,
+        members: &[usize],
+    ) -> anyhow::Result<Self> {
         let folder = cluster.temp_dir().join("patroni");
         std::fs::create_dir_all(&folder)?;
         programs.change_owner(&folder)?;
         let node = || Node { rest: e2e::free_port(), postgres: e2e::free_port(), patroni: None };
         let mut nodes = Self { programs, api, nodes: [node(), node()], folder };
-        let hosts: Vec<_> = (0..cluster.size()).map(|at| cluster.member(at).endpoint()).collect();
+        let hosts: Vec<_> = members.iter().map(|at| cluster.member(*at).endpoint()).collect();
         for at in 0..nodes.nodes.len() {
             let file = nodes.configuration_path(at);
             std::fs::write(&file, nodes.configuration_text(at, &hosts))?;
@@ -155,6 +160,8 @@ impl Nodes {
     /// Returns a configuration with the shortest TTL that Patroni allows. Replication is
     /// synchronous, so that acknowledged rows survive the loss of a node; fsync is off.
     fn configuration_text(&self, at: usize, hosts: &[String]) -> String {
+        // Patroni otherwise finds the other members, and uses them too.
+        let stays = hosts.len() == 1;
         let (folder, hosts) = (self.folder.display(), hosts.join(", "));
         let postgres = self.programs.postgres.display();
         let section = self.api.section();
@@ -164,7 +171,7 @@ impl Nodes {
 scope: {SCOPE}
 name: p{at}
 restapi: {{listen: '127.0.0.1:{rest}', connect_address: '127.0.0.1:{rest}'}}
-{section}: {{hosts: [{hosts}], username: patroni, password: {PASSWORD}}}
+{section}: {{hosts: [{hosts}], use_proxies: {stays}, username: patroni, password: {PASSWORD}}}
 bootstrap:
   dcs:
     ttl: {TTL_S}
