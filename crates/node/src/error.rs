@@ -45,8 +45,8 @@ pub enum Error {
     LearnerNotReady,
     /// One member would reject a learner that others accept.
     #[error(
-        "too many learner members in cluster: member {member} has --max-learners={limit}, and \
-         others have more. Give all members the same value"
+        "member {member} has --max-learners={limit}, and others have more, so their member lists \
+         could diverge: give all members the same value"
     )]
     LowerLearnerLimit {
         /// The id of that member.

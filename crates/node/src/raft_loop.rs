@@ -240,6 +240,9 @@ impl RaftLoop {
         let found = parts.raft.status().hard_state;
         // The first entries of a new cluster are committed before the first step stores them.
         let is_stored = (1..=parts.raft.storage().last_index().0).contains(&found.commit.0);
+        context.member_status.term.set(found.term.0);
+        context.member_status.committed.set(found.commit.0);
+        context.member_status.set_applied(parts.state.applied().index);
         let raft_loop = Self {
             seals: parts.state.views().backend.commits(),
             context,
@@ -473,13 +476,15 @@ impl RaftLoop {
         Ok(())
     }
 
-    /// Publishes whether this member leads, and whether its reads need a quorum. A sole voter that
+    /// Publishes whether this member leads, and whether its reads need a quorum. A sole member that
     /// has applied an entry of its term has applied everything ever acknowledged.
     fn update_leader_flags(&self) {
         // A new voter may apply its promotion, and acknowledge writes, before this member does.
         let is_settled = self.last_conf_change <= self.parts.state.applied().index;
         let without_quorum = self.leader_term.is_some() && self.is_sole_voter() && is_settled;
-        self.context.member_status.reads_without_quorum.set(without_quorum);
+        // So may a learner that serves clients.
+        let is_alone = self.parts.raft.status().progress.len() == 1;
+        self.context.member_status.reads_without_quorum.set(without_quorum && is_alone);
         self.context.member_status.leads.set(self.leader_term.is_some());
         self.context.lessor.lock().is_sole_voter = without_quorum;
         self.context.lessor.changed.notify_waiters();

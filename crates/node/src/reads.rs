@@ -45,6 +45,11 @@ impl<'a> Reads<'a> {
         Self { context: &driver.context, driver }
     }
 
+    /// Passes the current store to a quick function, for example to get the size of a prefix.
+    pub fn with_store<T>(self, read: impl FnOnce(&Reader) -> T) -> T {
+        read(&self.driver.views().reader)
+    }
+
     /// Estimates the rows that a range reads. A single key counts as none: it is read as quickly.
     pub fn size_of_range(self, request: &RangeRequest) -> RangeSize {
         if request.range_end.is_empty() {

@@ -68,7 +68,7 @@ impl Running {
         if !node.status().is_leader() {
             return log.transfer_skipped_by_follower(node.context.member_status.leader.read());
         }
-        if node.context.member_status.reads_without_quorum.is_set() {
+        if node.driver.views().members.membership().voters().count() == 1 {
             return log.transfer_skipped_by_single_voter();
         }
         // If most members are stopping, there is no quorum to answer.
@@ -99,17 +99,18 @@ impl Running {
         }
     }
 
+    fn has_served(&self) -> bool {
+        let own = self.node.driver.views().members.member(MemberId(self.node.member_id()));
+        own.is_some_and(|own| !own.client_urls.is_empty())
+    }
+
     async fn wait_until_cut_off_with_data(&self) {
         let status = &self.node.context.member_status;
         // A learner that has never served may have only the first part of the log.
-        let has_served = || {
-            let own = self.node.driver.views().members.member(MemberId(self.node.member_id()));
-            own.is_some_and(|own| !own.client_urls.is_empty())
-        };
         loop {
             status.wait_for_cut_off(true).await;
             status.wait_until_applied().await;
-            if has_served() {
+            if self.has_served() {
                 return;
             }
             status.wait_for_cut_off(false).await;
@@ -127,6 +128,10 @@ impl Running {
 
     async fn publish_attributes(&self) -> Result<(), crate::Error> {
         self.node.versions().wait_for_cluster_version().await?;
+        let status = &self.node.context.member_status;
+        if status.learner.is_set() && status.stays_learner.is_set() && !self.has_served() {
+            self.node.membership().check_own_learner_limit().await?;
+        }
         let member_id = self.node.context.member_id;
         let attributes = Attributes {
             name: self.options.name.clone(),
@@ -138,7 +143,7 @@ impl Running {
             ..Default::default()
         })
         .await?;
-        self.node.context.member_status.published.set(true);
+        status.published.set(true);
         let timeout = self.options.request_timeout();
         self.node.context.member_log().published(
             &self.options.name,
@@ -186,6 +191,7 @@ impl Running {
             self.watch_versions(),
             self.node.v2().watch_support(),
             self.watch_downgrade(),
+            self.node.membership().watch_learner_limits(),
             self.node.membership().warn_without_leader(),
             self.node.maintenance().monitor_hashes(corrupt_check_interval),
             self.node.maintenance().monitor_compaction_hashes(compact_hash_check_interval),

@@ -39,7 +39,12 @@ impl<'a> Status<'a> {
         let members = self.driver.views().members.list();
         let is_fresh = members.iter().all(|member| member.client_urls.is_empty())
             && self.driver.with_raft_loop(|raft_loop| raft_loop.has_only_initial_entries()).await?;
+        let voters =
+            members.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
+        let limits =
+            voters.map(|voter| self.context.peers.learner_limits().get(&voter.id.0).copied());
         Ok(PeerStatus {
+            voters_max_learners: limits.min().flatten(),
             process_id: self.context.process_id,
             state: if is_fresh { DataState::Fresh } else { DataState::Member },
             cluster_id: Some(self.context.cluster_id),
@@ -200,6 +205,15 @@ impl<'a> Status<'a> {
         let status = &self.context.member_status;
         let is_starting = self.context.limits.learner_serves_clients && !status.serves.is_set();
         is_starting || (self.is_learner() && !status.stays_learner.is_set())
+    }
+
+    /// Returns whether this serving learner has no leader because the voters reject it, as they do
+    /// after a restore. Its data will then never be current again.
+    pub fn is_rejected_learner(self) -> bool {
+        let Some(peers) = self.context.peers.get() else { return false };
+        let rejects = |it: &state::Member| !it.is_learner && peers.is_rejected_by(it.id.0);
+        self.context.member_status.cut_off.is_set()
+            && self.driver.views().members.list().iter().any(rejects)
     }
 
     /// Records that this learner has its final role.

@@ -220,7 +220,10 @@ impl Stepped {
         let (read, result) = oneshot::channel();
         let id = self.context.request_ids.next();
         self.reads.insert(id, result);
-        self.input.reads.push(read);
+        match self.reads_without_quorum() {
+            true => drop(read.send(Ok(()))),
+            false => self.input.reads.push(read),
+        }
         id
     }
 

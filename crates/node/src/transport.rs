@@ -4,10 +4,10 @@
 
 pub(crate) mod append_stats;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -108,6 +108,12 @@ pub trait PeerTransport: Send + Sync + 'static {
         false
     }
 
+    /// Returns whether the process at the URLs of a member refuses this one, for example as one of
+    /// another cluster. By default none does.
+    fn is_rejected_by(&self, _id: u64) -> bool {
+        false
+    }
+
     /// Requests a member to renew a lease. Returns the renewed TTL in seconds.
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64>;
 
@@ -166,6 +172,8 @@ pub(crate) struct PeersHandle {
     peers: OnceLock<Arc<dyn PeerTransport>>,
     /// Members whose version could not be fetched the last time.
     without_version: Mutex<HashSet<u64>>,
+    /// The `--max-learners` that members have last told.
+    learner_limits: Mutex<BTreeMap<u64, usize>>,
     /// The questions of the supervisor that have not been asked yet.
     questions: Mutex<BTreeSet<Question>>,
     has_questions: Notify,
@@ -181,6 +189,10 @@ impl PeersHandle {
     pub(crate) fn record_version_result(&self, member: u64, is_known: bool) -> bool {
         let mut without = self.without_version.lock().unwrap_or_else(PoisonError::into_inner);
         if is_known { without.remove(&member) } else { without.insert(member) }
+    }
+
+    pub(crate) fn learner_limits(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
+        self.learner_limits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn ask(&self, question: Question) {

@@ -295,9 +295,8 @@ fn attach_stream(
             shared.report_unreachable(from);
         }
     };
-    peer.pace.note_contact();
     let AttachedStream { body, replaced_stream, dropped_messages } =
-        peer.writer(stream_type).attach(close_connection, on_disconnect);
+        peer.requested_writer(stream_type).attach(close_connection, on_disconnect);
     if replaced_stream {
         peer.log_writer_disconnected(
             stream_type,

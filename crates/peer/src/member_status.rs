@@ -40,6 +40,8 @@ struct StatusJson {
     has_keys: bool,
     priority: i64,
     max_learners: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    voters_max_learners: Option<usize>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     auto_rejoin: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -87,6 +89,7 @@ pub(crate) fn encode_with(
         has_keys,
         priority,
         max_learners,
+        voters_max_learners: status.voters_max_learners,
         auto_rejoin: status.auto_rejoin,
         wants_vote: status.wants_vote,
         declines_leadership: report.map(|it| it.declines),
@@ -120,6 +123,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
         has_keys: json.has_keys,
         priority: json.priority,
         max_learners: json.max_learners,
+        voters_max_learners: json.voters_max_learners,
         auto_rejoin: json.auto_rejoin,
         wants_vote: json.wants_vote,
     };

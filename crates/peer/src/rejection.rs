@@ -184,6 +184,11 @@ impl Rejections {
         is_due && !std::mem::replace(&mut occurrence.is_logged, is_due)
     }
 
+    /// Returns whether there is a rejection that has not ended.
+    pub(crate) fn has_recent(&self) -> bool {
+        self.occurrences().iter().any(|it| it.last.elapsed() < RESET_AFTER)
+    }
+
     /// Records that a stream from or to a member was accepted, which ends its rejections.
     pub(crate) fn clear(&self, member: u64) {
         self.occurrences().retain(|it| it.member != member);

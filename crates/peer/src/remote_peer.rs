@@ -125,12 +125,18 @@ impl RemotePeer {
         self.message_writer.is_attached()
     }
 
+    pub(crate) fn rejects_this_member(&self) -> bool {
+        self.rejections.has_recent()
+    }
+
     /// Returns whether this member has a connection to the other one, for a stream.
     pub(crate) fn is_reached(&self) -> bool {
         self.active_streams().count > 0
     }
 
-    pub(crate) fn writer(&self, stream_type: StreamType) -> &Arc<StreamWriter> {
+    /// Returns the writer of a stream that the member has just requested.
+    pub(crate) fn requested_writer(&self, stream_type: StreamType) -> &Arc<StreamWriter> {
+        self.pace.note_contact();
         match stream_type {
             StreamType::MsgApp => &self.msgapp_writer,
             StreamType::Message => &self.message_writer,

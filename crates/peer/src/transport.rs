@@ -364,6 +364,10 @@ impl PeerTransport for Transport {
         self.shared.peer(id).is_some_and(|peer| peer.reaches_this_member())
     }
 
+    fn is_rejected_by(&self, id: u64) -> bool {
+        self.shared.peer(id).is_some_and(|peer| peer.rejects_this_member())
+    }
+
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {
         let Some(peer) = self.shared.peer(member) else {
             return Box::pin(std::future::ready(Err(peer_error(unknown_member(member)))));

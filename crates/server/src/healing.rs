@@ -254,6 +254,7 @@ impl Healer {
             has_keys: false,
             priority: config.raft.leader_priority,
             max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
+            voters_max_learners: None,
             auto_rejoin: config.healing.auto_rejoin,
             wants_vote: false,
         }
@@ -270,7 +271,8 @@ impl Healer {
                 self.admin.remove(id).await?;
                 let line = logger.warn("removed the old id of this member from the cluster");
                 let line = line.text("removed-member-id", id.to_string());
-                line.text("reason", self.rejoin.reason().unwrap_or_default()).send();
+                let reason = self.rejoin.reason().unwrap_or("it had the last place for a learner");
+                line.text("reason", reason).send();
             }
             Action::AddLearner => {
                 self.admin.add_learner(&policy.peer_urls).await?;

@@ -156,6 +156,10 @@ impl Check {
             Self::NonLearner if node.status().is_unready_learner() => {
                 Err("not supported for learner".into())
             }
+            Self::NonLearner if node.status().is_rejected_learner() => {
+                Err("the voters reject this learner; if they were restored, let it join anew"
+                    .into())
+            }
             Self::NonLearner => Ok(()),
             Self::RaftLog if node.status().has_lost_log() => {
                 Err("this member has lost a part of its raft log and does not vote; `pintle ctl \

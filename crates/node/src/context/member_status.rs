@@ -32,7 +32,7 @@ pub(crate) struct MemberStatus {
     pub(crate) ticked: Notify,
     /// This member leads, and has applied everything from before its term.
     pub(crate) leads: Flag,
-    /// This member is the only voter and has committed an entry of its term. So it has applied
+    /// This member is the only one and has committed an entry of its term. So it has applied
     /// everything that was ever acknowledged, and a read needs no quorum.
     pub(crate) reads_without_quorum: Flag,
     /// Whether the next batch of proposals is delayed, so that a new one needs no step of its own.

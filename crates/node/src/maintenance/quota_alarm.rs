@@ -22,6 +22,9 @@ const HYSTERESIS_PERCENT: u64 = 5;
 /// The alarm is disarmed when at most this percentage is used, so that it is not raised again soon.
 const DISARM_BELOW_PERCENT: u64 = 90;
 
+/// The number of the largest prefixes that are logged with an alarm.
+const LOGGED_PREFIXES: usize = 5;
+
 /// A change since the last check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LevelChange {
@@ -64,14 +67,14 @@ impl QuotaUsageLevel {
 
 impl Maintenance<'_> {
     /// Checks that a request of this cost fits into the quota. If not, raises the NOSPACE alarm
-    /// before it returns the error.
+    /// before it returns the error, unless this member is a serving learner.
     pub async fn check_quota(self, cost: u64) -> Result<(), Error> {
         let views = self.driver.views();
         let Err(no_space) = views.check_quota(cost) else {
             let must_wait = cost > 0 && views.is_write_buffer_full();
             return if must_wait { Err(Error::TooManyRequests) } else { Ok(()) };
         };
-        if !views.alarms.is_active(AlarmType::Nospace) {
+        if !views.alarms.is_active(AlarmType::Nospace) && !self.context.is_serving_learner() {
             let alarm = Some(no_space_alarm_request(self.context.member_id));
             let raise = InternalRaftRequest { alarm, ..Default::default() };
             if let Err(error) = self.driver.propose(raise).await {
@@ -84,9 +87,14 @@ impl Maintenance<'_> {
     /// Checks the used space periodically, and disarms this member's alarm if `disarm` is set.
     /// Never returns.
     pub(crate) async fn monitor_quota(self, disarm: bool) {
-        let mut level = QuotaUsageLevel::default();
+        let (mut level, mut had_alarm) = (QuotaUsageLevel::default(), false);
         loop {
             tokio::time::sleep(INTERVAL).await;
+            let has_alarm = self.driver.views().alarms.is_active(AlarmType::Nospace);
+            if has_alarm && !had_alarm {
+                self.log_largest_prefixes().await;
+            }
+            had_alarm = has_alarm;
             let views = self.driver.views();
             let (used, limit) = (views.used_bytes(), views.quota().limit());
             if let Some(limit) = limit {
@@ -97,6 +105,24 @@ impl Maintenance<'_> {
             if disarm && is_below_limit && self.has_nospace_alarm() {
                 self.disarm_nospace_alarm(used).await;
             }
+        }
+    }
+
+    async fn log_largest_prefixes(self) {
+        let reader = self.driver.views().reader.clone();
+        let largest = self.driver.run_blocking(move || reader.largest_directories(&"".into(), 2));
+        let largest = largest.await.unwrap_or_default().into_iter().take(LOGGED_PREFIXES);
+        let sizes: Vec<_> = largest
+            .map(|(prefix, it)| {
+                format!("{} {}", proto::json::quote(&prefix), human_bytes(it.total_bytes()))
+            })
+            .collect();
+        if !sizes.is_empty() {
+            tracing::warn!(
+                "largest-prefixes" = sizes.join(", "),
+                remedy = "see their keys and history with `pintle ctl du`",
+                "the NOSPACE alarm is active"
+            );
         }
     }
 

@@ -263,7 +263,13 @@ impl RaftLoop {
         self.propose_own(no_op_request())
     }
 
+    /// A follower that catches up may apply faster than it compacts, which is no reason to stop the
+    /// writes of all. Neither is the size of a serving learner.
     pub(super) fn raise_no_space_alarm(&mut self) {
+        let is_compacting = self.parts.state.views().reader.is_compacting_to(i64::MAX);
+        if self.context.is_serving_learner() || (!self.leads() && is_compacting.unwrap_or(false)) {
+            return;
+        }
         lifecycle_log::quota_exceeded(self.parts.state.views().quota().limit());
         self.propose_own(InternalRaftRequest {
             alarm: Some(no_space_alarm_request(self.context.member_id)),

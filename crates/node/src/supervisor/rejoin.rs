@@ -75,6 +75,8 @@ pub struct Rejoin {
     /// Whether it has found `--max-voters` voters before it has joined. A vote that is free later
     /// may be that of a member that replaces itself.
     has_seen_all_voters: bool,
+    /// Whether it has asked for the addition of a learner.
+    has_added: bool,
     /// The end of `--rejoin-delay`, by the monotonic clock.
     delayed_until: Duration,
 }
@@ -101,6 +103,7 @@ impl Rejoin {
             is_unlisted: false,
             watched: Vec::from_iter(watched_ids.map(|(_, id)| MemberId(id))),
             has_seen_all_voters: false,
+            has_added: false,
             delayed_until: Duration::ZERO,
         })
     }
@@ -344,6 +347,7 @@ impl Rejoin {
                 is_strict: self.options.strict_reconfig_check,
                 is_delayed: self.environment.clock.now() < self.delayed_until,
                 has_seen_all_voters: self.has_seen_all_voters,
+                has_added: self.has_added,
                 time: self.unused_time(),
             };
             let marker = match decide(policy, &local, answers) {
@@ -351,6 +355,7 @@ impl Rejoin {
                     match action {
                         // The member may acknowledge entries with this id before it asks again.
                         Action::Start(_) => (self.updated, self.was_member) = (None, true),
+                        Action::AddLearner => self.has_added = true,
                         Action::Remove(own) => self.watched.retain(|id| *id != own),
                         _ => {}
                     }

@@ -172,7 +172,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(19, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(79, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are
@@ -221,4 +221,18 @@ fn learners_serve_clients_and_refuse_them_while_they_are_cut_off() {
     let plan = |seed| ClusterPlan { has_serving_learners: true, ..ClusterPlan::mixed(seed) };
     reach_cluster_case(0, Case::LearnerAnswer, plan);
     reach_cluster_case(0, Case::LearnerRefusal, plan);
+}
+
+/// A learner can acknowledge a write while the voter still applies it on another thread.
+#[test]
+fn a_sole_voter_reads_what_its_learners_have_acknowledged() {
+    let plan = ClusterPlan {
+        members: Some(1),
+        has_serving_learners: true,
+        has_large_store: true,
+        ..ClusterPlan::default()
+    };
+    let (sum, failed) = run_all(0..12, |_| plan);
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(sum.cases.of(Case::LearnerAnswer) > 100, "{sum:?}");
 }

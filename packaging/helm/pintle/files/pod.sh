@@ -4,7 +4,7 @@
 #   pod.sh start [FLAG...]     start the server, which joins or forms the cluster if it has no data
 #   pod.sh ctl ARGUMENT...     etcdctl as root, with the addresses and certificates of the cluster
 #   pod.sh snapshot DIR COUNT  save a snapshot in DIR and delete old ones, so that COUNT remain
-#   pod.sh defrag              give the free space in all members back to the file system
+#   pod.sh defrag              give the free space in all voters back to the file system
 #   pod.sh remove-from N [URL [L]]
 #                              remove the members of the pods N and higher, and of the learners L
 #                              and higher, before a scale-down. The cluster need not answer if no
@@ -208,6 +208,13 @@ answer. Repair it with the former replicaCount first; to stop all pods, use kube
   done
 }
 
+# A learner may be off, which would end `defrag --cluster`.
+defragment_voters() {
+  members=$(as_root member list)
+  urls=$(printf '%s\n' "$members" | sed -n 's/.*, \([^ ,][^ ,]*\)[^ ]*, false$/\1/p' | tr '\n' ,)
+  ctl "${urls%,}" defrag
+}
+
 command=$1
 shift
 root_password=
@@ -220,7 +227,7 @@ case $command in
   start) start "$@" ;;
   ctl) call_for_user "$@" ;;
   snapshot) save_snapshot "$@" "$ETCDCTL_ENDPOINTS" ;;
-  defrag) as_root defrag --cluster ;;
+  defrag) defragment_voters ;;
   remove-from) remove_from "$@" ;;
   *) fail "unknown command $command" ;;
 esac

@@ -3,7 +3,9 @@
 use std::process::Command;
 
 use e2e::{Cluster, RunningCommand, Server};
-use proto::etcdserverpb::{LeaseTimeToLiveRequest, MemberAddRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{
+    AlarmRequest, LeaseTimeToLiveRequest, MemberAddRequest, PutRequest, RangeRequest,
+};
 
 use super::FLAGS;
 use super::healing::{AT_ONCE, put, start, wait_for_log};
@@ -126,11 +128,17 @@ fn learners_leave_a_place_for_a_voter_that_replaces_itself() {
     let first = join(&mut cluster, &[&flags[..], &["--max-learners=1"]].concat());
     cluster.wait_for_reason(first, "the voters have 2").unwrap();
     cluster.kill(first).unwrap();
-    let second = join(&mut cluster, &flags);
-    wait_for_probe(&cluster, second, "/readyz");
-    let third = join(&mut cluster, &flags);
-    cluster.wait_for_reason(third, "could not replace itself").unwrap();
-    cluster.pause(second).unwrap();
+    let rivals = [(); 3].map(|()| join(&mut cluster, &flags));
+    let winner = e2e::wait_until(TIMEOUT, || {
+        rivals
+            .into_iter()
+            .find(|at| cluster.member(*at).get("/readyz").is_ok_and(|(code, _)| code == 200))
+    })
+    .unwrap();
+    for other in rivals.into_iter().filter(|at| *at != winner) {
+        cluster.wait_for_reason(other, "could not replace itself").unwrap();
+    }
+    cluster.pause(winner).unwrap();
     cluster.restart_empty(1).unwrap();
     wait_for_log(&cluster, 1, "this member has replaced itself");
 }
@@ -151,4 +159,30 @@ fn a_learner_that_only_some_members_would_accept_is_refused() {
         e2e::wait_until(TIMEOUT, refusal).unwrap();
         assert_eq!(cluster.list_members_of(at).unwrap().len(), 2);
     }
+}
+
+#[test]
+fn a_voter_heals_beside_a_learner_while_another_voter_is_down() {
+    let mut cluster = start("five-voters", 5, &[AT_ONCE, "--max-learners=2"]);
+    cluster.add_serving_learner().unwrap();
+    let leader = cluster.wait_for_leader().unwrap();
+    // At least the member that has added the learner knows all limits.
+    cluster.kill((leader + 1) % 5).unwrap();
+    cluster.restart_empty((leader + 2) % 5).unwrap();
+    wait_for_log(&cluster, (leader + 2) % 5, "this member has replaced itself");
+}
+
+#[test]
+fn a_learner_raises_no_alarm_and_is_not_ready_beside_a_new_cluster() {
+    let mut cluster = Cluster::start("small-learner", &[&Server::pintle()], &FLAGS).unwrap();
+    let learner = join(&mut cluster, &[&PERMANENT[..], &["--quota-backend-bytes=500000"]].concat());
+    wait_for_probe(&cluster, learner, "/readyz");
+    put(&cluster, "large", vec![0; 600_000]);
+    let large =
+        PutRequest { key: "a".into(), value: vec![0; 600_000].into(), ..Default::default() };
+    assert!(cluster.call(learner, &large).unwrap_err().message.contains("space exceeded"));
+    cluster.check_equal_hashes().unwrap();
+    assert_eq!(cluster.call_until_ok(learner, &AlarmRequest::default()).unwrap().alarms, []);
+    cluster.restart_empty(0).unwrap();
+    cluster.wait_for_reason(learner, "the voters reject this learner").unwrap();
 }

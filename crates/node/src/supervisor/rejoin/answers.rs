@@ -30,6 +30,8 @@ pub struct PeerStatus {
     pub priority: i64,
     /// Its `--max-learners`.
     pub max_learners: usize,
+    /// The lowest one that the other voters have last told it; `None` if one has not.
+    pub voters_max_learners: Option<usize>,
     /// Its `--auto-rejoin`.
     pub auto_rejoin: bool,
     /// Whether it is a learner that is about to ask for its promotion.
@@ -161,12 +163,16 @@ impl Answers {
         let others = || list.members.iter().filter(|member| Some(*member) != own);
         let learners: Vec<_> = others().filter(|member| member.is_learner).collect();
         let limit_at = |urls| self.at(urls).find_map(|it| it.status).map(|it| it.max_learners);
-        let limits = others().map(|member| member.peer_urls.as_slice()).chain([own_urls]);
-        let lowest = limits.filter_map(limit_at).min();
-        let unknown = others().find(|member| {
-            let has_answered = self.at(&member.peer_urls).next().is_some();
-            limit_at(&member.peer_urls).is_none() && (has_answered || !member.is_learner)
-        });
+        let has_answered = |member: &Member| self.at(&member.peer_urls).next().is_some();
+        let remembered = self.voter_statuses(list).filter_map(|it| it.voters_max_learners).min();
+        let limits: Vec<_> = others()
+            .filter(|member| has_answered(member) || !member.is_learner)
+            .map(|it| {
+                (it, if has_answered(it) { limit_at(it.peer_urls.as_slice()) } else { remembered })
+            })
+            .collect();
+        let lowest = limits.iter().filter_map(|(_, limit)| *limit).chain(limit_at(own_urls)).min();
+        let unknown = limits.iter().find(|(_, limit)| limit.is_none()).map(|(member, _)| member);
         let (cause, remedy) = match (lowest, unknown) {
             (Some(limit), _) if limit < learners.len() + count => {
                 (format!("the limit is {limit}"), "Raise --max-learners on all members")

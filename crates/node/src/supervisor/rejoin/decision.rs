@@ -76,6 +76,8 @@ pub(super) struct Local<'a> {
     pub(super) is_delayed: bool,
     /// Whether it has found `--max-voters` voters, and so will stay a learner.
     pub(super) has_seen_all_voters: bool,
+    /// Whether this process has asked for the addition of a learner.
+    pub(super) has_added: bool,
     /// The Unix time in seconds, or the next one that names no old copy of the files.
     pub(super) time: u64,
 }
@@ -123,6 +125,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), Strin
         is_strict: false,
         is_delayed: false,
         has_seen_all_voters: false,
+        has_added: false,
         time: 0,
     };
     match decide(policy, &local, &answers) {
@@ -320,12 +323,15 @@ impl Round<'_> {
         if !self.local.marker.is_some_and(|marker| marker.was_voter) {
             self.check_no_delay()?;
         }
-        let stays_learner = self.local.has_seen_all_voters || self.policy.is_permanent_learner;
-        if !was_member && stays_learner {
+        if !was_member && self.stays_learner() {
             self.check_own_limit(&quorum.list)?;
             self.check_spare_place(&quorum.list)?;
         }
         Ok(Step::Act(Action::AddLearner))
+    }
+
+    fn stays_learner(&self) -> bool {
+        self.local.has_seen_all_voters || self.policy.is_permanent_learner
     }
 
     /// Checks that a new member that will stay a learner accepts as many learners as the voters. It
@@ -382,6 +388,11 @@ impl Round<'_> {
     /// Starts with the id of an entry that has never served.
     fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
         self.check_unused(entry, quorum)?;
+        // Others may have joined in the same moment, so that this one has got the last place.
+        let is_new = self.local.has_added && self.local.marker.is_none() && entry.is_learner;
+        if is_new && self.stays_learner() && self.check_spare_place(&quorum.list).is_err() {
+            return Ok(Step::Act(Action::Remove(entry.id)));
+        }
         if !entry.is_learner && self.local.updated != Some(entry.id) {
             return Ok(Step::Act(Action::Update(entry.clone())));
         }

@@ -123,6 +123,7 @@ mod tests {
             has_keys: false,
             priority: 0,
             max_learners: 9,
+            voters_max_learners: None,
             auto_rejoin: false,
             wants_vote,
         };

@@ -60,6 +60,7 @@ impl Case {
                 has_keys,
                 priority,
                 max_learners,
+                voters_max_learners: None,
                 auto_rejoin: false,
                 wants_vote,
             };

@@ -112,6 +112,7 @@ impl Cluster {
             has_keys: false,
             priority: options.leader_priority,
             max_learners: options.max_learners,
+            voters_max_learners: None,
             auto_rejoin: options.auto_rejoin,
             wants_vote: false,
         })
