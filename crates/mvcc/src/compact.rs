@@ -160,7 +160,7 @@ impl CompactJob {
                     (None, Some(obsolete)) => {
                         // If a tombstone went before its puts, a crash would bring the key back.
                         obsolete.sort_unstable_by_key(|it| std::cmp::Reverse(it.revision()));
-                        obsolete.dedup();
+                        obsolete.dedup_by_key(|it| it.revision());
                         Phase::Obsolete
                     }
                     (None, None) => Phase::Records {
@@ -206,7 +206,7 @@ impl CompactJob {
             let RecordChunk { records, next } =
                 backend.scan(start, self.previous, KEYS_PER_LOCK)?;
             let keys = records.iter().map(|(key, _)| key).filter(|key| key.tombstone);
-            tombstones.extend(keys.map(|key| Change::new(key.revision, true)));
+            tombstones.extend(keys.map(|key| Change::new(key.revision, true, 0)));
             from = next;
         }
         Ok(Some(tombstones))

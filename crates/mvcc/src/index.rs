@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::{Growth, Usage};
 pub(crate) use builder::{BuiltIndex, IndexBuilder, Record};
 pub(crate) use key_entry::{Change, KeyEntry, StateAt};
 use tree::{Child, Node};
@@ -30,6 +31,7 @@ pub(crate) struct Index {
     value_budget: usize,
     /// The key at which the last eviction stopped.
     evicted_up_to: Option<Bytes>,
+    pub(crate) growth: Growth,
 }
 
 /// The result of a count, which may be incomplete.
@@ -43,7 +45,7 @@ pub(crate) struct CountResult {
 impl Index {
     #[cfg(test)]
     pub(crate) fn new(value_budget: usize) -> Self {
-        Self { root: Child::empty(), value_budget, evicted_up_to: None }
+        Self { root: Child::empty(), value_budget, evicted_up_to: None, growth: Growth::default() }
     }
 
     /// Returns the number of keys that exist now.
@@ -68,6 +70,7 @@ impl Index {
         update: impl FnOnce(Option<&KeyEntry>) -> Option<(Bytes, Change)>,
     ) {
         let (cached_bytes, caches_values) = (self.cached_value_bytes(), self.value_budget > 0);
+        let before = self.root.summary.usage();
         self.root.change(key, |entry| {
             let (newest, change) = update(entry)?;
             let mut entry = KeyEntry::new(newest, change);
@@ -78,6 +81,7 @@ impl Index {
             }
             Some(entry.into_newest())
         });
+        self.growth.sum += self.root.summary.usage().saturating_sub(before);
         self.evict_values();
     }
 
@@ -116,6 +120,20 @@ impl Index {
             Some(key) => self.get(key).map_or(ControlFlow::Continue(()), visitor),
             None => walk::visit(&self.root, range.bounds(), revision, visitor),
         }
+    }
+
+    pub(crate) fn usage(&self, range: &ScanRange) -> Usage {
+        match range.single() {
+            Some(key) => self.get(key).map(KeyEntry::usage).unwrap_or_default(),
+            None => walk::usage(&self.root, range.bounds()),
+        }
+    }
+
+    /// Returns the first directory in a range, all of whose keys have this prefix.
+    pub(crate) fn find_directory(&self, range: &ScanRange, prefix: &[u8]) -> Option<Bytes> {
+        let key = walk::find_deeper_key(&self.root, range.bounds(), tree::count_slashes(prefix))?;
+        let name_len = key[prefix.len()..].iter().position(|byte| *byte == b'/')?;
+        Some(Bytes::copy_from_slice(&key[..=prefix.len() + name_len]))
     }
 
     /// Counts the keys that existed at a revision. It stops after visiting about `budget` entries.

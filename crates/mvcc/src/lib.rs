@@ -51,6 +51,7 @@ mod record;
 mod restore;
 mod revision;
 mod store;
+mod usage;
 mod watch;
 mod write;
 
@@ -61,11 +62,14 @@ pub use event::{Event, EventKind, EventPrevKv};
 pub use hash::HashKv;
 pub use key_range::KeyRange;
 pub use kv::KvFields;
-pub use read::{Range, RangeResult, RangeSize, Reader, RemainingRows, SortOrder, SortTarget};
+pub use read::{
+    MAX_DIRECTORIES, Range, RangeResult, RangeSize, Reader, RemainingRows, SortOrder, SortTarget,
+};
 pub use record::RecordKey;
 pub use restore::PartialIndex;
 pub use revision::Revision;
 pub use store::{Options, Store, Task};
+pub use usage::{Growth, Usage};
 pub use watch::{
     History, HistoryError, Hub, KeyChanges, WatchBatch, WatchCancelled, WatchContent, WatchCreate,
     WatchCreateError, WatchCreated, WatchEvent, WatchEvents, WatchFilters, WatchNext, WatchOptions,

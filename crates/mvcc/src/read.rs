@@ -1,3 +1,4 @@
+mod prefixes;
 mod range_size;
 mod remaining_rows;
 
@@ -13,6 +14,7 @@ use crate::restore::{FINISHED_COMPACTION, read_compaction_mark};
 use crate::store::Shared;
 use crate::{Backend, Error, KeyRange, Revision};
 
+pub use prefixes::MAX_DIRECTORIES;
 pub use range_size::RangeSize;
 pub(crate) use remaining_rows::OpenRanges;
 pub use remaining_rows::RemainingRows;

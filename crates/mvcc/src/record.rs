@@ -49,10 +49,10 @@ impl RecordKey {
         let sub = bytes.get(9..PUT_LEN).and_then(|sub| sub.first_chunk::<8>());
         let sub = sub.ok_or_else(damaged)?;
         let revision = Revision::new(i64::from_be_bytes(*main), i64::from_be_bytes(*sub));
-        // The index packs two flags beside `sub`. No transaction has 2^60 changes.
+        // The index has 32 bits for `sub`. No transaction has more changes.
         if bytes.get(8) != Some(&SEPARATOR)
             || revision.main < 0
-            || !(0..1 << 60).contains(&revision.sub)
+            || !(0..1 << 32).contains(&revision.sub)
         {
             return Err(damaged());
         }

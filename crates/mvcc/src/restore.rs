@@ -79,9 +79,10 @@ pub(crate) fn restore(
     summaries.sort_unstable_by_key(|summary| summary.extent);
     let last = last_revision(&ids, &summaries)?;
     backend.db().find_free_pages(&Vec::from_iter(summaries.into_iter().map(|it| it.extent)))?;
-    let BuiltIndex { index, lease_attachments } = builder.finish(options.run_tasks);
+    let BuiltIndex { mut index, lease_attachments } = builder.finish(options.run_tasks);
     // The newest records may have been deleted by a compaction, or may be deleted soon.
     let current = last.main.max(finished).max(scheduled.unwrap_or(0));
+    index.growth.since_revision = current;
     Ok(RestoredIndex { index, lease_attachments, current, finished, scheduled })
 }
 
@@ -134,7 +135,7 @@ impl DecodedLeaf {
                 true => KvFields { key: fields.key, ..KvFields::default() },
                 false => fields,
             };
-            let change = Change::new(revision, tombstone);
+            let change = Change::new(revision, tombstone, fields.key.len() + fields.value.len());
             records.push(Record::new(fields, change, revision.main >= keep_values_from));
         }
         Ok(Self { records, summary: LeafSummary { extent: leaf.extent(), revisions } })

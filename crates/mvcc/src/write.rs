@@ -153,7 +153,7 @@ impl WriteTxn<'_> {
             let mod_revision = revision.main;
             let fields = KvFields { key, create_revision, mod_revision, version, value, lease };
             kv = fields.encode();
-            Some((kv.clone(), Change::new(revision, false)))
+            Some((kv.clone(), Change::new(revision, false, key.len() + value.len())))
         });
         self.shared().backend.put_record(RecordKey::put(revision), kv.clone());
         let prev_kv = previous_kv
@@ -185,7 +185,8 @@ impl WriteTxn<'_> {
             let mut index = self.shared().index_mut();
             let chunk = live_keys_in(&index, range);
             for (sub, key_to_delete) in (first.sub..).zip(&chunk) {
-                let change = Change::new(Revision::new(first.main, sub), true);
+                let change =
+                    Change::new(Revision::new(first.main, sub), true, key_to_delete.key.len());
                 let tombstone =
                     KvFields { key: &key_to_delete.key, ..KvFields::default() }.encode();
                 index.change(&key_to_delete.key, |_| Some((tombstone.clone(), change)));

@@ -132,7 +132,12 @@ impl IndexBuilder {
             lease_attachments.extend(part.lease_attachments);
         }
         let root = Child::from_leaves(leaves, separators);
-        let index = Index { root, value_budget: self.value_budget, evicted_up_to: None };
+        let index = Index {
+            root,
+            value_budget: self.value_budget,
+            evicted_up_to: None,
+            growth: crate::Growth::default(),
+        };
         BuiltIndex { index, lease_attachments }
     }
 }

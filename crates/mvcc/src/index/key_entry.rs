@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::Revision;
 use crate::kv::{KvFields, canonical_key, canonical_key_bytes};
+use crate::{Revision, Usage};
 
 /// The value of a shorter encoding is never evicted, because that would save hardly any memory.
 const MIN_EVICTABLE_LEN: usize = 96;
@@ -12,21 +12,38 @@ const LARGE_LEN: usize = 128 << 10;
 /// The size of the cached values up to which such a value is cached, too.
 const MAX_BYTES_BESIDE_LARGE: usize = 32 << 20;
 
-/// The revision of a change, with two flags stored in the low bits beside `sub`.
+/// The revision of a change, and its size with two flags in the low bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Change {
     main: i64,
-    sub_and_flags: u64,
+    sub: u32,
+    size_and_flags: u32,
 }
 
-const TOMBSTONE: u64 = 1;
-const VALUE_EVICTED: u64 = 2;
+const TOMBSTONE: u32 = 1;
+const VALUE_EVICTED: u32 = 2;
 const FLAG_BITS: u32 = 2;
+/// A larger change counts as having this size, which is 1 GiB.
+const MAX_SIZE: usize = (u32::MAX >> FLAG_BITS) as usize;
 
 impl Change {
-    pub(crate) fn new(revision: Revision, tombstone: bool) -> Self {
-        let sub = u64::try_from(revision.sub).expect("sub revisions start at 0") << FLAG_BITS;
-        Self { main: revision.main, sub_and_flags: sub | if tombstone { TOMBSTONE } else { 0 } }
+    /// `size` is that of key and value together.
+    pub(crate) fn new(revision: Revision, tombstone: bool, size: usize) -> Self {
+        let sub = u32::try_from(revision.sub).expect("a transaction has fewer than 2^32 changes");
+        let flags = if tombstone { TOMBSTONE } else { 0 };
+        Self {
+            main: revision.main,
+            sub,
+            size_and_flags: (size.min(MAX_SIZE) as u32) << FLAG_BITS | flags,
+        }
+    }
+
+    fn size(self) -> u64 {
+        u64::from(self.size_and_flags >> FLAG_BITS)
+    }
+
+    fn history_size(self) -> u64 {
+        self.size() + Usage::VERSION_BYTES
     }
 
     pub(crate) const fn main(self) -> i64 {
@@ -34,11 +51,11 @@ impl Change {
     }
 
     pub(crate) const fn revision(self) -> Revision {
-        Revision::new(self.main, (self.sub_and_flags >> FLAG_BITS) as i64)
+        Revision::new(self.main, self.sub as i64)
     }
 
     pub(crate) const fn is_tombstone(self) -> bool {
-        self.sub_and_flags & TOMBSTONE != 0
+        self.size_and_flags & TOMBSTONE != 0
     }
 }
 
@@ -56,9 +73,11 @@ pub(crate) struct KeyEntry {
 }
 
 /// The changes before the newest one, in ascending order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct OlderChanges {
     changes: Vec<Change>,
+    /// The sum of their sizes.
+    bytes: u64,
 }
 
 /// The state of a key at a revision.
@@ -86,7 +105,7 @@ impl KeyEntry {
         if !evictable {
             return Self::new(fields.encode(), change);
         }
-        change.sub_and_flags |= VALUE_EVICTED;
+        change.size_and_flags |= VALUE_EVICTED;
         Self::new(KvFields { value: &[], ..fields }.encode(), change)
     }
 
@@ -108,6 +127,14 @@ impl KeyEntry {
         !self.change.is_tombstone()
     }
 
+    pub(crate) fn usage(&self) -> Usage {
+        let (size, older) = (self.change.size(), self.older.as_ref().map_or(0, |it| it.bytes));
+        match self.is_live() {
+            true => Usage { keys: 1, bytes: size, history_bytes: older },
+            false => Usage { keys: 0, bytes: 0, history_bytes: older + self.change.history_size() },
+        }
+    }
+
     /// Returns true if a compaction may be able to drop something here.
     pub(super) fn is_compactable(&self) -> bool {
         self.older.is_some() || self.change.is_tombstone()
@@ -124,7 +151,7 @@ impl KeyEntry {
     }
 
     pub(crate) fn is_value_evicted(&self) -> bool {
-        self.change.sub_and_flags & VALUE_EVICTED != 0
+        self.change.size_and_flags & VALUE_EVICTED != 0
     }
 
     /// Returns the number of bytes that count towards the value budget.
@@ -146,9 +173,9 @@ impl KeyEntry {
     }
 
     fn add_older(&mut self, mut change: Change) {
-        change.sub_and_flags &= !VALUE_EVICTED;
-        let older =
-            self.older.get_or_insert_with(|| Box::new(OlderChanges { changes: Vec::new() }));
+        change.size_and_flags &= !VALUE_EVICTED;
+        let older = self.older.get_or_insert_default();
+        older.bytes += change.history_size();
         older.changes.push(change);
     }
 
@@ -181,7 +208,7 @@ impl KeyEntry {
             && fields.key == self.key()
         {
             self.newest = fields.encode();
-            self.change.sub_and_flags &= !VALUE_EVICTED;
+            self.change.size_and_flags &= !VALUE_EVICTED;
         }
     }
 
@@ -202,7 +229,7 @@ impl KeyEntry {
         if self.cached_value_bytes() > 0 {
             let fields = KvFields::parse(&self.newest).expect("the index has valid KeyValues");
             self.newest = KvFields { value: &[], ..fields }.encode();
-            self.change.sub_and_flags |= VALUE_EVICTED;
+            self.change.size_and_flags |= VALUE_EVICTED;
         }
     }
 
@@ -282,7 +309,7 @@ impl KeyEntry {
             if visible.main == revision && !visible.is_tombstone() {
                 keep_from = changes.partition_point(|change| change.main < revision);
             }
-            changes.drain(..keep_from);
+            older.bytes -= changes.drain(..keep_from).map(Change::history_size).sum::<u64>();
             match changes.len() {
                 0 => self.older = None,
                 len if len < changes.capacity() / 4 => changes.shrink_to(len * 2),
@@ -305,12 +332,12 @@ mod tests {
             value: &[b'v'; 100],
             ..KvFields::default()
         };
-        (fields.encode(), Change::new(Revision::new(main, sub), false))
+        (fields.encode(), Change::new(Revision::new(main, sub), false, 101))
     }
 
     fn tombstone(main: i64, sub: i64) -> (Bytes, Change) {
         let fields = KvFields { key: b"k", ..KvFields::default() };
-        (fields.encode(), Change::new(Revision::new(main, sub), true))
+        (fields.encode(), Change::new(Revision::new(main, sub), true, 1))
     }
 
     fn entry(changes: &[(Bytes, Change)]) -> KeyEntry {

@@ -47,7 +47,7 @@ fn encode_change(key: &[u8], main: i64, tombstone: bool) -> (Bytes, Change) {
     let value: &[u8] = if tombstone { b"" } else { &value };
     let mod_revision = if tombstone { 0 } else { main };
     let fields = KvFields { key, mod_revision, value, ..KvFields::default() };
-    (fields.encode(), Change::new(Revision::new(main, 0), tombstone))
+    (fields.encode(), Change::new(Revision::new(main, 0), tombstone, key.len() + value.len()))
 }
 
 fn rows(index: &Index, range: &KeyRange, revision: i64, chunk: usize) -> Vec<(Vec<u8>, i64)> {
@@ -327,7 +327,9 @@ fn large_values_are_cached_only_while_the_cache_is_small() {
     for main in 1..=100_i64 {
         let key = &main.to_be_bytes();
         let fields = KvFields { key, value: &value, ..KvFields::default() };
-        index.change(key, |_| Some((fields.encode(), Change::new(Revision::new(main, 0), false))));
+        index.change(key, |_| {
+            Some((fields.encode(), Change::new(Revision::new(main, 0), false, 0)))
+        });
     }
     assert_eq!(index.cached_value_bytes() >> 20, 32);
     let at = |key: &[u8]| index.get(key).expect("the key was written").at(101);

@@ -19,6 +19,7 @@ use bytes::Bytes;
 
 use super::abbreviated_keys::AbbreviatedKeys;
 use super::key_entry::{Change, KeyEntry};
+use crate::Usage;
 
 /// The maximum number of entries in a leaf.
 pub(super) const LEAF_MAX: usize = 64;
@@ -32,6 +33,11 @@ pub(super) const LEAF_GROWTH: usize = 8;
 pub(super) struct Summary {
     /// The number of keys that exist now.
     pub(super) live: usize,
+    /// The size of these keys with their values, and that of all other changes.
+    bytes: u64,
+    history_bytes: u64,
+    /// The most slashes in a key, so that a search for directories skips plain keys.
+    pub(super) max_slashes: usize,
     /// The number of keys that have older changes or are deleted.
     pub(super) compactable: usize,
     /// The size of the cached values in bytes.
@@ -41,8 +47,17 @@ pub(super) struct Summary {
 }
 
 impl Summary {
+    pub(super) fn usage(&self) -> Usage {
+        Usage { keys: self.live as u64, bytes: self.bytes, history_bytes: self.history_bytes }
+    }
+
+    /// It has no `max_slashes`, because reading the key would miss the CPU's cache.
     fn of(entry: &KeyEntry) -> Self {
+        let Usage { bytes, history_bytes, .. } = entry.usage();
         Self {
+            bytes,
+            history_bytes,
+            max_slashes: 0,
             live: usize::from(entry.is_live()),
             compactable: usize::from(entry.is_compactable()),
             cached_value_bytes: entry.cached_value_bytes(),
@@ -54,6 +69,9 @@ impl Summary {
 impl AddAssign for Summary {
     fn add_assign(&mut self, other: Self) {
         self.live += other.live;
+        self.bytes += other.bytes;
+        self.history_bytes += other.history_bytes;
+        self.max_slashes = self.max_slashes.max(other.max_slashes);
         self.compactable += other.compactable;
         self.cached_value_bytes += other.cached_value_bytes;
         self.last_create_or_delete = self.last_create_or_delete.max(other.last_create_or_delete);
@@ -65,6 +83,8 @@ impl SubAssign for Summary {
     /// wrong.
     fn sub_assign(&mut self, other: Self) {
         self.live -= other.live;
+        self.bytes -= other.bytes;
+        self.history_bytes -= other.history_bytes;
         self.compactable -= other.compactable;
         self.cached_value_bytes -= other.cached_value_bytes;
     }
@@ -79,6 +99,7 @@ pub(super) enum Node {
 #[derive(Debug, Default)]
 pub(super) struct Leaf {
     pub(super) entries: Vec<KeyEntry>,
+    max_slashes: usize,
     abbreviated_keys: AbbreviatedKeys,
 }
 
@@ -232,7 +253,10 @@ impl Node {
     pub(super) fn summarize(&self) -> Summary {
         let mut sum = Summary::default();
         match self {
-            Self::Leaf(leaf) => leaf.entries.iter().for_each(|entry| sum += Summary::of(entry)),
+            Self::Leaf(leaf) => {
+                leaf.entries.iter().for_each(|entry| sum += Summary::of(entry));
+                sum.max_slashes = leaf.max_slashes;
+            }
             Self::Inner(inner) => inner.children.iter().for_each(|child| sum += child.summary),
         }
         sum
@@ -353,13 +377,15 @@ impl Inner {
 
 impl Leaf {
     fn new(entries: Vec<KeyEntry>) -> Self {
-        let mut leaf = Self { entries, abbreviated_keys: AbbreviatedKeys::default() };
+        let mut leaf = Self { entries, ..Self::default() };
         leaf.rebuild_abbreviated_keys();
         leaf
     }
 
+    /// Also counts their slashes.
     pub(super) fn rebuild_abbreviated_keys(&mut self) {
         self.abbreviated_keys = AbbreviatedKeys::of(self.entries.iter().map(KeyEntry::key));
+        self.max_slashes = self.entries.iter().map(|it| count_slashes(it.key())).max().unwrap_or(0);
     }
 
     /// Returns the position of a key, or the position at which it would be inserted.
@@ -391,6 +417,8 @@ impl Leaf {
                 let entry = KeyEntry::new(newest, change);
                 effect.after =
                     Summary { last_create_or_delete: change.main(), ..Summary::of(&entry) };
+                self.max_slashes = self.max_slashes.max(count_slashes(key));
+                effect.after.max_slashes = self.max_slashes;
                 self.insert(at, entry);
                 effect.split = (self.entries.len() > LEAF_MAX).then(|| self.split(at));
             }
@@ -420,6 +448,10 @@ impl Leaf {
         );
         Split { separator, right: Child::new(Node::Leaf(Leaf::new(right))) }
     }
+}
+
+pub(super) fn count_slashes(key: &[u8]) -> usize {
+    key.iter().filter(|byte| **byte == b'/').count()
 }
 
 /// Returns the shortest prefix of `right` that is greater than `left`.

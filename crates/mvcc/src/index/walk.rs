@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::key_entry::{Change, KeyEntry};
-use super::tree::{Child, Inner, LEAF_GROWTH, Leaf, Node};
-use crate::KeyRange;
+use super::tree::{Child, Inner, LEAF_GROWTH, Leaf, Node, count_slashes};
+use crate::{KeyRange, Usage};
 
 /// A key range, or what remains of it when a scan continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +116,34 @@ pub(super) fn visit<B>(
     }
 }
 
+/// Returns the space that the keys of a range use. It descends only along the two bounds.
+pub(super) fn usage(child: &Child, bounds: Bounds<'_>) -> Usage {
+    match &child.node {
+        _ if bounds.start.is_none() && bounds.end.is_none() => child.summary.usage(),
+        Node::Leaf(leaf) => bounds.entries(leaf).iter().map(KeyEntry::usage).sum(),
+        Node::Inner(inner) => {
+            bounds.children(inner).map(|(bounds, child)| usage(child, bounds)).sum()
+        }
+    }
+}
+
+/// Returns the first key of a range that has more slashes than these. It may be a deleted one.
+pub(super) fn find_deeper_key<'a>(
+    child: &'a Child,
+    bounds: Bounds<'_>,
+    slashes: usize,
+) -> Option<&'a [u8]> {
+    match &child.node {
+        _ if child.summary.max_slashes <= slashes => None,
+        Node::Leaf(leaf) => {
+            bounds.entries(leaf).iter().map(KeyEntry::key).find(|key| count_slashes(key) > slashes)
+        }
+        Node::Inner(inner) => bounds
+            .children(inner)
+            .find_map(|(bounds, child)| find_deeper_key(child, bounds, slashes)),
+    }
+}
+
 /// Counts the keys that existed at a revision.
 #[derive(Debug)]
 pub(super) struct Counter {
@@ -194,7 +222,14 @@ impl Sweep<'_> {
                 flow
             }
         };
-        child.recompute_summary();
+        match (&self.task, &child.node) {
+            // The sizes of the older changes are not in the CPU's cache, and have not changed.
+            (SweepTask::EvictValues { .. }, Node::Leaf(leaf)) => {
+                child.summary.cached_value_bytes =
+                    leaf.entries.iter().map(KeyEntry::cached_value_bytes).sum();
+            }
+            _ => child.recompute_summary(),
+        }
         flow
     }
 

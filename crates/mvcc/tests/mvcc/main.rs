@@ -10,3 +10,4 @@ mod random;
 mod range_size;
 mod remaining_rows;
 mod store;
+mod usage;

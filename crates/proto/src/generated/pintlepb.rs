@@ -85,3 +85,95 @@ pub struct Load {
     #[prost(uint64, tag = "5")]
     pub watches: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The number of levels of directories below the prefix, at most 32.
+    #[prost(uint64, tag = "2")]
+    pub depth: u64,
+    /// The number of directories to return; 0 for all.
+    #[prost(uint64, tag = "3")]
+    pub limit: u64,
+    /// Whether the member answers without asking the leader.
+    #[prost(bool, tag = "4")]
+    pub serializable: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub total: ::core::option::Option<PrefixUsage>,
+    /// The largest first, with their history.
+    #[prost(message, repeated, tag = "3")]
+    pub directories: ::prost::alloc::vec::Vec<PrefixUsage>,
+    /// The number of smaller directories beyond the limit.
+    #[prost(uint64, tag = "4")]
+    pub omitted: u64,
+    /// Whether there were too many directories to examine all. The sizes are exact nevertheless.
+    #[prost(bool, tag = "5")]
+    pub incomplete: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixUsage {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The keys that exist now, and their size with their values.
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Replaced and deleted versions, until they are compacted.
+    #[prost(uint64, tag = "4")]
+    pub history_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotasRequest {
+    /// The number of prefixes to return; 0 for all.
+    #[prost(uint64, tag = "1")]
+    pub limit: u64,
+    /// Whether the member answers without asking the leader.
+    #[prost(bool, tag = "2")]
+    pub serializable: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotasResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// A hash of the rules; empty without --quota-file.
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+    /// Whether the file has become invalid, so that earlier rules apply.
+    #[prost(bool, tag = "3")]
+    pub outdated: bool,
+    /// The fullest first.
+    #[prost(message, repeated, tag = "4")]
+    pub quotas: ::prost::alloc::vec::Vec<PrefixQuota>,
+    /// The number of further prefixes beyond the limit.
+    #[prost(uint64, tag = "5")]
+    pub omitted: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixQuota {
+    /// Without the keys that have a more specific rule.
+    #[prost(message, optional, tag = "1")]
+    pub used: ::core::option::Option<PrefixUsage>,
+    /// -1 stands for no limit.
+    #[prost(int64, tag = "2")]
+    pub max_keys: i64,
+    #[prost(int64, tag = "3")]
+    pub max_bytes: i64,
+    #[prost(int64, tag = "4")]
+    pub max_history_bytes: i64,
+    /// The highest share of the three limits that is used, in percent.
+    #[prost(uint64, tag = "5")]
+    pub percent: u64,
+    #[prost(bool, tag = "6")]
+    pub enforced: bool,
+    /// The writes that this member has refused, and those that it would have without `enforce: false`.
+    #[prost(uint64, tag = "7")]
+    pub refused: u64,
+    #[prost(uint64, tag = "8")]
+    pub tolerated: u64,
+}

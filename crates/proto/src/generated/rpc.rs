@@ -458,6 +458,22 @@ impl Rpc for crate::pintlepb::TopRequest {
     const PATH: &str = TOP.path;
 }
 
+/// The unary method `Usage` of `pintlepb.Monitor`.
+pub const USAGE: Method<crate::pintlepb::UsageRequest, crate::pintlepb::UsageResponse> =
+    Method::new("pintlepb.Monitor", "Usage", "/pintlepb.Monitor/Usage");
+impl Rpc for crate::pintlepb::UsageRequest {
+    type Reply = crate::pintlepb::UsageResponse;
+    const PATH: &str = USAGE.path;
+}
+
+/// The unary method `Quotas` of `pintlepb.Monitor`.
+pub const QUOTAS: Method<crate::pintlepb::QuotasRequest, crate::pintlepb::QuotasResponse> =
+    Method::new("pintlepb.Monitor", "Quotas", "/pintlepb.Monitor/Quotas");
+impl Rpc for crate::pintlepb::QuotasRequest {
+    type Reply = crate::pintlepb::QuotasResponse;
+    const PATH: &str = QUOTAS.path;
+}
+
 /// The unary method `Campaign` of `v3electionpb.Election`.
 pub const CAMPAIGN: Method<
     crate::v3electionpb::CampaignRequest,
