@@ -20,7 +20,7 @@
 //! Files in reading order: `host`, `rpc`, `pipeline/`, `auth/`, `service/`, `audit`, `trace`,
 //! `client_id`, `budget/`, `reply`, `unary_reply`, `encode`, `error`, `status`; then `server`,
 //! `http_connection`, `grpc/`, `http_body`, `ops/`, `gateway/`, `v2/`, `metrics`, `watch_limits`,
-//! `load/`.
+//! `load/`, `quotas/`.
 
 mod address_turns;
 mod audit;
@@ -41,6 +41,7 @@ mod load;
 mod metrics;
 mod ops;
 mod pipeline;
+mod quotas;
 mod reply;
 mod rpc;
 mod server;
@@ -63,6 +64,7 @@ pub use http_response::{text_response, typed_response};
 pub use limits::{ClientLimits, Keepalive, Limits};
 pub use metrics::register_metric;
 pub use ops::{Access, ConsoleHandler, ConsoleRequest, MetricsPage, pprof_page};
+pub use quotas::{QuotaLimits, QuotaRuleError, QuotaRules, Quotas};
 pub use rpc::{
     BoxFuture, Caller, Credentials, Kind, Replies, Requests, Row, Rpc, Streaming, Table, Unary,
     next, send,

@@ -33,6 +33,7 @@ use crate::limits::Limits;
 use crate::metrics::{ClientMetrics, WatchMetrics};
 use crate::ops::Router;
 use crate::pipeline::Pipeline;
+use crate::quotas::Quotas;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
 use crate::watch_limits::WatchLimits;
@@ -51,6 +52,7 @@ pub struct Services {
     client_metrics: ClientMetrics,
     watch_metrics: WatchMetrics,
     watch_limits: Arc<WatchLimits>,
+    quotas: OnceLock<Quotas>,
     backup_handler: OnceLock<BackupHandler>,
     /// The status that the gRPC health service reports.
     serving: Sender<bool>,

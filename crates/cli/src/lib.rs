@@ -36,4 +36,4 @@ pub use flag::{Flag, FlagKind, Flags, flag};
 pub use number::{ParseNumberError, parse_bool, parse_int, parse_uint};
 pub use os_text::{NOT_UTF8, os_error_text, quoted, split_flag, split_list};
 pub use similar::{did_you_mean, most_similar};
-pub use size::human_bytes;
+pub use size::{human_bytes, parse_bytes};

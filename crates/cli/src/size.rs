@@ -24,9 +24,47 @@ pub fn human_bytes(bytes: u64) -> String {
     format!("{} {name}", whole + u128::from(up))
 }
 
+/// Parses a size such as `4096`, `500MB`, `1.5 GiB` or `2Gi`, in any case. Units with an `i` are
+/// powers of 1024, and the others powers of 1000.
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    let text = text.trim().replace('_', "").to_ascii_lowercase();
+    let number = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
+    let unit = &text[number.len()..];
+    let power = |letter| b"kmgtp".iter().position(|it| it == letter).map(|at| at as u32 + 1);
+    let factor = match unit.strip_suffix('b').unwrap_or(unit).as_bytes() {
+        // `500.000` may mean half a million.
+        [] if !number.contains('.') => 1,
+        [letter] => 1000_u128.pow(power(letter)?),
+        [letter, b'i'] => 1024_u128.pow(power(letter)?),
+        _ => return None,
+    };
+    let (whole, fraction) = number.trim_end().split_once('.').unwrap_or((number.trim_end(), ""));
+    let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    (u128::from(digits) * factor / divisor).try_into().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_read_as_people_write_them() {
+        for (text, bytes) in [
+            ("0", 0),
+            ("1_000 B", 1000),
+            ("500MB", 500_000_000),
+            ("1.5 GiB", 3 << 29),
+            ("2Gi", 2 << 30),
+            (" .5k ", 500),
+        ] {
+            assert_eq!(parse_bytes(text), Some(bytes), "{text}");
+        }
+        for text in ["", "MB", "-1", "1,5 GB", "500.000", "1.2.3G", "5 Mbit", "1e9", "99999999 PB"]
+        {
+            assert_eq!(parse_bytes(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn equals_sizes_of_etcdctl() {

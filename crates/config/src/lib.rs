@@ -11,6 +11,7 @@
 pub mod log_options;
 mod member;
 pub mod options;
+pub mod quota_file;
 pub mod sources;
 
 pub use member::*;

@@ -98,6 +98,7 @@ pub struct AuditLogConfig {
 #[derive(Debug, Clone)]
 pub struct Extensions {
     pub audit_log: Option<AuditLogConfig>,
+    pub quota_file: Option<PathBuf>,
     /// Disarms this member's NOSPACE alarm automatically when space is free again.
     pub alarm_auto_disarm: bool,
     /// Exposes substitutes for the metrics of the Go runtime.
@@ -643,6 +644,7 @@ fn extensions(settings: &Settings) -> Result<Extensions, String> {
         catch_up_log_bytes: settings.int("catch-up-log-bytes").try_into().ok(),
         compaction_scan: compaction_scan(settings)?,
         v2_history: settings.uint("v2-history"),
+        quota_file: Some(settings.path("quota-file")).filter(|it| !it.is_empty()).map(Into::into),
         hold_cpu: settings.flag("hold-cpu"),
     })
 }

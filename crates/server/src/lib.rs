@@ -43,6 +43,7 @@ mod mlock;
 mod part_options;
 #[doc(hidden)]
 pub mod program;
+mod quota_file;
 mod run;
 mod span_exporter;
 mod start;

@@ -229,7 +229,7 @@ fn stop_node(
 
 /// Makes the member ready, and runs its periodic tasks until it has to stop.
 async fn serve(
-    BoundMember { config, listeners, logger, .. }: &mut BoundMember,
+    BoundMember { config, listeners, logger, quota_file, .. }: &mut BoundMember,
     running: &Running,
     services: &Services,
     server: &Server,
@@ -241,6 +241,7 @@ async fn serve(
         let failure = failure.wait_for(Option::is_some).await;
         failure.ok().and_then(|failure| failure.clone())
     };
+    let quotas = async { Some(quota_file.as_mut()?.watch(services).await) };
     let ready = async {
         let rolled_back = async {
             let Some((healer, dialer)) = &mut healer else { return std::future::pending().await };
@@ -250,9 +251,6 @@ async fn serve(
             biased;
             joined = join(config, running) => joined?,
             healed = rolled_back => return rejoin_after(healed),
-        }
-        if config.healing.is_permanent_learner() {
-            running.node().status().stay_learner();
         }
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
@@ -278,6 +276,8 @@ async fn serve(
         biased;
         Some(failure) = failed => Ok(End::Stop(stop_reason(&failure))),
         _ = stop.changed() => Ok(End::Stop(StopReason::Requested)),
+        // Before `ready`, so that the rules apply to the first client.
+        Some(never) = quotas => match never {},
         end = ready => end,
         () = running.watch_disk() => Ok(End::Stop(StopReason::Requested)),
     }
@@ -291,6 +291,9 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
     running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
     if config.healing.strict_membership {
         check_peer_urls(config, running.node()).await?;
+    }
+    if config.healing.is_permanent_learner() {
+        running.node().status().stay_learner();
     }
     running.publish().await.map_err(as_kind(Error::Bootstrap))
 }

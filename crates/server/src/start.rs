@@ -11,6 +11,7 @@ use crate::error::{as_kind, text_of};
 use crate::failure_log::{log_discovery_failure, log_start_failure};
 use crate::healing::Healer;
 use crate::listeners::{self, MemberListeners};
+use crate::quota_file::QuotaFile;
 use crate::{Error, data_dir, mlock, startup_log};
 
 /// Requests larger than this are known to cause problems.
@@ -23,6 +24,7 @@ pub(crate) struct BoundMember {
     pub(crate) logger: Logger,
     /// The random number by which other members tell this one from others with the same options.
     pub(crate) process_id: u64,
+    pub(crate) quota_file: Option<QuotaFile>,
     /// The program `pintle`, if the member runs in that and not in another one.
     pub(crate) program: Option<std::path::PathBuf>,
 }
@@ -32,10 +34,14 @@ impl BoundMember {
     pub(crate) fn new(settings: &Settings, logger: Logger) -> Result<Self, Error> {
         let config = prepare(&logger, settings)?;
         check_storage(&config).inspect_err(|error| log_start_failure(&logger, error))?;
+        let quota_file = config.extensions.quota_file.as_deref().map(QuotaFile::open).transpose();
+        let quota_file = quota_file
+            .map_err(Error::Config)
+            .inspect_err(|error| log_start_failure(&logger, error))?;
         let listeners =
             bind(&logger, &config).inspect_err(|error| log_start_failure(&logger, error))?;
         let process_id = env::Random::from_os().next_u64();
-        Ok(Self { config, listeners, logger, process_id, program: None })
+        Ok(Self { config, listeners, logger, process_id, quota_file, program: None })
     }
 
     /// Finds the cluster to form or join, and the way to dial its members. Logs its error.

@@ -264,6 +264,8 @@ fn all_calls() -> Vec<(&'static str, Bytes)> {
         ("v3electionpb.Election/Leader", encoded(&LeaderRequest { name: "z".into() })),
         ("v3electionpb.Election/Resign", encoded(&ResignRequest { leader })),
         ("pintlepb.Monitor/Top", none()),
+        ("pintlepb.Monitor/Usage", none()),
+        ("pintlepb.Monitor/Quotas", none()),
         ("pintlepb.Backup/BackupNow", none()),
     ]
 }
@@ -280,7 +282,8 @@ const NO_USER_NEEDED: [&str; 7] = [
 ];
 
 /// Calls that any user may make, whatever its roles.
-const ANY_USER_ALLOWED: [&str; 8] = [
+const ANY_USER_ALLOWED: [&str; 9] = [
+    "pintlepb.Monitor/Quotas",
     "etcdserverpb.Lease/LeaseGrant",
     "etcdserverpb.Lease/LeaseRevoke",
     "etcdserverpb.Lease/LeaseKeepAlive",

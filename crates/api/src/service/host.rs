@@ -23,6 +23,7 @@ use crate::limits::{Keepalive, Limits};
 use crate::metrics::{ClientMetrics, WatchMetrics};
 use crate::ops::{self, Access, ConsoleHandler, Router};
 use crate::pipeline::{CallDurations, Pipeline};
+use crate::quotas::Quotas;
 use crate::rpc::{BoxFuture, Caller, Kind, Row, Rpc, Table};
 use crate::status::Status;
 use crate::trace::Tracer;
@@ -81,6 +82,7 @@ impl Services {
             client_metrics: ClientMetrics::new(registry),
             watch_metrics: WatchMetrics::new(registry),
             watch_limits,
+            quotas: OnceLock::new(),
             backup_handler: OnceLock::new(),
             serving: Sender::new(true),
             stop,
@@ -90,6 +92,11 @@ impl Services {
     /// Sets the audit log for all calls from now on. It cannot be replaced.
     pub fn audit(&self, audit: Audit) {
         let _ = self.pipeline.audit.set(audit);
+    }
+
+    /// Turns on the quotas of prefixes, and returns them. They have no rules at first.
+    pub fn enable_quotas(&self) -> &Quotas {
+        self.quotas.get_or_init(|| Quotas::new(self.node.clone()))
     }
 
     /// Sets the tracer for all calls from now on. It cannot be replaced.

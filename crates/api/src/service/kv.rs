@@ -260,10 +260,18 @@ async fn write(
     request_bytes: usize,
     size: RangeSize,
 ) -> Result<UnaryReply, Status> {
+    let reservation = match services.quotas.get() {
+        Some(quotas) => Some(quotas.admit(&services.authorizer, caller, &request).await?),
+        None => None,
+    };
     let bytes = request_bytes.saturating_add(rows_memory(size));
     let client = || services.authorizer.client_of(caller);
     let turn = WriteTurn::take(&services.node, caller.account.as_ref(), client, bytes).await?;
-    let (reply, revision) = services.authorizer.propose(caller, request).await?;
+    let outcome = services.authorizer.propose(caller, request).await;
+    if let Some(reservation) = reservation {
+        reservation.end(outcome.as_ref().err());
+    }
+    let (reply, revision) = outcome?;
     turn.applied();
     let mut share = ReplyShare::new(services, caller, RangeSize::default());
     if !share.covers(&reply, None) {

@@ -1,18 +1,25 @@
-//! `pintlepb.Monitor`: the load of this member by client and by prefix.
+//! `pintlepb.Monitor`: the load of this member by client and by prefix, and the space of prefixes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::pintlepb::{Load, TopRequest, TopResponse};
+use mvcc::{MAX_DIRECTORIES, Reader};
+use node::RequiredPermission;
+use proto::key_range::with_prefix;
+use proto::pintlepb::{
+    Load, QuotasRequest, QuotasResponse, TopRequest, TopResponse, UsageRequest, UsageResponse,
+};
 use tokio::time::Instant;
 
 use super::{Services, decode, encode};
 use crate::error;
 use crate::load::{MAX_RECORDINGS, Tables};
+use crate::quotas::usage_message;
 use crate::rpc::Caller;
 use crate::status::{Code, Status};
 
+const MAX_DEPTH: u64 = 32;
 const MAX_INTERVAL_MS: u64 = 60_000;
 /// Counting watches yields to the other connections of the thread after this many.
 const WATCHES_PER_TURN: usize = 4096;
@@ -60,4 +67,72 @@ async fn add_watches(services: &Services, tables: &mut Tables) {
             tokio::task::yield_now().await;
         }
     }
+}
+
+/// Returns the size of a prefix, and of the directories below it.
+pub(super) async fn usage(
+    services: Arc<Services>,
+    caller: Caller,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let UsageRequest { prefix, depth, limit, serializable } = decode(request)?;
+    if depth > MAX_DEPTH {
+        let text = format!("the depth must be at most {MAX_DEPTH}, not {depth}");
+        return Err(Status::new(Code::InvalidArgument, text));
+    }
+    if !serializable {
+        services.node.read_barrier().await?;
+    }
+    let (key, range_end) = with_prefix(prefix.clone());
+    let required = RequiredPermission::Read { key: &key, range_end: &range_end };
+    let permitted = services.authorizer.permit(&caller, required).await?;
+    let (header, store) = (services.node.header(), services.node.reads().with_store(Reader::clone));
+    let reply = services.node.run_blocking(move || {
+        let mut directories = store.largest_directories(&prefix, depth);
+        encode(&UsageResponse {
+            header: Some(header),
+            total: Some(usage_message((prefix.clone(), store.usage_of_prefix(&prefix)))),
+            incomplete: directories.len() >= MAX_DIRECTORIES,
+            omitted: truncate(&mut directories, limit),
+            directories: directories.into_iter().map(usage_message).collect(),
+        })
+    });
+    let reply = reply.await?;
+    services.authorizer.check_auth_revision(permitted).map(|()| reply)
+}
+
+/// Returns the limited prefixes that the caller may read.
+pub(super) async fn quotas(
+    services: Arc<Services>,
+    caller: Caller,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let QuotasRequest { limit, serializable } = decode(request)?;
+    if !serializable {
+        services.node.read_barrier().await?;
+    }
+    let mut reply = match services.quotas.get() {
+        Some(quotas) => quotas.survey().await?,
+        None => QuotasResponse::default(),
+    };
+    // An empty transaction needs no permission, so this only finds the user.
+    let nothing = proto::etcdserverpb::TxnRequest::default();
+    if let Some(user) =
+        services.authorizer.permit(&caller, RequiredPermission::Txn(&nothing)).await?
+    {
+        reply.quotas.retain(|quota| {
+            let (key, range_end) = with_prefix(quota.used.clone().unwrap_or_default().prefix);
+            let required = RequiredPermission::Read { key: &key, range_end: &range_end };
+            services.node.auth().permit(&user, required).is_ok()
+        });
+    }
+    let omitted = truncate(&mut reply.quotas, limit);
+    Ok(encode(&QuotasResponse { header: Some(services.node.header()), omitted, ..reply }))
+}
+
+/// Keeps the first `limit` rows, or all for 0. Returns the number of the others.
+fn truncate<T>(rows: &mut Vec<T>, limit: u64) -> u64 {
+    let omitted = if limit == 0 { 0 } else { (rows.len() as u64).saturating_sub(limit) };
+    rows.truncate(rows.len() - omitted as usize);
+    omitted
 }

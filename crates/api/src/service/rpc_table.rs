@@ -97,6 +97,8 @@ pub(super) fn rows() -> Vec<Row<Services>> {
         streaming!(ServerStream, OBSERVE, election::observe),
         unary!(RESIGN, election::resign),
         unary!(TOP, monitor::top),
+        unary!(USAGE, monitor::usage),
+        unary!(QUOTAS, monitor::quotas),
         unary!(BACKUP_NOW, backup::now),
     ]
 }

@@ -34,8 +34,14 @@ impl<R: 'static> Program<R> {
     fn unknown_command(&self, word: &OsStr) -> String {
         let (word_text, name) = (quoted(word), self.root.name());
         let mut text = format!("Error: unknown command {word_text} for \"{name}\"");
-        let names = self.root.commands.iter().map(Command::name);
-        let similar = similar_names(&word.to_string_lossy(), names);
+        let find_similar = |is_newer| {
+            let commands = self.root.commands.iter().filter(|it| it.is_newer == is_newer);
+            similar_names(&word.to_string_lossy(), commands.map(Command::name))
+        };
+        let mut similar = find_similar(false);
+        if similar.is_empty() {
+            similar = find_similar(true);
+        }
         if !similar.is_empty() {
             text.push_str("\n\nDid you mean this?\n");
             similar.iter().for_each(|name| text.push_str(&format!("\t{name}\n")));

@@ -420,3 +420,9 @@ fn options_of_joining_that_do_not_fit_together_are_refused() {
     assert!(config(&[join]).healing.auto_promote && !config(&[]).healing.auto_promote);
     assert!(!config(&[join, "--auto-promote=false"]).healing.auto_promote);
 }
+
+#[test]
+fn an_unknown_kind_of_compaction_scan_is_refused() {
+    let error = MemberConfig::new(&settings(&["--compaction-scan=true"]), None).unwrap_err();
+    assert_eq!(error, "--compaction-scan is \"true\": set it to auto, always or never");
+}

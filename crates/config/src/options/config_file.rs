@@ -32,7 +32,7 @@ pub fn read(bytes: &[u8]) -> Settings {
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark. The error shows the first invalid line, because
 /// its option would have a wrong value.
-fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Finding> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Finding> {
     let text = match bytes {
         [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes)?.into(),
         [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes)?.into(),

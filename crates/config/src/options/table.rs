@@ -699,6 +699,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "0s",
         "Log the timings of requests that take longer; 0 disables it.",
     ),
+    extension("quota-file", PATH, "", "File with limits for prefixes; read again when it changes."),
     extension(
         "catch-up-log-bytes",
         INT,

@@ -1,0 +1,127 @@
+//! The last measured size of each limited prefix, and the writes to it that are in flight.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mvcc::{Growth, KeyRange, Reader, Usage};
+use proto::key_range::{prefix_end, with_prefix};
+use tokio::time::Instant;
+
+use super::cost::Cost;
+use super::rules::QuotaRules;
+
+/// From this share of a limit on, each write needs the exact and current size.
+const NEAR_PERCENT: u64 = 90;
+
+/// The rules, and an account for each prefix that was written recently.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) rules: Arc<QuotaRules>,
+    /// Whether the file has become invalid since it had these rules.
+    pub(super) is_outdated: bool,
+    pub(super) accounts: HashMap<Bytes, Account>,
+    /// The reserved costs of writes whose results are unknown.
+    pub(super) abandoned: HashMap<Bytes, Usage>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    /// The usage, and the growth of the store before it was measured.
+    pub(super) measured: Option<(Usage, Growth)>,
+    /// For a prefix with exceptions: the measured usage with the writes of this member since then,
+    /// and the time until which new writes rely on that.
+    pub(super) recent: Option<(Usage, Instant)>,
+    pub(super) in_flight: Usage,
+    pub(super) refused: u64,
+    pub(super) tolerated: u64,
+}
+
+impl Ledger {
+    pub(super) fn account(&mut self, prefix: &[u8]) -> &mut Account {
+        // A slice of a key would keep its whole request in memory.
+        if !self.accounts.contains_key(prefix) {
+            self.accounts.insert(Bytes::copy_from_slice(prefix), Account::default());
+        }
+        self.accounts.get_mut(prefix).expect("it was inserted")
+    }
+
+    /// Reserves the costs if each prefix is far from its limits, even if it alone has grown.
+    pub(super) fn reserve_if_far(&mut self, costs: &[Cost], growth: Growth) -> bool {
+        for (at, cost) in costs.iter().enumerate() {
+            let is_far = |account: &&mut Account| {
+                let most =
+                    account.measured.and_then(|(used, then)| Some(used + growth.since(then)?));
+                most.is_some_and(|most| {
+                    cost.limits.percent(most + account.in_flight + cost.added) < NEAR_PERCENT
+                })
+            };
+            let Some(account) = self.accounts.get_mut(&cost.prefix).filter(is_far) else {
+                for earlier in &costs[..at] {
+                    let account = self.account(&earlier.prefix);
+                    account.in_flight = account.in_flight.saturating_sub(earlier.added);
+                }
+                return false;
+            };
+            account.in_flight += cost.added;
+        }
+        true
+    }
+
+    /// Reserves the costs, or returns the reason of the refusal. `used` has the size of a prefix
+    /// without exceptions.
+    pub(super) fn reserve(
+        &mut self,
+        costs: &[Cost],
+        used: impl Fn(&Bytes) -> Usage,
+    ) -> Result<(), String> {
+        for cost in costs {
+            let account = self.account(&cost.prefix);
+            let used = account.recent.map_or_else(|| used(&cost.prefix), |(used, _)| used);
+            let Some(excess) = cost.find_excess(used + account.in_flight) else {
+                continue;
+            };
+            if cost.limits.is_enforced {
+                account.refused += 1;
+                return Err(format!(
+                    "pintle: quota of prefix {} exceeded: {excess}",
+                    quoted(&cost.prefix)
+                ));
+            }
+            account.tolerated += 1;
+        }
+        costs.iter().for_each(|cost| self.account(&cost.prefix).in_flight += cost.added);
+        Ok(())
+    }
+
+    /// Ends the reservation of a write that has been applied, or never will be.
+    pub(super) fn release(&mut self, prefix: &[u8], added: Usage) {
+        if let Some(account) = self.accounts.get_mut(prefix) {
+            account.in_flight = account.in_flight.saturating_sub(added);
+            account.recent.iter_mut().for_each(|(used, _)| *used += added);
+        }
+    }
+}
+
+/// Returns a prefix for a message or a label. Clients choose what a `*` matches, so it is cut.
+pub(super) fn quoted(prefix: &[u8]) -> String {
+    proto::json::quote(prefix.get(..256).unwrap_or(prefix))
+}
+
+/// Returns the prefixes of a store that have a rule and begin with `within`, in their order.
+pub(super) fn find_prefixes(store: &Reader, rules: &QuotaRules, within: &[u8]) -> Vec<Bytes> {
+    rules.prefixes(within, &mut |path| store.directories(path).collect())
+}
+
+/// Returns the usage of the keys with a prefix that have no more specific rule. `later` has the
+/// prefixes with rules that follow it, in their order.
+pub(super) fn measure(store: &Reader, prefix: &Bytes, later: &[Bytes]) -> Usage {
+    let ((mut from, end), mut used) = (with_prefix(prefix.clone()), Usage::default());
+    for exception in later.iter().take_while(|other| other.starts_with(prefix)) {
+        if *exception >= from {
+            used += store.usage(&KeyRange::Between(from, exception.clone()));
+            from = prefix_end(exception);
+        }
+    }
+    used + store.usage(&KeyRange::new(from, end))
+}

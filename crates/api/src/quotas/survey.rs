@@ -1,0 +1,220 @@
+//! The state of all limited prefixes, for `quota status`, the metrics and the log.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mvcc::{Reader, Usage};
+use prometheus::{GaugeVec, IntCounterVec, IntGauge, Opts, Registry};
+use proto::pintlepb::{PrefixQuota, QuotasResponse};
+use tokio::time::Instant;
+
+use super::ledger::{find_prefixes, measure, quoted};
+use super::{QuotaRules, Quotas, usage_message};
+use crate::metrics::{register_counters, register_metric};
+
+/// The number of the fullest prefixes that have metrics.
+const REPORTED_PREFIXES: usize = 200;
+/// The number of accounts from which on idle ones are dropped.
+const KEPT_ACCOUNTS: usize = 10_000;
+/// A write may still need a measurement for this long.
+const KEPT_TIME: Duration = Duration::from_secs(10);
+const WARNING_PERCENT: u64 = 80;
+/// The time after which a warning about a prefix is repeated.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause between two surveys is at least this long, and twenty times as long as one takes.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+
+const GAUGES: [(&str, &str); 7] = [
+    ("used_bytes", "The size of the keys and values of a prefix."),
+    ("limit_bytes", "The limit of the size of a prefix."),
+    ("used_keys", "The number of keys of a prefix."),
+    ("limit_keys", "The limit of the number of keys of a prefix."),
+    ("used_history_bytes", "The size of the old versions of a prefix."),
+    ("limit_history_bytes", "The limit of the size of the old versions of a prefix."),
+    ("used_ratio", "The highest share of its limits that a prefix uses."),
+];
+const COUNTERS: [(&str, &str); 2] = [
+    ("refused_total", "The number of writes that were refused for the quota of a prefix."),
+    ("tolerated_total", "The number of writes beyond a quota that is not enforced."),
+];
+
+impl Quotas {
+    /// Returns all prefixes with a rule, the fullest first.
+    pub(crate) async fn survey(&self) -> Result<QuotasResponse, node::Error> {
+        let turn = Arc::clone(&self.survey_turn).lock_owned().await;
+        let rules = Arc::clone(&self.ledger().rules);
+        let store = self.node.reads().with_store(Reader::clone);
+        let measured =
+            self.node.run_blocking(move || (rules.digest(), measure_all(&store, &rules), turn));
+        let (digest, mut quotas, _) = measured.await?;
+        for quota in &mut quotas {
+            let ledger = self.ledger();
+            if let Some(account) =
+                quota.used.as_ref().and_then(|it| ledger.accounts.get(&it.prefix))
+            {
+                (quota.refused, quota.tolerated) = (account.refused, account.tolerated);
+            }
+        }
+        let outdated = self.ledger().is_outdated;
+        Ok(QuotasResponse { digest, outdated, quotas, ..QuotasResponse::default() })
+    }
+
+    /// Keeps the metrics current, and warns of full prefixes.
+    pub(super) async fn report(&self) -> Infallible {
+        let mut report = Report::new(self.node.metrics_registry());
+        loop {
+            let begun = Instant::now();
+            if let Ok(survey) = self.survey().await {
+                report.warn_of_sum(&survey, self.node.status().response().db_size_quota);
+                report.update(survey);
+            }
+            self.drop_idle_accounts(&report);
+            tokio::time::sleep((begun.elapsed() * 20).max(MIN_PAUSE)).await;
+        }
+    }
+
+    fn drop_idle_accounts(&self, report: &Report) {
+        let accounts = &mut self.ledger().accounts;
+        if accounts.len() > KEPT_ACCOUNTS {
+            accounts.retain(|prefix, it| {
+                let has_counts = it.refused + it.tolerated > 0;
+                it.in_flight != Usage::default()
+                    || it.recent.is_some_and(|(_, end)| end.elapsed() < KEPT_TIME)
+                    || (has_counts && report.warnings.contains_key(&label(prefix)))
+            });
+        }
+    }
+}
+
+fn measure_all(store: &Reader, rules: &QuotaRules) -> Vec<PrefixQuota> {
+    let prefixes = find_prefixes(store, rules, b"");
+    let signed = |limit: Option<u64>| limit.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
+    let quotas = prefixes.iter().enumerate().filter_map(|(at, prefix)| {
+        let ((_, limits), used) =
+            (rules.find(prefix)?, measure(store, prefix, &prefixes[at + 1..]));
+        Some(PrefixQuota {
+            used: Some(usage_message((prefix.clone(), used))),
+            max_keys: signed(limits.keys),
+            max_bytes: signed(limits.bytes),
+            max_history_bytes: signed(limits.history_bytes),
+            percent: limits.percent(used),
+            enforced: limits.is_enforced,
+            ..PrefixQuota::default()
+        })
+    });
+    let mut quotas: Vec<_> = quotas.collect();
+    quotas.sort_by_key(|it| Reverse((it.percent, it.used.as_ref().map(|used| used.bytes))));
+    quotas
+}
+
+fn label(prefix: &[u8]) -> String {
+    let text = quoted(prefix);
+    text[1..text.len() - 1].to_owned()
+}
+
+/// The metrics, and the warnings that were logged.
+struct Report {
+    gauges: [GaugeVec; 7],
+    counters: [IntCounterVec; 2],
+    is_file_valid: IntGauge,
+    /// The labels that have metrics, each with the times of its two kinds of warnings.
+    warnings: HashMap<String, [Option<Instant>; 2]>,
+    /// The digest of the rules whose limits were found to exceed the space of the store.
+    oversized_rules: String,
+}
+
+impl Report {
+    fn new(registry: &Registry) -> Self {
+        let name = |end| format!("pintle_prefix_{end}");
+        let gauge = |(end, help)| GaugeVec::new(Opts::new(name(end), help), &["prefix"]);
+        let is_valid =
+            IntGauge::new("pintle_quota_file_valid", "Whether --quota-file can be used.");
+        Self {
+            gauges: GAUGES.map(|row| register_metric(registry, gauge(row))),
+            counters: COUNTERS
+                .map(|(end, help)| register_counters(registry, &name(end), help, &["prefix"])),
+            is_file_valid: register_metric(registry, is_valid.inspect(|gauge| gauge.set(1))),
+            warnings: HashMap::new(),
+            oversized_rules: String::new(),
+        }
+    }
+
+    fn update(&mut self, survey: QuotasResponse) {
+        self.is_file_valid.set((!survey.outdated).into());
+        let mut previous = std::mem::take(&mut self.warnings);
+        for quota in survey.quotas.iter().take(REPORTED_PREFIXES) {
+            let prefix = quota.used.as_ref().map(|used| label(&used.prefix)).unwrap_or_default();
+            // Labels of very long prefixes can be equal.
+            if self.warnings.contains_key(&prefix) {
+                continue;
+            }
+            let kinds = [
+                (quota.percent >= WARNING_PERCENT, "a prefix has nearly used up its quota"),
+                (self.set_metrics(&prefix, quota), "writes exceed the quota of a prefix"),
+            ];
+            let mut times = previous.remove(&prefix).unwrap_or_default();
+            for ((applies, text), last) in kinds.into_iter().zip(&mut times) {
+                if applies && last.is_none_or(|last| last.elapsed() > WARNING_INTERVAL) {
+                    *last = Some(Instant::now());
+                    let PrefixQuota { percent, enforced, .. } = quota;
+                    tracing::warn!(
+                        prefix,
+                        percent,
+                        enforced,
+                        remedy = "see `pintle ctl quota status`",
+                        "{text}"
+                    );
+                }
+            }
+            self.warnings.insert(prefix, times);
+        }
+        for prefix in previous.keys() {
+            self.gauges.iter().for_each(|gauge| _ = gauge.remove_label_values(&[prefix]));
+            self.counters.iter().for_each(|counter| _ = counter.remove_label_values(&[prefix]));
+        }
+    }
+
+    /// Returns whether writes have exceeded the quota since the last call.
+    fn set_metrics(&self, prefix: &str, quota: &PrefixQuota) -> bool {
+        let used = quota.used.clone().unwrap_or_default();
+        let values = [
+            used.bytes as f64,
+            quota.max_bytes as f64,
+            used.keys as f64,
+            quota.max_keys as f64,
+            used.history_bytes as f64,
+            quota.max_history_bytes as f64,
+            quota.percent as f64 / 100.0,
+        ];
+        for (gauge, value) in self.gauges.iter().zip(values) {
+            match value >= 0.0 {
+                true => gauge.with_label_values(&[prefix]).set(value),
+                false => _ = gauge.remove_label_values(&[prefix]),
+            }
+        }
+        let mut has_grown = false;
+        for (counter, count) in self.counters.iter().zip([quota.refused, quota.tolerated]) {
+            let counter = counter.with_label_values(&[prefix]);
+            has_grown |= count > counter.get();
+            counter.inc_by(count.saturating_sub(counter.get()));
+        }
+        has_grown
+    }
+
+    fn warn_of_sum(&mut self, survey: &QuotasResponse, backend_bytes: i64) {
+        let limits = survey.quotas.iter().flat_map(|it| [it.max_bytes, it.max_history_bytes]);
+        let sum = limits.filter(|limit| *limit > 0).fold(0, i64::saturating_add);
+        if (0..sum).contains(&backend_bytes) && self.oversized_rules != survey.digest {
+            self.oversized_rules.clone_from(&survey.digest);
+            tracing::warn!(
+                "sum-of-limits" = cli::human_bytes(sum.unsigned_abs()),
+                "quota-size" = cli::human_bytes(backend_bytes.unsigned_abs()),
+                "the quotas of the prefixes add up to more than --quota-backend-bytes, so together \
+                 they can still fill the store"
+            );
+        }
+    }
+}
