@@ -12,8 +12,10 @@ mod del;
 mod diagnose;
 mod elect;
 mod endpoint;
+mod export;
 mod get;
 mod history;
+mod import;
 mod lease;
 mod lock;
 mod maintenance;
@@ -26,6 +28,7 @@ mod requests;
 mod role;
 mod session;
 mod signals;
+mod space;
 mod takeover;
 mod top;
 mod txn;
@@ -87,6 +90,9 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             del::COMMAND,
             undelete::COMMAND,
             history::COMMAND,
+            space::DU,
+            export::COMMAND,
+            import::COMMAND,
             txn::COMMAND,
             compaction::COMMAND,
             alarm::COMMAND,
@@ -111,6 +117,7 @@ pub(crate) static PROGRAM: Program<Run> = Program {
             diagnose::COMMAND,
             takeover::COMMAND,
             top::COMMAND,
+            space::QUOTA,
             backup::COMMAND,
             console::COMMAND,
             options::COMMAND,

@@ -16,6 +16,9 @@ use crate::{Error, Streams, context_check, contexts, environment};
 
 /// The exit code after SIGINT.
 const INTERRUPTED: u8 = 130;
+/// The default limit of a response with many keys. It is above the 10 MiB that etcd recommends as
+/// the largest request, so that a single key fits.
+const MAX_BULK_RESPONSE_BYTES: usize = 12 << 20;
 
 /// All that a command needs: its arguments, clients, and standard input and output.
 #[derive(Debug)]
@@ -81,6 +84,23 @@ impl Context {
     pub(crate) async fn client_with_given_timeout(&mut self) -> Result<ClusterClient, Error> {
         let client = self.client_without_timeout().await?;
         Ok(client.with_call_timeout(self.given_timeout()))
+    }
+
+    /// Returns a client for all endpoints. Each call fails after `--command-timeout`.
+    pub(crate) async fn client_with_call_timeout(&mut self) -> Result<ClusterClient, Error> {
+        let client = self.client_without_timeout().await?;
+        Ok(client.with_call_timeout(Some(self.flags().duration("command-timeout").to_std())))
+    }
+
+    /// Returns a client that moves many keys in little memory, and the size of its largest request.
+    pub(crate) async fn client_for_bulk(&mut self) -> Result<(ClusterClient, usize), Error> {
+        let max_send_bytes = self.settings().await?.max_send_bytes();
+        if !self.flags().is_given("max-recv-bytes")
+            && let Some(settings) = &mut self.settings
+        {
+            settings.set_max_receive_bytes(MAX_BULK_RESPONSE_BYTES);
+        }
+        Ok((self.client_with_call_timeout().await?, max_send_bytes))
     }
 
     /// Returns a client for all endpoints, whose calls take any time.

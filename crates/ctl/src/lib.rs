@@ -31,6 +31,7 @@ mod event_process;
 mod global_flags;
 mod go_number;
 mod input;
+mod key_file;
 mod program;
 mod quoted;
 mod settings;

@@ -70,6 +70,16 @@ impl Settings {
         self.options.dial_timeout
     }
 
+    /// Returns the size of the largest request.
+    pub(crate) fn max_send_bytes(&self) -> usize {
+        self.options.max_send_bytes
+    }
+
+    /// Sets the size of the largest response, for the clients that are created from now on.
+    pub(crate) fn set_max_receive_bytes(&mut self, bytes: usize) {
+        self.options.max_receive_bytes = bytes;
+    }
+
     /// Creates a client for some endpoints.
     pub(crate) fn client(&self, endpoints: &[String]) -> Result<ClusterClient, Error> {
         let options = ChannelOptions { endpoints: endpoints.to_vec(), ..self.options.clone() };

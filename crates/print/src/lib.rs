@@ -16,6 +16,7 @@
 //! | [`recovery`] | the directories that are left after a lost quorum |
 //! | [`backup`], [`key_history`] | the content of continuous backups, and old versions of keys |
 //! | [`key_usage`] | the largest prefixes of a store |
+//! | [`space`] | exact sizes of prefixes, and their quotas |
 //! | [`top`] | the load of clients and prefixes |
 //! | [`progress`] | the progress of long commands, on a terminal |
 //!
@@ -37,6 +38,7 @@ pub mod progress;
 mod recorded;
 pub mod recovery;
 pub mod snapshot;
+pub mod space;
 pub mod table;
 pub mod text;
 pub mod top;

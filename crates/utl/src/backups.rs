@@ -18,7 +18,7 @@ use targets::TargetUrl;
 
 use crate::Error;
 pub(crate) use listing::{list, verify};
-pub use old_keys::OldKeys;
+pub use old_keys::{OldKeys, OldState};
 pub(crate) use restore::{Destination, NewMember, RestoreRequest, restore};
 pub(crate) use rights::check;
 pub(crate) use time_text::parse_time;

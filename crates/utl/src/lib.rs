@@ -38,7 +38,7 @@ mod snapshot_status;
 mod takeover;
 mod v2_backup;
 
-pub use backups::{Backup, OldKeys};
+pub use backups::{Backup, OldKeys, OldState};
 pub use check::check;
 pub use commands::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, RESTORE_FLAGS};
 pub use defragment::defragment;

@@ -52,7 +52,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {
-    let client = call_by_call(context).await?;
+    let client = context.client_with_call_timeout().await?;
     let watch = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
     let mut versions = Vec::new();
     let add = |event: Event| {
@@ -74,12 +74,6 @@ async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<Histor
         versions.splice(..0, kept.map(version));
     }
     Ok(History { versions, compact_revision })
-}
-
-/// Returns a client for which `--command-timeout` limits each call, and not all together.
-pub(super) async fn call_by_call(context: &mut Context) -> Result<ClusterClient, Error> {
-    let timeout = context.flags().duration("command-timeout").to_std();
-    Ok(context.client_without_timeout().await?.with_call_timeout(Some(timeout)))
 }
 
 /// Passes on the events of a watch from the oldest revision that the cluster has, up to now.

@@ -22,7 +22,7 @@ use proto::key_range;
 use proto::mvccpb::{Event, KeyValue};
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
 
-use super::history::{FROM_BACKUP, call_by_call, read_changes, with_backup};
+use super::history::{FROM_BACKUP, read_changes, with_backup};
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
 
@@ -32,9 +32,9 @@ const PAGE_KEYS: i64 = 500;
 const BATCH_KEYS: usize = 32;
 const BATCH_BYTES: usize = 512 << 10;
 /// The gRPC status code of a revision that is compacted, or in the future.
-const OUT_OF_RANGE: u32 = 11;
+pub(super) const OUT_OF_RANGE: u32 = 11;
 /// The codes with which a server refuses a key that is too large, or that the user may not write.
-const REFUSALS: [u32; 3] = [3, 7, 8];
+pub(super) const REFUSALS: [u32; 3] = [3, 7, 8];
 
 /// `undelete`.
 pub(super) const COMMAND: Command = Command {
@@ -63,7 +63,7 @@ pub(super) const COMMAND: Command = Command {
 async fn run(context: &mut Context) -> Result<(), Error> {
     let range = range(context)?;
     let is_dry_run = context.flags().bool("dry-run");
-    let client = call_by_call(context).await?;
+    let client = context.client_with_call_timeout().await?;
     if range.revision == 0 && context.flags().text("to-time").is_empty() {
         let deletions = find_deletions(&client, range).await?;
         return context.print(&deletions).await;
@@ -270,14 +270,17 @@ async fn restore(
 
 fn put_if_missing(kv: &KeyValue, is_dry_run: bool) -> RequestOp {
     let KeyValue { key, value, lease, .. } = kv.clone();
-    let is_missing = Compare {
+    let put = Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() });
+    let success = Vec::from_iter((!is_dry_run).then_some(RequestOp { request: Some(put) }));
+    let txn = TxnRequest { compare: vec![is_missing(&kv.key)], success, failure: Vec::new() };
+    RequestOp { request: Some(Request::RequestTxn(txn)) }
+}
+
+pub(super) fn is_missing(key: &Bytes) -> Compare {
+    Compare {
         key: key.clone(),
         target: CompareTarget::Create.into(),
         target_union: Some(TargetUnion::CreateRevision(0)),
         ..Compare::default()
-    };
-    let put = Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() });
-    let success = Vec::from_iter((!is_dry_run).then_some(RequestOp { request: Some(put) }));
-    let txn = TxnRequest { compare: vec![is_missing], success, failure: Vec::new() };
-    RequestOp { request: Some(Request::RequestTxn(txn)) }
+    }
 }

@@ -1,4 +1,4 @@
-//! Reads keys from a backup, for `ctl undelete` and `ctl history`.
+//! Reads keys from a backup, for `ctl undelete`, `ctl history` and `ctl export`.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use backup::{Plan, Point, Replay, Routes, RunId};
 use print::key_history::KeyVersion;
 use print::progress::{Progress, Unit};
 use proto::Message as _;
-use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use proto::mvccpb::KeyValue;
 use state::State;
 
@@ -22,7 +22,41 @@ pub struct OldKeys {
     pub next_keys: Option<Vec<KeyValue>>,
 }
 
+/// The keys at one point of a backup, which can be read in pages.
+pub struct OldState {
+    state: State,
+    /// The way in which a time was understood, if the point is one.
+    pub meaning: Option<String>,
+}
+
+impl OldState {
+    /// Answers a range request.
+    pub fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Error> {
+        let found = self.state.views().reader.range(&state::to_mvcc_range(range))?;
+        let state::RangeReply { revision, kvs, more, count } = found.into();
+        let kvs = kvs.into_iter().map(decode).collect::<Result<_, _>>()?;
+        let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+        Ok(RangeResponse { header, kvs, more, count })
+    }
+}
+
 impl Backup {
+    /// Returns the state at a time as `--to-time` takes it, or else at a revision, or else the
+    /// newest one.
+    pub fn read_state(&self, revision: i64, time: &str, run: &str) -> Result<OldState, Error> {
+        let (point, meaning) = match (revision, time) {
+            (0, "") => (Point::Newest, None),
+            (_, "") => (Point::Revision(revision), None),
+            _ => {
+                let (time, meaning) =
+                    parse_time(time, &jiff::Zoned::now()).map_err(Error::BadBackup)?;
+                (Point::Time(time), Some(meaning))
+            }
+        };
+        let plan = Routes::find(&self.store, &self.catalog)?.plan(point, self.find_run(run)?)?;
+        Ok(OldState { state: self.replay(&plan)?, meaning })
+    }
+
     /// Returns the keys of a range at its revision, and optionally at the next one. `run` is empty,
     /// or names a run.
     pub fn read_keys(
@@ -58,10 +92,8 @@ impl Backup {
         time: &str,
         run: &str,
     ) -> Result<(OldKeys, String), Error> {
-        let (time, meaning) = parse_time(time, &jiff::Zoned::now()).map_err(Error::BadBackup)?;
-        let routes = Routes::find(&self.store, &self.catalog)?;
-        let plan = routes.plan(Point::Time(time), self.find_run(run)?)?;
-        Ok((OldKeys { keys: read(&self.replay(&plan)?, range)?, next_keys: None }, meaning))
+        let OldState { state, meaning } = self.read_state(0, time, run)?;
+        Ok((OldKeys { keys: read(&state, range)?, next_keys: None }, meaning.unwrap_or_default()))
     }
 
     /// Returns the state at the end of a plan, in a db file that is already deleted.

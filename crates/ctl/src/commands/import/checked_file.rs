@@ -1,0 +1,165 @@
+//! The keys of a file that was checked. They are kept in a temporary file, so exactly these keys
+//! are imported, also if the input is a pipe or changes meanwhile.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek as _, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+
+use bytes::Bytes;
+use print::progress::{Progress, Unit};
+use print::text::quote;
+use proto::Message as _;
+use proto::etcdserverpb::PutRequest;
+
+use super::batch::LeaseRule;
+use crate::Error;
+use crate::key_file::{self, Item};
+
+/// The limits of a transaction. A server accepts 128 operations and 1.5 MiB by default.
+const BATCH_KEYS: usize = 128;
+const BATCH_BYTES: u64 = 256 << 10;
+
+/// `--prefix`, `--dest-prefix`, and the size of the largest request.
+pub(super) struct Selection {
+    pub(super) prefix: Option<Bytes>,
+    pub(super) dest_prefix: Option<Bytes>,
+    pub(super) max_bytes: usize,
+}
+
+impl Selection {
+    /// Returns the key to write, or `None` if it is not selected. `exported` is the prefix that the
+    /// file names.
+    fn destination(&self, key: Bytes, exported: &Bytes) -> Result<Option<Bytes>, String> {
+        let prefix = self.prefix.as_ref().unwrap_or(exported);
+        let key = match (key.strip_prefix(&prefix[..]), &self.dest_prefix) {
+            (None, _) if self.prefix.is_some() => return Ok(None),
+            (_, None) => key,
+            (Some(rest), Some(dest_prefix)) => [dest_prefix, rest].concat().into(),
+            (None, Some(_)) => {
+                return Err(format!(
+                    "the key does not begin with {}, so it cannot be moved",
+                    quote(prefix)
+                ));
+            }
+        };
+        if key.is_empty() { Err("the key would be empty".to_owned()) } else { Ok(Some(key)) }
+    }
+}
+
+pub(super) struct CheckedFile {
+    /// Each put follows its length.
+    puts: BufReader<File>,
+    pub(super) keys: u64,
+    unselected: u64,
+    with_lease: u64,
+    with_flags: u64,
+    /// Whether it looks like the output of `get --keys-only`.
+    pub(super) lacks_values: bool,
+    /// The first key that is moved, and its new name.
+    first_move: Option<[Bytes; 2]>,
+}
+
+impl CheckedFile {
+    /// Reads a file, or standard input for `-`.
+    pub(super) fn read(path: &[u8], selection: Selection) -> Result<Self, Error> {
+        let name =
+            if path == b"-" { "standard input".into() } else { String::from_utf8_lossy(path) };
+        let input: io::Result<Box<dyn Read>> = match path {
+            b"-" => Ok(Box::new(io::stdin())),
+            _ => File::open(OsStr::from_bytes(path)).map(|file| Box::new(file) as _),
+        };
+        let checked =
+            input.map_err(|it| cli::os_error_text(&it)).and_then(|it| Self::check(it, &selection));
+        checked.map_err(|text| Error::invalid_input(format!("{name}: {text}. Nothing was written")))
+    }
+
+    fn check(input: impl Read, selection: &Selection) -> Result<Self, String> {
+        let mut puts = BufWriter::new(tempfile::tempfile().map_err(temporary_file_error)?);
+        let (progress, hasher) =
+            (Progress::new("Checking keys", Unit::Items, None), RandomState::new());
+        let (mut exported, mut hashes) = (Bytes::new(), Vec::new());
+        let (mut unselected, mut with_lease, mut with_flags) = (0, 0, 0);
+        let (mut without_value, mut first_move) = (0, None);
+        key_file::read(input, |line, item| {
+            match item {
+                Item::Header(prefix) => exported = prefix,
+                Item::Flags => with_flags += 1,
+                Item::NoValue => without_value += 1,
+                Item::End => {}
+                Item::Key(put) => {
+                    progress.add(1);
+                    let Some(key) = selection.destination(put.key.clone(), &exported)? else {
+                        unselected += 1;
+                        return Ok(());
+                    };
+                    if key.len() + put.value.len() > selection.max_bytes {
+                        return Err(format!("{} is larger than --max-request-bytes", quote(&key)));
+                    }
+                    if first_move.is_none() && key != put.key {
+                        first_move = Some([put.key, key.clone()]);
+                    }
+                    with_lease += u64::from(put.lease != 0);
+                    hashes.push((hasher.hash_one(&key), line));
+                    let encoded = PutRequest { key, ..put }.encode_to_vec();
+                    let record = [&(encoded.len() as u64).to_be_bytes()[..], &encoded].concat();
+                    puts.write_all(&record).map_err(temporary_file_error)?;
+                }
+            }
+            Ok(())
+        })?;
+        // Two of ten million keys have the same hash by chance in one of 400,000 runs.
+        hashes.sort_unstable();
+        let repeated = hashes.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+        if let Some((second, first)) = repeated.map(|pair| (pair[1].1, pair[0].1)).min() {
+            return Err(format!(
+                "line {second}: a key is repeated; it first occurs in line {first}"
+            ));
+        }
+        puts.rewind().map_err(temporary_file_error)?;
+        let (puts, keys) = (BufReader::new(puts.into_parts().0), hashes.len() as u64);
+        if keys == 0 && unselected > 0 {
+            return Err(format!("none of its {unselected} keys begins with --prefix"));
+        }
+        let lacks_values = keys > 0 && without_value == keys + unselected;
+        Ok(Self { puts, keys, unselected, with_lease, with_flags, lacks_values, first_move })
+    }
+
+    /// Returns a sentence for each kind of key that is not simply copied.
+    pub(super) fn notes(&self, leases: LeaseRule) -> Vec<String> {
+        let kinds = [
+            (self.unselected, "do not begin with --prefix, and are left out"),
+            (self.with_flags, "have flags or a namespace of Consul, which are not imported"),
+            (if self.lacks_values { self.keys } else { 0 }, "have no value, as with --keys-only"),
+            (self.with_lease, leases.description()),
+        ];
+        let present = kinds.into_iter().filter(|(count, _)| *count > 0);
+        let moved = self
+            .first_move
+            .iter()
+            .map(|[old, new]| format!("Keys are moved: {} becomes {}.", quote(old), quote(new)));
+        present.map(|(count, text)| format!("{count} keys {text}.")).chain(moved).collect()
+    }
+
+    /// Returns the next keys that fit into a transaction.
+    pub(super) fn next_batch(&mut self) -> io::Result<Option<Vec<PutRequest>>> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH_KEYS && bytes < BATCH_BYTES && !self.puts.fill_buf()?.is_empty() {
+            let mut len = [0; 8];
+            self.puts.read_exact(&mut len)?;
+            let mut encoded = vec![0; u64::from_be_bytes(len) as usize];
+            self.puts.read_exact(&mut encoded)?;
+            bytes += encoded.len() as u64;
+            batch.push(PutRequest::decode(Bytes::from(encoded)).map_err(io::Error::other)?);
+        }
+        Ok(Some(batch).filter(|batch| !batch.is_empty()))
+    }
+}
+
+fn temporary_file_error(error: io::Error) -> String {
+    format!(
+        "cannot write a temporary copy: {}; set TMPDIR to a directory with space for it",
+        cli::os_error_text(&error)
+    )
+}

@@ -1,0 +1,134 @@
+//! Files with keys: the format of `export`, and those that `import` reads beside it.
+//!
+//! ```text
+//! {"pintle_export":1,"revision":7,"prefix":"/app/"}
+//! {"key":"/app/a","value":"text"}
+//! {"key_base64":"L2FwcC//","value_base64":"AP8=","lease":"694d77aa9e38260f"}
+//! {"end":true}
+//! ```
+//!
+//! The last line shows that the export was not interrupted. It has no count, so that lines can be
+//! edited and removed.
+
+mod foreign;
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use proto::etcdserverpb::PutRequest;
+use proto::mvccpb::KeyValue;
+pub(crate) use reader::read;
+use serde::{Deserialize, Serialize};
+
+const VERSION: u64 = 1;
+
+/// A part of a file.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Item {
+    /// The start of an export of this prefix.
+    Header(Bytes),
+    Key(PutRequest),
+    /// The next key has flags, a namespace or a partition of Consul, for which there is no place.
+    Flags,
+    /// The next key has no value in the output of etcdctl: it is empty, or was not asked for.
+    NoValue,
+    End,
+}
+
+/// Any line of an export.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with a key and a value")]
+pub(crate) struct Line {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pintle_export: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end: Option<bool>,
+}
+
+impl Line {
+    pub(crate) fn header(prefix: &[u8], revision: i64) -> Self {
+        let (prefix, prefix_base64) = text_or_base64(prefix);
+        Self {
+            pintle_export: Some(VERSION),
+            revision: Some(revision),
+            prefix,
+            prefix_base64,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn of_key(kv: &KeyValue) -> Self {
+        let ((key, key_base64), (value, value_base64)) =
+            (text_or_base64(&kv.key), text_or_base64(&kv.value));
+        let lease = (kv.lease != 0).then(|| format!("{:016x}", kv.lease));
+        Self { key, key_base64, value, value_base64, lease, ..Self::default() }
+    }
+
+    pub(crate) fn end() -> Self {
+        Self { end: Some(true), ..Self::default() }
+    }
+
+    /// Returns the JSON with a line break.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut text = serde_json::to_vec(self).expect("a line can be serialized");
+        text.push(b'\n');
+        text
+    }
+
+    fn into_item(self) -> Result<Item, String> {
+        match self.pintle_export {
+            _ if self == Self::end() => Ok(Item::End),
+            Some(VERSION) => bytes_of("prefix", self.prefix, self.prefix_base64).map(Item::Header),
+            Some(other) => Err(format!("the export has format {other}: use a newer pintle")),
+            None => {
+                let lease = u64::from_str_radix(self.lease.as_deref().unwrap_or("0"), 16);
+                Ok(Item::Key(PutRequest {
+                    key: bytes_of("key", self.key, self.key_base64)?,
+                    value: bytes_of("value", self.value, self.value_base64)?,
+                    lease: lease.map_err(|_| "the lease is not a hexadecimal id")?.cast_signed(),
+                    ..PutRequest::default()
+                }))
+            }
+        }
+    }
+}
+
+/// Text stays readable. Bytes that only happen to be UTF-8 would take six characters each.
+fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    let is_binary = bytes.iter().any(|it| it.is_ascii_control() && !it.is_ascii_whitespace());
+    match str::from_utf8(bytes) {
+        Ok(text) if !is_binary => (Some(text.to_owned()), None),
+        _ => (None, Some(STANDARD.encode(bytes))),
+    }
+}
+
+fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, String> {
+    match (text, base64) {
+        (Some(text), None) => Ok(text.into()),
+        (None, Some(base64)) => from_base64(name, &base64),
+        _ => Err(format!("the line needs either \"{name}\" or \"{name}_base64\"")),
+    }
+}
+
+fn from_base64(name: &str, text: &str) -> Result<Bytes, String> {
+    STANDARD.decode(text).map(Bytes::from).map_err(|_| format!("the {name} is not valid base64"))
+}

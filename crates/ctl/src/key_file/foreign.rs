@@ -1,0 +1,137 @@
+//! The output of `etcdctl get -w json` and of `consul kv export`. Each is one JSON document, whose
+//! list of keys is read element by element.
+
+use std::fmt;
+
+use proto::etcdserverpb::PutRequest;
+use serde::Deserialize;
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess,
+    Visitor,
+};
+
+use super::{Item, from_base64};
+
+/// The receiver of the parts of a file, and of their errors.
+type Take<'a> = dyn FnMut(Result<Item, String>) -> Result<(), String> + 'a;
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object with a key and a value")]
+pub(super) struct ConsulKey {
+    key: String,
+    /// It is required, because a list of other objects would be misread.
+    flags: u64,
+    value: String,
+    namespace: Option<String>,
+    partition: Option<String>,
+}
+
+impl ConsulKey {
+    pub(super) fn pass(self, take: &mut Take<'_>) -> Result<(), String> {
+        if self.flags != 0 || self.namespace.is_some() || self.partition.is_some() {
+            take(Ok(Item::Flags))?;
+        }
+        let put = |value| PutRequest { key: self.key.into(), value, ..PutRequest::default() };
+        take(from_base64("value", &self.value).map(put).map(Item::Key))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with a key and a value")]
+struct EtcdctlKey {
+    key: String,
+    #[serde(default)]
+    value: String,
+    #[serde(default)]
+    lease: i64,
+    #[serde(default, rename = "create_revision")]
+    _create_revision: IgnoredAny,
+    #[serde(default, rename = "mod_revision")]
+    _mod_revision: IgnoredAny,
+    #[serde(default, rename = "version")]
+    _version: IgnoredAny,
+}
+
+impl EtcdctlKey {
+    fn pass(self, take: &mut Take<'_>) -> Result<(), String> {
+        if self.value.is_empty() {
+            take(Ok(Item::NoValue))?;
+        }
+        take(from_base64("key", &self.key).and_then(|key| {
+            let value = from_base64("value", &self.value)?;
+            Ok(Item::Key(PutRequest { key, value, lease: self.lease, ..PutRequest::default() }))
+        }))
+    }
+}
+
+/// A list whose elements are passed on as they are read.
+pub(super) struct List<'a, 'b, T> {
+    pass: fn(T, &mut Take<'_>) -> Result<(), String>,
+    take: &'a mut Take<'b>,
+}
+
+impl<'a, 'b, T> List<'a, 'b, T> {
+    pub(super) fn new(
+        pass: fn(T, &mut Take<'_>) -> Result<(), String>,
+        take: &'a mut Take<'b>,
+    ) -> Self {
+        Self { pass, take }
+    }
+}
+
+impl<'de, T: DeserializeOwned> DeserializeSeed<'de> for List<'_, '_, T> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_seq(self)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Visitor<'de> for List<'_, '_, T> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a list of keys")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while let Some(element) = list.next_element()? {
+            (self.pass)(element, self.take).map_err(A::Error::custom)?;
+        }
+        Ok(())
+    }
+}
+
+/// The reply that `etcdctl get` prints.
+pub(super) struct EtcdctlReply<'a, 'b>(pub(super) &'a mut Take<'b>);
+
+impl<'de> DeserializeSeed<'de> for EtcdctlReply<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for EtcdctlReply<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("the reply of a get")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut reply: A) -> Result<(), A::Error> {
+        while let Some(field) = reply.next_key::<String>()? {
+            match field.as_str() {
+                "kvs" => reply.next_value_seed(List::new(EtcdctlKey::pass, self.0))?,
+                "header" | "count" => _ = reply.next_value::<IgnoredAny>()?,
+                "more" if !reply.next_value::<bool>()? => {}
+                "more" => {
+                    return Err(A::Error::custom("keys are missing: get them without --limit"));
+                }
+                other => return Err(A::Error::unknown_field(other, &["kvs"])),
+            }
+        }
+        Ok(())
+    }
+}
