@@ -27,6 +27,8 @@ pub(crate) async fn run(
         "members" => overview::members(session).await,
         "findings" => overview::findings(session).await,
         "top" => overview::top(session).await,
+        "usage" => overview::usage(session).await,
+        "quotas" => overview::quotas(session).await,
         "list" => keys::list(session, parse(body)?).await,
         "search" => keys::search(session, parse(body)?).await,
         "get" => keys::get(session, parse(body)?).await,

@@ -1,4 +1,4 @@
-//! The calls of the overview: members with their metrics, the findings of `diagnose`, and `top`.
+//! The calls of the overview: members with their metrics, findings, load and space.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use print::Printable;
 use print::finding::Findings;
 use print::top::{ClusterLoad, Order, Top};
 use proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use proto::pintlepb::TopRequest;
+use proto::pintlepb::{QuotasRequest, TopRequest, UsageRequest};
 use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
@@ -196,6 +196,29 @@ pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
     match failure.filter(|_| load.is_empty()) {
         Some(error) => Err(error),
         None => Ok(as_value(&Top { load: &load, order: Order::All, rows: TOP_ROWS })),
+    }
+}
+
+/// The call `usage`: the largest prefixes.
+pub(crate) async fn usage(session: &Session<'_>) -> Result<Value, Error> {
+    let request =
+        UsageRequest { depth: 2, limit: TOP_ROWS as u64, serializable: true, ..Default::default() };
+    space_reply(session.client.read(&request).await)
+}
+
+/// The call `quotas`: the fullest prefixes that have one.
+pub(crate) async fn quotas(session: &Session<'_>) -> Result<Value, Error> {
+    space_reply(
+        session.client.read(&QuotasRequest { limit: TOP_ROWS as u64, serializable: true }).await,
+    )
+}
+
+fn space_reply(reply: Result<impl Printable, CallError>) -> Result<Value, Error> {
+    match reply {
+        Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
+            Err(Error::new(Kind::NotFound, "only members of pintle know the sizes of prefixes"))
+        }
+        reply => Ok(as_value(&reply?)),
     }
 }
 

@@ -109,12 +109,27 @@ export interface Users {
   roles: { name: string; permissions: Permission[] }[];
 }
 
+export interface Usage {
+  prefix: string;
+  keys: number;
+  bytes: number;
+  history_bytes: number;
+}
+
+export interface Quota extends Usage {
+  percent: number;
+  enforced: boolean;
+  refused: number;
+}
+
 export interface Replies {
   settings: Settings;
   login: { name?: string; token: string };
   members: { members: Member[] };
   findings: { findings: Finding[] };
   top: { clients: Load[]; prefixes: Load[] };
+  usage: { directories: Usage[] };
+  quotas: { quotas: Quota[] };
   list: { entries: Entry[]; next: string | null; total: number | null; revision: string };
   search: { entries: Entry[]; next: string | null; searched: number; total: number };
   get: { found: Found | null; revision: string };

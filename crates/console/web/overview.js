@@ -1,4 +1,4 @@
-// The overview: whether the cluster is well, its members, findings and load.
+// The overview: whether the cluster is well, its members, findings, load and space.
 
 import { call } from './api.js';
 import { addSample, charts } from './chart.js';
@@ -167,6 +167,33 @@ function loadTable(column, rows) {
   );
 }
 
+/** @param {Replies['usage']} reply */
+function usageTable({ directories }) {
+  if (directories.length === 0) return empty('No prefixes', 'Keys with a slash are counted here.');
+  return table(
+    ['Prefix', '>Keys', '>Size', '>History'],
+    directories.map((row) => [
+      html`<span class="bytes">${row.prefix}</span>`,
+      formatNumber(row.keys),
+      formatBytes(row.bytes),
+      formatBytes(row.history_bytes),
+    ]),
+  );
+}
+
+/** @param {Replies['quotas']} reply */
+function quotaTable({ quotas }) {
+  if (quotas.length === 0) return empty('No quotas', 'Members limit prefixes with --quota-file.');
+  return table(
+    ['Prefix', 'Used', '>Refused writes'],
+    quotas.map(({ prefix, percent, enforced, refused }) => [
+      html`<span class="bytes">${prefix || '(all other keys)'}</span>`,
+      html`${percent}% ${meter(percent, 100, 'Used quota', percent >= 80 ? 'error' : '')}`,
+      enforced ? formatNumber(refused) : 'not enforced',
+    ]),
+  );
+}
+
 /** @template T @param {Loaded<T>} loaded @param {(data: T) => unknown} show */
 function unlessRefused(loaded, show) {
   const { kind = '', message = '' } = loaded.error ?? {};
@@ -186,6 +213,14 @@ function Cluster({ members, isCurrent }) {
   const top = useLoaded(
     (signal) => call('top', {}, signal),
     () => pause(TOP_MS),
+  );
+  const usage = useLoaded(
+    (signal) => call('usage', {}, signal),
+    () => pause(FINDINGS_MS),
+  );
+  const quotas = useLoaded(
+    (signal) => call('quotas', {}, signal),
+    () => pause(FINDINGS_MS),
   );
   return html`
     ${summary(members, isCurrent ? verdict(members, findings) : OUTDATED)}
@@ -207,6 +242,8 @@ function Cluster({ members, isCurrent }) {
           'Busiest prefixes',
           unlessRefused(top, (data) => loadTable('Prefix', data.prefixes)),
         )}
+        ${card('Largest prefixes', unlessRefused(usage, usageTable))}
+        ${card('Fullest quotas', unlessRefused(quotas, quotaTable))}
       </div>
     `
     }

@@ -1,14 +1,15 @@
 //! Reads what occupies the space.
 //!
 //! The cost is limited, whatever the size of the store is. For each prefix, one request counts its
-//! keys and reads the first ones, from which the size of all is estimated. Another one finds the
-//! next prefix. The client's deadline limits the time.
+//! keys and reads the first ones, and another one finds the next prefix. pintle tells the exact
+//! size. For etcd it is estimated. The client's deadline limits the time.
 
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError};
 use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::key_range;
+use proto::pintlepb::UsageRequest;
 
 /// The number of prefixes that are examined.
 const MAX_PREFIXES: usize = 200;
@@ -19,7 +20,7 @@ const SAMPLE_BYTES: usize = 1 << 20;
 
 /// Examines the keys with serializable reads. Returns their number too, or `None` if they cannot be
 /// read.
-pub(crate) async fn examine(client: &ClusterClient) -> Option<(u64, KeyUsage)> {
+pub(crate) async fn examine(client: &ClusterClient, is_pintle: bool) -> Option<(u64, KeyUsage)> {
     let (mut usage, mut total) = (KeyUsage::default(), None);
     let mut from = key_range::NO_END;
     for _ in 0..MAX_PREFIXES {
@@ -34,7 +35,11 @@ pub(crate) async fn examine(client: &ClusterClient) -> Option<(u64, KeyUsage)> {
         let end = proto::prefix_end(&prefix);
         let Ok(sample) = read(client, prefix.clone(), end.clone(), limit).await else { break };
         usage.unseen_keys = count.saturating_sub(sample.count.unsigned_abs());
-        add(&mut usage, prefix, &sample);
+        let request =
+            UsageRequest { prefix: prefix.clone(), serializable: true, ..Default::default() };
+        let exact =
+            if is_pintle { client.read(&request).await.ok().and_then(|it| it.total) } else { None };
+        add(&mut usage, prefix, &sample, exact.map(|total| total.bytes));
         if usage.unseen_keys == 0 || end == key_range::NO_END {
             break;
         }
@@ -55,11 +60,12 @@ async fn read(
 }
 
 /// Adds a prefix with its number of keys and the first ones of them.
-fn add(usage: &mut KeyUsage, prefix: Bytes, sample: &RangeResponse) {
+fn add(usage: &mut KeyUsage, prefix: Bytes, sample: &RangeResponse, exact_bytes: Option<u64>) {
     let (keys, read) = (sample.count.unsigned_abs(), sample.kvs.len() as u64);
     let sizes = sample.kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64);
-    let bytes = sizes.sum::<u64>().saturating_mul(keys) / read.max(1);
-    usage.add_prefix(PrefixUsage { prefix, keys, bytes, is_estimate: keys > read });
+    let bytes = exact_bytes.unwrap_or(sizes.sum::<u64>().saturating_mul(keys) / read.max(1));
+    let is_estimate = exact_bytes.is_none() && keys > read;
+    usage.add_prefix(PrefixUsage { prefix, keys, bytes, is_estimate });
     for kv in &sample.kvs {
         usage.add_key(&kv.key, kv.version.unsigned_abs());
     }
@@ -82,7 +88,7 @@ mod tests {
         let mut usage = KeyUsage::default();
         let sample =
             RangeResponse { kvs: vec![kv("a1", 1), kv("a2", 7)], count: 200, ..Default::default() };
-        add(&mut usage, "a".into(), &sample);
+        add(&mut usage, "a".into(), &sample, None);
         let texts: Vec<_> = usage.findings().into_iter().map(|finding| finding.text).collect();
         let expected = [
             "largest prefixes: \"a\" about 2.0 kB in 200 keys",

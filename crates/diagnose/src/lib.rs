@@ -19,6 +19,7 @@ mod hashes;
 mod key_usage;
 mod members;
 mod metrics;
+mod prefixes;
 mod probe;
 mod remedies;
 mod storage;
@@ -66,6 +67,7 @@ pub struct Cluster {
     access: Option<Access>,
     /// The number of keys and the largest prefixes, unless they are left out or cannot be read.
     key_usage: Option<(u64, KeyUsage)>,
+    prefixes: prefixes::Prefixes,
     /// The number of keys of the v2 API, if it is served and they may be read.
     v2_key_count: Option<usize>,
     /// The comparison of the members' keys, unless it is left out.

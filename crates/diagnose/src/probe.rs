@@ -178,6 +178,7 @@ pub async fn examine(
                 v2_keys::count(&endpoint, prober.tls, prober.command_timeout).await;
         }
     }
+    cluster.prefixes = crate::prefixes::examine(&cluster, deadline()).await;
     if checks.hashes {
         cluster.comparison = hashes::examine(&cluster, deadline()).await;
     }
@@ -250,9 +251,11 @@ async fn read_status(client: &ClusterClient) -> Result<StatusResponse, CallError
 
 /// Adds the replies that are the same from all members.
 async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_keys: bool) {
+    let has_pintle = cluster.endpoints.iter().any(|state| state.metrics.is_pintle());
     let lease_request = LeaseLeasesRequest {};
     let leases = client.read(&lease_request);
-    let keys = async { if with_keys { key_usage::examine(client).await } else { None } };
+    let keys =
+        async { if with_keys { key_usage::examine(client, has_pintle).await } else { None } };
     let (leases, access, keys) = tokio::join!(leases, access::examine(client), keys);
     cluster.lease_count = leases.ok().map(|reply| reply.leases.len());
     cluster.access = access;

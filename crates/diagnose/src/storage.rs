@@ -37,6 +37,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         findings.push(summary(cluster, state, status));
     }
     compactions(cluster, &mut findings);
+    findings.extend(cluster.prefixes.findings());
     keys(cluster, &mut findings);
     findings
 }
@@ -47,7 +48,10 @@ fn alarms(cluster: &Cluster, findings: &mut Vec<Finding>) {
         let disarm = cluster.command("alarm disarm");
         findings.push(match AlarmType::try_from(alarm.alarm) {
             Ok(AlarmType::Nospace) => {
-                let text = format!("alarm NOSPACE: the db file of {name} is full, and writes fail");
+                let largest = cluster.prefixes.describe_largest();
+                let text = format!(
+                    "alarm NOSPACE: the db file of {name} is full, and writes fail{largest}"
+                );
                 Finding::error(text, format!("{}, then {disarm}", free_space(cluster)))
             }
             Ok(AlarmType::Corrupt) => {

@@ -1,0 +1,113 @@
+//! The quotas of prefixes, and the prefixes that have filled a store.
+
+use std::collections::BTreeSet;
+
+use cli::human_bytes;
+use client::{ClusterClient, Error as CallError};
+use print::finding::Finding;
+use print::text::quote;
+use proto::etcdserverpb::AlarmType;
+use proto::pintlepb::{PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest};
+use tokio::time::Instant;
+
+use crate::Cluster;
+use crate::probe::ask_each;
+
+const LISTED_PREFIXES: u64 = 5;
+const WARNING_PERCENT: u64 = 80;
+const UNIMPLEMENTED: u32 = 12;
+
+/// The replies of the members about prefixes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Prefixes {
+    /// The quotas of each member that takes writes, by its title.
+    quotas: Vec<(String, QuotasResponse)>,
+    /// The largest prefixes, during a NOSPACE alarm.
+    largest: Vec<PrefixUsage>,
+}
+
+pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Prefixes {
+    let members =
+        cluster.answering().filter(|(it, status)| !status.is_learner || it.is_serving_learner());
+    let members: Vec<_> = members.map(|(state, _)| state).collect();
+    let mut prefixes = Prefixes::default();
+    if members.iter().any(|it| it.metrics.value("pintle_quota_file_valid").is_some()) {
+        let ask = |client: ClusterClient| async move {
+            match client.read(&QuotasRequest { limit: LISTED_PREFIXES, serializable: true }).await {
+                Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
+                    Some(QuotasResponse::default())
+                }
+                reply => reply.ok(),
+            }
+        };
+        let replies = members.iter().zip(ask_each(&members, deadline, ask).await);
+        prefixes.quotas =
+            replies.filter_map(|(it, reply)| Some((cluster.title(it), reply?))).collect();
+    }
+    let pintle = members.iter().find(|it| it.metrics.is_pintle()).and_then(|it| it.client.clone());
+    let is_full = cluster.alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace);
+    if let Some(client) = pintle.filter(|_| is_full) {
+        let request = UsageRequest {
+            depth: 2,
+            limit: LISTED_PREFIXES,
+            serializable: true,
+            ..Default::default()
+        };
+        let reply = client.with_deadline(deadline).read(&request).await;
+        prefixes.largest = reply.unwrap_or_default().directories;
+    }
+    prefixes
+}
+
+impl Prefixes {
+    /// Returns a sentence to follow that about the alarm, or nothing.
+    pub(crate) fn describe_largest(&self) -> String {
+        let sizes = self.largest.iter().map(|it| {
+            let [now, history] = [it.bytes, it.history_bytes].map(human_bytes);
+            format!("{} ({now}, and {history} of history)", quote(&it.prefix))
+        });
+        let sizes = sizes.collect::<Vec<_>>().join(", ");
+        if sizes.is_empty() { sizes } else { format!(". The largest prefixes are {sizes}") }
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        if BTreeSet::from_iter(self.quotas.iter().map(|(_, it)| &it.digest)).len() > 1 {
+            let rules = self.quotas.iter().map(|(title, it)| match it.digest.as_str() {
+                "" => format!("{title} has none"),
+                digest => format!("{title} has the rules {digest}"),
+            });
+            let text =
+                format!("the quotas of prefixes differ: {}", rules.collect::<Vec<_>>().join(", "));
+            findings.push(Finding::warning(
+                text,
+                "run pintle with the same --quota-file on all members",
+            ));
+        }
+        for (title, _) in self.quotas.iter().filter(|(_, it)| it.outdated) {
+            let text = format!("{title} cannot use its --quota-file, and would not start with it");
+            findings
+                .push(Finding::warning(text, "correct the file; the member's log names the line"));
+        }
+        let fullest = self.quotas.iter().map(|(_, it)| &it.quotas).find(|it| !it.is_empty());
+        findings.extend(fullest.into_iter().flatten().filter_map(nearly_full));
+        findings
+    }
+}
+
+fn nearly_full(quota: &PrefixQuota) -> Option<Finding> {
+    let used = quota.used.as_ref().filter(|_| quota.percent >= WARNING_PERCENT)?;
+    let limit = u64::try_from(quota.max_history_bytes);
+    let remedy = match limit.is_ok_and(|limit| used.history_bytes > limit / 100 * WARNING_PERCENT) {
+        true => {
+            "its history is freed only by a compaction: set or shorten --auto-compaction-retention"
+        }
+        false => {
+            "see `pintle ctl quota status`, then delete keys or raise the limit in --quota-file"
+        }
+    };
+    let note = if quota.enforced { "" } else { ", which is not enforced" };
+    let text =
+        format!("the prefix {} uses {}% of its quota{note}", quote(&used.prefix), quota.percent);
+    Some(Finding::warning(text, remedy))
+}
