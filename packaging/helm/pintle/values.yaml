@@ -106,6 +106,9 @@ tls:
 
 autoCompactionMode: ""
 autoCompactionRetention: ""
+# Own value: the rules of --quota-file, such as `- { prefix: /app/, bytes: 500MB }`. The first rule
+# restarts the pods. Later changes reach them within about a minute.
+quotas: []
 initialClusterToken: etcd-cluster-k8s
 # new: pods form a cluster if all of them are empty. existing: they wait for a member with data.
 # Default: existing after an upgrade of a running cluster with volumes, otherwise new.

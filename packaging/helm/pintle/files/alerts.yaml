@@ -107,6 +107,20 @@ groups:
         annotations:
           summary: '{{ or $labels.pod $labels.instance }} uses more than 85% of its quota; at 100%, writes fail'
           runbook_url: file:///usr/share/doc/pintle/docs/operate/quota.md#free-space
+      - alert: EtcdPrefixNearlyFull
+        expr: max by (namespace, job, prefix) (pintle_prefix_used_ratio{job=~".*(etcd|pintle).*"}) >= 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the prefix {{ $labels.prefix }} of {{ $labels.job }} uses 80% of its quota or more'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/prefixes.md#when-a-prefix-is-full
+      - alert: EtcdQuotaFileInvalid
+        expr: pintle_quota_file_valid{job=~".*(etcd|pintle).*"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ or $labels.pod $labels.instance }} cannot use its quota file, and would not start with it'
+          runbook_url: file:///usr/share/doc/pintle/docs/operate/prefixes.md#change-the-rules
       - alert: EtcdAlarmNoSpace
         expr: |-
           max by (namespace, job) (

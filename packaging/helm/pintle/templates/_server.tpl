@@ -314,6 +314,10 @@ both. MY_POD_NAME and MY_POD_IP stay in front of the variables that refer to the
   value: /opt/bitnami/etcd/backup-key/{{ .keyFilename | default "backup.key" }}
 {{- end }}
 {{- end }}
+{{- if .Values.quotas }}
+- name: ETCD_QUOTA_FILE
+  value: /scripts/quotas.yaml
+{{- end }}
 {{- if include "pintle.learners" . }}
 {{- /* One place stays free for a voter that replaces itself. */}}
 - name: ETCD_MAX_LEARNERS

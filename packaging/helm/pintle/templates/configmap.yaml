@@ -12,5 +12,12 @@ data:
     {{- range $name, $value := include "pintle.clientEnv" . | fromYaml }}
     {{ $name }}='{{ $value }}'
     {{- end }}
+  {{- $prefixes := dict }}
+  {{- range .Values.quotas }}
+  {{- if hasKey $prefixes .prefix }}{{ fail (printf "quotas has %q twice" .prefix) }}{{ end }}
+  {{- $_ := set $prefixes .prefix true }}
+  {{- end }}
+  quotas.yaml: |
+    {{- .Values.quotas | default list | toYaml | nindent 4 }}
   pod.sh: |
     {{- include "pintle.script" . | nindent 4 }}
