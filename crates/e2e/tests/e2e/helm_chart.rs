@@ -517,3 +517,17 @@ fn a_learner_joins_restarts_without_the_voters_and_is_removed_with_its_pod() {
     assert_eq!(pods.run_hook().code, 0);
     pods.wait_for_members(1);
 }
+
+#[test]
+#[ignore = "needs Helm"]
+fn quotas_reach_a_running_pod_and_wrong_ones_do_not() {
+    let rule = |keys| format!("--set=replicaCount=1,quotas[0].prefix=*/,quotas[0].keys={keys}");
+    let mut pods = Pods::install("helm-quotas", &[QUICK, &rule("0")]);
+    pods.start(0);
+    pods.wait_for_readiness(0, true);
+    let put = ["/bin/sh", "/scripts/pod.sh", "ctl", "put", "a/b", "c"];
+    pods.wait_for(0, &put, |output| output.stderr.contains("quota of prefix"));
+    pods.upgrade(&[QUICK, &rule("5000000")]);
+    pods.wait_for(0, &put, |output| output.code == 0);
+    assert_ne!(Chart::find("helm-wrong-quota").template(&[&rule("many")]).code, 0);
+}

@@ -4,6 +4,7 @@
 //! `crates/e2e/peers/kubernetes` has the newest available kube-apiserver, and a client that checks
 //! its answers. For a comparison, set `PINTLE_BIN` to an etcd binary.
 
+mod quotas;
 mod slow_disk;
 
 use std::path::PathBuf;

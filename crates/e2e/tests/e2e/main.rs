@@ -38,6 +38,7 @@ mod not_utf8;
 mod options;
 mod packages;
 mod patroni;
+mod prefixes;
 mod proxy_commands;
 mod quota;
 mod ranges;

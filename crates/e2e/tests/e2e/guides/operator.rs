@@ -57,6 +57,8 @@ impl<'a> Operator<'a> {
             host.run(systemd.block("join"));
             host.run(security.block("peer-names"));
             host.run(systemd.block("backups"));
+            host.run("echo '- { prefix: app/, keys: 1000 }' >/etc/etcd/quotas.yaml");
+            host.run("echo ETCD_QUOTA_FILE=/etc/etcd/quotas.yaml >>/etc/default/etcd");
             host.run("echo ETCD_QUOTA_BACKEND_BYTES=4000000 >>/etc/default/etcd");
             operator.run(at, Guide::read_page("operate/upgrades.md").block("restart"));
         }

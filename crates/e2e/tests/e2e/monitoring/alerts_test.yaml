@@ -137,6 +137,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="EtcdAlarmNoSpace"}', value: 1 }
           - { labels: '{alertname="EtcdQuotaNearlyUsedUp"}', value: 1 }
+  - name: a prefix is nearly full, and the quota file has a mistake
+    interval: 1m
+    input_series:
+      - { series: 'up{job="etcd",instance="m1"}', values: '1x60' }
+      - { series: 'pintle_prefix_used_ratio{job="etcd",instance="m1",prefix="/a/"}', values: '0.8x60' }
+      - { series: 'pintle_prefix_used_ratio{job="etcd",instance="m1",prefix="/b/"}', values: '0.79x60' }
+      - { series: 'pintle_quota_file_valid{job="etcd",instance="m1"}', values: '0x60' }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="EtcdPrefixNearlyFull"}', value: 1 }
+          - { labels: '{alertname="EtcdQuotaFileInvalid"}', value: 1 }
   - name: hashes differ
     interval: 1m
     input_series:
