@@ -16,6 +16,8 @@ struct Operator<'a> {
     troubleshooting: Guide,
 }
 
+const WRITE_QUOTAS: &str = "echo '- { prefix: app/, keys: 1000 }' >/etc/etcd/quotas.yaml";
+
 #[test]
 #[ignore = "needs the programs of the guide, and Prometheus"]
 fn alerts_announce_bad_days_and_the_manual_leads_out_of_them() {
@@ -57,7 +59,7 @@ impl<'a> Operator<'a> {
             host.run(systemd.block("join"));
             host.run(security.block("peer-names"));
             host.run(systemd.block("backups"));
-            host.run("echo '- { prefix: app/, keys: 1000 }' >/etc/etcd/quotas.yaml");
+            host.run(WRITE_QUOTAS);
             host.run("echo ETCD_QUOTA_FILE=/etc/etcd/quotas.yaml >>/etc/default/etcd");
             host.run("echo ETCD_QUOTA_BACKEND_BYTES=4000000 >>/etc/default/etcd");
             operator.run(at, Guide::read_page("operate/upgrades.md").block("restart"));
@@ -159,6 +161,7 @@ impl<'a> Operator<'a> {
         }
         self.run(0, systemd.block("add-copy"));
         new.adopt("/etc/default/etcd", &self.hosts[0]);
+        new.run(WRITE_QUOTAS);
         new.run(systemd.block("start"));
         let script = "until m4=$(etcdctl member list | grep ', started, m4, .*false$')
             do sleep 0.2; done
