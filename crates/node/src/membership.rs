@@ -104,7 +104,7 @@ impl<'a> Membership<'a> {
         // All members reject a URL that is in use before they look at their limit.
         let is_listed = |other: &MemberPb| other.peer_urls.iter().any(|it| peer_urls.contains(it));
         if is_learner && !self.list().iter().any(is_listed) {
-            self.check_learner_limits(peer_urls).await?;
+            self.check_learner_limits().await?;
         }
         let members = self.propose_conf_change(|id| member_change::add(id, &member)).await?;
         Ok((MemberPb::from(&member), members))

@@ -211,9 +211,11 @@ impl<'a> Status<'a> {
     /// after a restore. Its data will then never be current again.
     pub fn is_rejected_learner(self) -> bool {
         let Some(peers) = self.context.peers.get() else { return false };
-        let rejects = |it: &state::Member| !it.is_learner && peers.is_rejected_by(it.id.0);
-        self.context.member_status.cut_off.is_set()
-            && self.driver.views().members.list().iter().any(rejects)
+        let mut voters = self.driver.views().members.list();
+        voters.retain(|member| !member.is_learner);
+        // A single one may just have replaced itself while this learner was away.
+        let rejections = voters.iter().filter(|it| peers.is_rejected_by(it.id.0)).count();
+        self.context.member_status.cut_off.is_set() && rejections > voters.len() / 2
     }
 
     /// Records that this learner has its final role.

@@ -154,9 +154,9 @@ pub trait PeerTransport: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 
-    /// Requests the `--max-learners` of a member. One of etcd fails with [`PeerError::NotFound`],
+    /// Requests the status of a member. One of etcd fails with [`PeerError::NotFound`],
     /// as all do by default.
-    fn max_learners(&self, _member: u64) -> PeerResponse<usize> {
+    fn status(&self, _member: u64) -> PeerResponse<crate::rejoin::PeerStatus> {
         Box::pin(std::future::ready(Err(PeerError::NotFound)))
     }
 

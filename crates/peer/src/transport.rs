@@ -472,12 +472,12 @@ impl PeerTransport for Transport {
         })
     }
 
-    fn max_learners(&self, member: u64) -> PeerResponse<usize> {
+    fn status(&self, member: u64) -> PeerResponse<node::rejoin::PeerStatus> {
         let shared = Arc::clone(&self.shared);
         self.shared.spawn_request(async move {
             let response = shared.request(member, || get(crate::member_status::PATH)).await;
             let status = crate::member_status::decode(&response.map_err(peer_error)?);
-            Ok(status.ok_or_else(|| malformed_response(&"no status of a member"))?.0.max_learners)
+            Ok(status.ok_or_else(|| malformed_response(&"no status of a member"))?.0)
         })
     }
 

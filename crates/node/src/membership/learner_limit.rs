@@ -14,11 +14,11 @@ type Limits = Vec<(MemberId, Option<usize>)>;
 
 impl Membership<'_> {
     /// Asks the members for their limits, and checks that one more learner is within all of them.
-    pub(super) async fn check_learner_limits(self, peer_urls: &[String]) -> Result<(), Error> {
+    pub(super) async fn check_learner_limits(self) -> Result<(), Error> {
         let limits = self.ask_for_limits(|_| true).await;
         self.driver.read_barrier().await?;
         let learners = self.driver.views().members.membership().learners().count() + 1;
-        check(&limits, learners, self.context.vacancies().has_place_at(peer_urls))
+        check(&limits, learners)
     }
 
     /// Checks that this learner accepts as many learners as the voters do.
@@ -38,12 +38,15 @@ impl Membership<'_> {
             let has_learners = self.list().iter().any(|member| member.is_learner);
             if has_learners && !self.context.member_status.learner.is_set() {
                 self.ask_for_limits(|it| !it.is_learner).await;
+            } else {
+                self.context.peers.learner_limits().clear();
             }
             sleep(self.context.limits.election_timeout).await;
         }
     }
 
     /// Learners that do not answer are left out, so that none blocks the replacement of a voter.
+    /// For a voter that does not answer, this member or another one may remember the limit.
     /// Without `--strict-reconfig-check`, so are all members that do not tell their limit.
     async fn ask_for_limits(self, is_asked: fn(&Member) -> bool) -> Limits {
         let (own_id, own) = (MemberId(self.context.member_id), self.context.limits);
@@ -51,18 +54,27 @@ impl Membership<'_> {
         let Some(transport) = self.context.peers.get() else { return limits };
         let mut others = self.driver.views().members.list();
         others.retain(|member| member.id != own_id && is_asked(member));
-        let requests: Vec<_> = others.iter().map(|it| transport.max_learners(it.id.0)).collect();
+        let requests: Vec<_> = others.iter().map(|it| transport.status(it.id.0)).collect();
         let deadline = Instant::now() + own.election_timeout;
-        for (member, request) in others.iter().zip(requests) {
-            let answer = timeout_at(deadline, request).await.unwrap_or(Err(PeerError::Timeout));
-            let mut known = self.context.peers.learner_limits();
-            match answer {
-                Ok(limit) => drop(known.insert(member.id.0, limit)),
-                Err(PeerError::NotFound) => drop(known.remove(&member.id.0)),
+        let mut answers = Vec::new();
+        for request in requests {
+            answers.push(timeout_at(deadline, request).await.unwrap_or(Err(PeerError::Timeout)));
+        }
+        let of_others = answers.iter().flatten().filter_map(|it| it.voters_max_learners).min();
+        let mut known = self.context.peers.learner_limits();
+        for (member, answer) in others.iter().zip(answers) {
+            let limit = match answer {
+                Ok(status) => {
+                    known.insert(member.id.0, status.max_learners);
+                    Some(status.max_learners)
+                }
+                Err(PeerError::NotFound) => {
+                    known.remove(&member.id.0);
+                    None
+                }
                 Err(_) if member.is_learner => continue,
-                Err(_) => {}
-            }
-            let limit = known.get(&member.id.0).copied();
+                Err(_) => known.get(&member.id.0).copied().or(of_others),
+            };
             if limit.is_some() || own.strict_reconfig {
                 limits.push((member.id, limit));
             }
@@ -72,21 +84,13 @@ impl Membership<'_> {
 }
 
 /// A member that does not tell its limit is taken to have the default of 1.
-///
-/// Limits that differ are refused even if all are high enough, because several learners may be
-/// added at once. But a member that replaces itself has already given up its old id.
-fn check(
-    limits: &[(MemberId, Option<usize>)],
-    learners: usize,
-    is_replacement: bool,
-) -> Result<(), Error> {
+fn check(limits: &[(MemberId, Option<usize>)], learners: usize) -> Result<(), Error> {
     let highest = limits.iter().filter_map(|(_, limit)| *limit).max().unwrap_or(0);
     if highest < learners {
         return Err(Rejected::TooManyLearners.into());
     }
-    let needed = if is_replacement { learners } else { highest };
     limits.iter().try_for_each(|&(member, limit)| match limit {
-        Some(limit) if limit < needed => Err(Error::LowerLearnerLimit { member, limit }),
+        Some(limit) if limit < learners => Err(Error::LowerLearnerLimit { member, limit }),
         None if learners > 1 => Err(Error::UnknownLearnerLimit { member }),
         _ => Ok(()),
     })
@@ -99,11 +103,8 @@ mod tests {
     #[test]
     fn a_learner_is_added_only_if_all_members_would_accept_it() {
         let member = MemberId(2);
-        let differing = check(&[(MemberId(1), Some(3)), (member, Some(2))], 1, false);
-        assert_eq!(differing, Err(Error::LowerLearnerLimit { member, limit: 2 }));
-        let check = |own, other, learners| {
-            check(&[(MemberId(1), Some(own)), (member, other)], learners, true)
-        };
+        let check =
+            |own, other, learners| check(&[(MemberId(1), Some(own)), (member, other)], learners);
         assert_eq!(check(3, Some(2), 2), Ok(()));
         assert_eq!(check(3, Some(2), 3), Err(Error::LowerLearnerLimit { member, limit: 2 }));
         assert_eq!(check(3, Some(2), 4), Err(Rejected::TooManyLearners.into()));

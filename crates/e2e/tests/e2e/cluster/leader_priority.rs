@@ -88,7 +88,7 @@ fn a_preferred_member_that_reaches_only_the_leader_is_passed_over() {
     assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
 }
 
-fn peer_status(cluster: &Cluster, at: usize) -> String {
+pub(super) fn peer_status(cluster: &Cluster, at: usize) -> String {
     let mut stream = TcpStream::connect(cluster.member(at).peer_address()).unwrap();
     stream.write_all(b"GET /pintle/status HTTP/1.0\r\n\r\n").unwrap();
     let mut response = String::new();

@@ -9,6 +9,7 @@ use proto::etcdserverpb::{
 
 use super::FLAGS;
 use super::healing::{AT_ONCE, put, start, wait_for_log};
+use super::leader_priority::peer_status;
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 use crate::verdicts::{assert_warning, diagnose};
 
@@ -165,11 +166,25 @@ fn a_learner_that_only_some_members_would_accept_is_refused() {
 fn a_voter_heals_beside_a_learner_while_another_voter_is_down() {
     let mut cluster = start("five-voters", 5, &[AT_ONCE, "--max-learners=2"]);
     cluster.add_serving_learner().unwrap();
-    let leader = cluster.wait_for_leader().unwrap();
-    // At least the member that has added the learner knows all limits.
-    cluster.kill((leader + 1) % 5).unwrap();
-    cluster.restart_empty((leader + 2) % 5).unwrap();
-    wait_for_log(&cluster, (leader + 2) % 5, "this member has replaced itself");
+    let knows_all = || peer_status(&cluster, 2).contains("voters-max-learners").then_some(());
+    e2e::wait_until(TIMEOUT, knows_all).unwrap();
+    cluster.kill(4).unwrap();
+    // These two forget the limit of the voter that is down.
+    for at in [0, 1] {
+        cluster.stop(at).unwrap();
+        cluster.restart(at).unwrap();
+    }
+    cluster.restart_empty(3).unwrap();
+    wait_for_log(&cluster, 3, "this member has replaced itself");
+}
+
+#[test]
+fn machines_join_while_the_limit_is_being_raised() {
+    let mut cluster = start("raised-limit", 1, &[AT_ONCE]);
+    for _ in 0..2 {
+        let at = join(&mut cluster, &["--max-learners=17", AT_ONCE]);
+        cluster.wait_until_voter(at).unwrap();
+    }
 }
 
 #[test]

@@ -58,11 +58,6 @@ impl Vacancies {
         });
     }
 
-    /// Returns whether a member with one of these URLs has given up its id.
-    pub(crate) fn has_place_at(&self, peer_urls: &[String]) -> bool {
-        self.0.values().flat_map(|vacancy| &vacancy.peer_urls).any(|url| peer_urls.contains(url))
-    }
-
     /// Returns the ids that members have given up, or are about to.
     pub(crate) fn given_up_ids(&self, now: Duration) -> Vec<u64> {
         self.0.iter().filter(|(_, it)| it.is_open(now)).map(|(id, _)| id.0).collect()
