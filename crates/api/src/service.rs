@@ -17,7 +17,7 @@ mod maintenance;
 mod monitor;
 mod queued_key;
 mod reply_share;
-mod rpc_table;
+pub(crate) mod rpc_table;
 mod watch;
 
 use std::sync::{Arc, OnceLock};

@@ -10,7 +10,7 @@
 //! The rules of the API are in `v2store`, which knows no socket. The files here connect it to the
 //! member and to HTTP. `client` finds out who has sent a request, `audit` adds it to the audit log.
 
-mod audit;
+pub(crate) mod audit;
 mod auth;
 mod client;
 mod error_response;

@@ -33,6 +33,25 @@ const HOUR: u64 = 60 * MINUTE;
 impl GoDuration {
     /// Parses texts such as `1h2m3.5s`, `100ms`, `-1s` and `0`.
     pub fn parse(text: &str) -> Result<GoDuration, ParseDurationError> {
+        GoDuration::parse_units(text, unit_nanoseconds)
+    }
+
+    /// Parses Go's format, and also longer units and their names: `7d`, `2 weeks`, `1h 30min`.
+    pub fn parse_as_typed(text: &str) -> Result<GoDuration, ParseDurationError> {
+        GoDuration::parse_units(text.trim(), |unit| match unit.trim() {
+            "sec" | "second" | "seconds" => Some(SECOND),
+            "min" | "minute" | "minutes" => Some(MINUTE),
+            "hour" | "hours" => Some(HOUR),
+            "d" | "day" | "days" => Some(24 * HOUR),
+            "w" | "week" | "weeks" => Some(7 * 24 * HOUR),
+            unit => unit_nanoseconds(unit),
+        })
+    }
+
+    fn parse_units(
+        text: &str,
+        unit_nanoseconds: fn(&str) -> Option<u64>,
+    ) -> Result<GoDuration, ParseDurationError> {
         let invalid = || ParseDurationError::Invalid(text.to_owned());
         let (negative, mut rest) = match text.strip_prefix('-') {
             Some(rest) => (true, rest),

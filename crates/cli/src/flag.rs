@@ -47,6 +47,8 @@ pub enum FlagKind {
     Bool,
     /// A duration in Go's format.
     Duration,
+    /// A duration that may also have days and weeks, for flags that etcd does not have.
+    Time,
     /// A signed number.
     Int,
     /// An unsigned number of this many bits.
@@ -86,7 +88,7 @@ impl FlagKind {
             FlagKind::Text | FlagKind::Path => "string",
             FlagKind::List => "strings",
             FlagKind::Bool => "",
-            FlagKind::Duration => "duration",
+            FlagKind::Duration | FlagKind::Time => "duration",
             FlagKind::Int => "int",
             FlagKind::Uint(32) => "uint32",
             FlagKind::Uint(_) => "uint",
@@ -99,7 +101,7 @@ impl FlagKind {
             FlagKind::Path => FlagValue::Path(OsString::new()),
             FlagKind::List => FlagValue::List(Vec::new()),
             FlagKind::Bool => FlagValue::Bool(false),
-            FlagKind::Duration => FlagValue::Duration(GoDuration(0)),
+            FlagKind::Duration | FlagKind::Time => FlagValue::Duration(GoDuration(0)),
             FlagKind::Int => FlagValue::Int(0),
             FlagKind::Uint(_) => FlagValue::Uint(0),
         }
@@ -131,6 +133,9 @@ impl FlagKind {
             FlagKind::Duration => {
                 FlagValue::Duration(GoDuration::parse(text).map_err(|error| error.to_string())?)
             }
+            FlagKind::Time => FlagValue::Duration(
+                GoDuration::parse_as_typed(text).map_err(|_| "write a time such as 90s or 7d")?,
+            ),
             FlagKind::Int => {
                 FlagValue::Int(parse_int(text).map_err(|error| strconv("ParseInt", error))?)
             }
@@ -163,7 +168,7 @@ impl Flag {
     }
 
     /// Returns the two columns of the usage text.
-    pub(crate) fn usage_columns(&self) -> (String, String) {
+    pub fn usage_columns(&self) -> (String, String) {
         let letter = self.letter.map_or_else(|| "    ".to_owned(), |letter| format!("-{letter}, "));
         let left = format!("  {letter}--{} {}", self.name, self.kind.type_name());
         let default = match (self.default, self.kind) {

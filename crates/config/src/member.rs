@@ -616,10 +616,15 @@ fn audit_log(settings: &Settings) -> Result<Option<AuditLogConfig>, String> {
     }
     Ok(Some(AuditLogConfig {
         path: path.into(),
-        methods: settings.list("audit-log-methods"),
+        methods: audit_methods(settings),
         prefixes: settings.list("audit-log-prefixes"),
         rotation: parse_rotation(&settings.text("audit-log-rotation-json"))?,
     }))
+}
+
+fn audit_methods(settings: &Settings) -> Vec<String> {
+    let given = settings.list("audit-log-methods");
+    given.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
 }
 
 fn tracing(settings: &Settings) -> Option<TracingConfig> {

@@ -134,3 +134,5 @@ mod advice_tests;
 mod old_settings_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unit_tests;

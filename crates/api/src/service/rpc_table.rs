@@ -42,7 +42,7 @@ macro_rules! numbered {
 }
 
 /// Returns service, method and handler of each call.
-pub(super) fn rows() -> Vec<Row<Services>> {
+pub(crate) fn rows() -> Vec<Row<Services>> {
     numbered![
         unary!(RANGE, kv::range),
         streaming!(ServerStream, RANGE_STREAM, kv::range_stream),

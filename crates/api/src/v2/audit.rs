@@ -23,6 +23,11 @@ const SERVICES: &[(&str, &str)] = &[
 ];
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
+/// Returns all pairs of service and method.
+pub(crate) fn calls() -> impl Iterator<Item = (&'static str, &'static str)> {
+    SERVICES.iter().flat_map(|(_, service)| METHODS.map(|method| (*service, method)))
+}
+
 /// Begins a request; `None` without an audit log, or if the API has no such request.
 pub(super) fn begin<'a>(api: &'a V2Api, request: &mut Request) -> Option<RunningCall<'a>> {
     let audit = api.audit.get()?;

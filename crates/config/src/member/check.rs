@@ -7,7 +7,7 @@ use logging::Logger;
 use net::{check_advertised, check_bindable};
 
 use super::{PROGRESS_INTERVAL_MIN, advertised_client_urls, backups, healing, initial_cluster};
-use crate::options::{Finding, Settings, Source, advice};
+use crate::options::{Finding, OPTIONS, Settings, Source, Value, ValueKind, advice};
 
 /// Errors and warnings found in the options.
 #[derive(Debug, Default)]
@@ -124,6 +124,8 @@ const CHECKS: &[Check] = &[
         ],
         healing::conflicting_bootstrap,
     ),
+    Check::Problem(&["audit-log-methods"], unknown_audit_method),
+    Check::Warning(tiny_size),
     Check::Warning(progress_interval),
     Check::Warning(|settings| cipher_suite_warning(&settings.list("cipher-suites"))),
 ];
@@ -370,6 +372,26 @@ fn max_learners(settings: &Settings) -> Option<String> {
 fn negative(settings: &Settings, name: &str) -> Option<String> {
     let duration = settings.duration(name);
     (duration.0 < 0).then(|| format!("--{name} must be >=0 (set to {duration})"))
+}
+
+fn unknown_audit_method(settings: &Settings) -> Option<String> {
+    let known = api::AuditFilter::known_methods();
+    let unknown = super::audit_methods(settings).into_iter().find(|it| !known.contains(it))?;
+    let advice = match cli::most_similar(&unknown, known.iter().map(|it| (it.as_str(), it))) {
+        Some(similar) => format!("did you mean {similar}?"),
+        None => "write names such as DeleteRange, etcdserverpb.KV or v2.keys/PUT".to_owned(),
+    };
+    Some(format!("--audit-log-methods has the unknown name {unknown:?}: {advice}"))
+}
+
+fn tiny_size(settings: &Settings) -> Option<Warning> {
+    let is_size = |kind| matches!(kind, ValueKind::Size | ValueKind::SignedSize);
+    let is_tiny = |name| matches!(settings.value(name), Value::Uint(1..4096) | Value::Int(1..4096));
+    let row = OPTIONS.iter().find(|row| is_size(row.kind) && is_tiny(row.name))?;
+    Some(Warning {
+        message: "a size is only a few bytes; add a unit, as in 64MiB",
+        field: Some(("option", row.name.to_owned())),
+    })
 }
 
 fn v2_history(settings: &Settings) -> Option<String> {

@@ -219,6 +219,8 @@ fn expected_form(kind: ValueKind) -> Option<String> {
         ValueKind::Bool => "true or false".to_owned(),
         ValueKind::Uint(_) | ValueKind::Int => "a whole number".to_owned(),
         ValueKind::Duration => "a number with its unit, such as 5s or 100ms".to_owned(),
+        ValueKind::Time(_) => "a number with its unit, such as 500ms, 90s, 12h or 7d".to_owned(),
+        ValueKind::Size | ValueKind::SignedSize => "a size such as 64MiB or 1.5GB".to_owned(),
         ValueKind::Urls | ValueKind::Origins => "URLs such as http://127.0.0.1:2379".to_owned(),
         ValueKind::OneOf(words) | ValueKind::SomeOf(words) => words.join(" or "),
         ValueKind::Gates => "gates such as InitialCorruptCheck=true".to_owned(),

@@ -14,8 +14,8 @@ use super::old_settings::OldSetting;
 use super::removed::Replacement;
 use super::yaml::YamlDocument;
 use super::{
-    ClientCertSettings, FileKey, Finding, OPTIONS, OptionRow, Settings, Source, Value, ValueKind,
-    advice,
+    ClientCertSettings, FileKey, Finding, Group, OPTIONS, OptionRow, Settings, Source, Value,
+    ValueKind, advice,
 };
 
 /// Reads the contents of a config file.
@@ -274,8 +274,17 @@ fn parse_value(
     if json.is_null() {
         return Ok(None);
     }
-    let wrong = || type_error(json, &go_field(row, key), go_type(row.kind));
+    let is_own = row.group == Group::Extensions;
+    let wrong = || match is_own {
+        true => format!("{key} cannot be this {}", json_type_name(json, "")),
+        false => type_error(json, &go_field(row, key), go_type(row.kind)),
+    };
+    let is_list = if is_own { json.is_array() } else { row.file != FileKey::CommaSeparated };
     let value = match row.kind {
+        ValueKind::Time(_) | ValueKind::Size | ValueKind::SignedSize => {
+            parse_with_unit(row.kind, json, current)
+                .map_err(|reason| format!("invalid value {json} for {key}: {reason}"))?
+        }
         ValueKind::Bool => Value::Bool(json.as_bool().ok_or_else(wrong)?),
         ValueKind::Uint(bits) => {
             let number = integer(json).and_then(|number| u64::try_from(number).ok());
@@ -294,7 +303,7 @@ fn parse_value(
                     .ok_or_else(wrong)?,
             )
         }
-        ValueKind::Names | ValueKind::List if row.file != FileKey::CommaSeparated => {
+        ValueKind::Names | ValueKind::List if is_list => {
             let items = json.as_array().ok_or_else(wrong)?;
             let items = items.iter().map(|item| Some(item.as_str()?.to_owned()));
             Value::List(items.collect::<Option<_>>().ok_or_else(wrong)?)
@@ -323,6 +332,21 @@ fn parse_value(
     // The value is ignored; only its type is checked.
     let is_only_checked = matches!(row.kind, ValueKind::SomeOf(_));
     Ok((!is_only_checked).then_some(value))
+}
+
+/// Parses a time or a size. A number without a unit is one of nanoseconds or bytes.
+fn parse_with_unit(kind: ValueKind, json: &Json, current: &Value) -> Result<Value, String> {
+    let text = match (kind, integer(json)) {
+        (ValueKind::Time(least), Some(number)) => {
+            if number > 0 && number.unsigned_abs() < least.as_nanos() {
+                return Err("without a unit, these would be nanoseconds".to_owned());
+            }
+            format!("{number}ns")
+        }
+        (_, Some(number)) => number.to_string(),
+        (_, None) => json.as_str().unwrap_or_default().to_owned(),
+    };
+    kind.read(&text, current)
 }
 
 /// Returns a whole number, which may be written as `1e9` or `5.0`.

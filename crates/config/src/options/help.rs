@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::feature_gates::FEATURE_GATES;
-use super::{Group, OPTIONS, ValueKind};
+use super::{Group, OPTIONS, OptionRow, ValueKind};
 
 /// Returns the short usage, which goes to standard error.
 pub fn usage(program: &str) -> String {
@@ -18,11 +18,11 @@ Usage:
     Print the version.
 
   {program} help [command] | -h | --help
-    Print this and all flags, or the help of a command below.
+    Print all flags, or the help of a command. `pintle help` lists all commands.
 
   {program} --config-file FILE
     Run a member with the options of a YAML or JSON file; other flags and the environment
-    are then ignored. Durations in the file are whole nanoseconds.
+    are then ignored. etcd's durations in the file are whole nanoseconds.
 
   {program} --check-config [flags]
     Check the options, print their values or the errors, and exit.
@@ -58,15 +58,49 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::Tracing, "Distributed tracing"),
     (Group::Features, "Features"),
     (Group::Unsafe, "Unsafe feature"),
-    (Group::Extensions, "Pintle's own"),
 ];
+
+/// The headings of pintle's own options, each with its first option in the table.
+const OWN_HEADINGS: &[(&str, &str)] = &[
+    ("join", "Pintle's own: joining and healing"),
+    ("backup-url", "Pintle's own: backups"),
+    ("enable-console", "Pintle's own: console"),
+    ("disk-stall-timeout", "Pintle's own: sick disks and damage"),
+    ("request-memory-bytes", "Pintle's own: limits of clients"),
+    ("audit-log", "Pintle's own: audit log and metrics"),
+    ("quota-file", "Pintle's own: space and memory"),
+];
+
+/// Returns the listed options under their headings.
+pub fn sections() -> Vec<(&'static str, Vec<&'static OptionRow>)> {
+    let rows = |group| OPTIONS.iter().filter(move |row| row.group == group);
+    let mut sections: Vec<(_, Vec<_>)> =
+        HEADINGS.iter().map(|(group, heading)| (*heading, rows(*group).collect())).collect();
+    for row in rows(Group::Extensions) {
+        match OWN_HEADINGS.iter().find(|(first, _)| *first == row.name) {
+            Some((_, heading)) => sections.push((heading, vec![row])),
+            None => sections.last_mut().expect("there are headings").1.push(row),
+        }
+    }
+    sections
+}
 
 /// Returns the list of all flags, which goes to standard output.
 pub fn flag_list() -> String {
-    let mut text = String::new();
-    for (group, heading) in HEADINGS {
-        push_line(&mut text, format_args!("\n{heading}:"));
-        for row in OPTIONS.iter().filter(|row| row.group == *group) {
+    flags_about("")
+        + "\nUnsafe features can lose data or break consistency.\n\
+           etcd does not know pintle's own options, and does not start with them.\n"
+}
+
+/// Returns the list of the flags that have a word in their name or heading.
+pub fn flags_about(word: &str) -> String {
+    let (mut text, word) = (String::new(), word.to_lowercase());
+    for (heading, mut rows) in sections() {
+        rows.retain(|row| row.name.contains(&word) || heading.to_lowercase().contains(&word));
+        if !rows.is_empty() {
+            push_line(&mut text, format_args!("\n{heading}:"));
+        }
+        for row in rows {
             push_line(&mut text, format_args!("  --{} '{}'", row.name, row.default));
             for help in row.help() {
                 push_line(&mut text, format_args!("    {help}"));
@@ -76,13 +110,6 @@ pub fn flag_list() -> String {
             }
         }
     }
-    push_line(
-        &mut text,
-        format_args!(
-            "\nUnsafe features can lose data or break consistency.\n\
-             etcd does not know pintle's own options, and does not start with them."
-        ),
-    );
     text
 }
 
@@ -107,10 +134,10 @@ mod tests {
 
     fn tables() -> String {
         let mut text = String::new();
-        for (group, heading) in HEADINGS {
+        for (heading, rows) in sections() {
             let head = "| option | default | meaning |\n|---|---|---|";
             push_line(&mut text, format_args!("\n## {heading}\n\n{head}"));
-            for row in OPTIONS.iter().filter(|row| row.group == *group) {
+            for row in rows {
                 let mut help = Vec::from_iter(row.help()).join(" ");
                 if row.kind == ValueKind::Gates {
                     let gates =

@@ -154,9 +154,9 @@ fn former_names_of_own_options_work_like_the_new_ones() {
     for (row, former) in renamed {
         let (value, in_file) = match row.kind {
             ValueKind::Bool => ("true", "true"),
-            ValueKind::Duration => ("7s", "7000000000"),
+            ValueKind::Time(_) => ("7s", "7000000000"),
             ValueKind::Names => ("a,b", "[a, b]"),
-            ValueKind::Uint(_) => ("7000", "7000"),
+            ValueKind::Uint(_) | ValueKind::Size => ("7000", "7000"),
             _ => ("a", "a"),
         };
         let expected = values(&read(&format!("--{}={value}", row.name), ""));

@@ -3,6 +3,8 @@
 
 mod rows;
 
+use std::time::Duration;
+
 use super::{OptionRow, ValueKind};
 use rows::{
     auth, clustering, extension, features, hidden, logging, member, monitoring, once_experimental,
@@ -16,6 +18,11 @@ const UINT: ValueKind = ValueKind::Uint(64);
 const UINT32: ValueKind = ValueKind::Uint(32);
 const INT: ValueKind = ValueKind::Int;
 const DURATION: ValueKind = ValueKind::Duration;
+// Times of pintle's own options, by the smallest unit that makes sense for them.
+const MILLIS: ValueKind = ValueKind::Time(Duration::from_micros(100));
+const SECONDS: ValueKind = ValueKind::Time(Duration::from_secs(1));
+const MINUTES: ValueKind = ValueKind::Time(Duration::from_secs(60));
+const SIZE: ValueKind = ValueKind::Size;
 const URLS: ValueKind = ValueKind::Urls;
 const LIST: ValueKind = ValueKind::List;
 const NAMES: ValueKind = ValueKind::Names;
@@ -537,7 +544,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "false",
         "Join again if this member finds at its start that it was removed.",
     ),
-    extension("rejoin-delay", DURATION, "0s", "Time to wait before joining, after a removal.")
+    extension("rejoin-delay", SECONDS, "0s", "Time to wait before joining, after a removal.")
         .second_line("With --rejoin-if-removed, a removed member then waits instead of exiting."),
     extension(
         "rejoin-delay-at-start",
@@ -576,27 +583,27 @@ pub const OPTIONS: &[OptionRow] = &[
         .second_line("Each is file:///DIR, s3://BUCKET/PATH, az://... or gs://...")
         .comma_separated(),
     extension("backup-key-file", PATH, "", "File with keys; the first one encrypts the backups."),
-    extension("backup-log-interval", DURATION, "1s", "Interval of uploads of new entries."),
-    extension("backup-full-interval", DURATION, "6h0m0s", "Interval of uploads of a full copy."),
+    extension("backup-log-interval", MILLIS, "1s", "Interval of uploads of new entries."),
+    extension("backup-full-interval", SECONDS, "6h", "Interval of uploads of a full copy."),
     extension(
         "backup-retention",
-        DURATION,
-        "168h0m0s",
+        MINUTES,
+        "7d",
         "Time for which any moment can be restored; 0 deletes no backup.",
     ),
     extension("backup-keep-daily", UINT, "30", "Number of days that keep one full copy."),
-    extension("backup-buffer-bytes", UINT, "67108864", "Memory for entries that await an upload."),
+    extension("backup-buffer-bytes", SIZE, "64MiB", "Memory for entries that await an upload."),
     extension(
         "backup-verify-interval",
-        DURATION,
-        "24h0m0s",
+        SECONDS,
+        "24h",
         "Time between two rehearsals of a restore; 0 disables them.",
     ),
     extension("enable-console", BOOL, "false", "Serve a web console at /console on client URLs."),
     extension("console-allow-writes", BOOL, "false", "Let the console change and delete keys."),
     extension(
         "disk-stall-timeout",
-        DURATION,
+        MILLIS,
         "2s",
         "A disk operation that takes longer is a stall; 0 disables the detection.",
     ),
@@ -621,8 +628,8 @@ pub const OPTIONS: &[OptionRow] = &[
     ),
     extension(
         "scrub-interval",
-        DURATION,
-        "24h0m0s",
+        SECONDS,
+        "24h",
         "Time between two background checks of the whole db file; 0 disables them.",
     ),
     extension(
@@ -633,8 +640,8 @@ pub const OPTIONS: &[OptionRow] = &[
     ),
     extension(
         "request-memory-bytes",
-        UINT,
-        "67108864",
+        SIZE,
+        "64MiB",
         "Bytes of memory for large reads and writes in progress; 0 is no limit.",
     ),
     extension(
@@ -695,14 +702,14 @@ pub const OPTIONS: &[OptionRow] = &[
     ),
     once_experimental(
         "slow-request-log-duration",
-        DURATION,
+        MILLIS,
         "0s",
         "Log the timings of requests that take longer; 0 disables it.",
     ),
     extension("quota-file", PATH, "", "File with limits for prefixes; read again when it changes."),
     extension(
         "catch-up-log-bytes",
-        INT,
+        ValueKind::SignedSize,
         "-1",
         "Bytes of log to keep for members that are behind; -1 follows the size of the data.",
     ),
@@ -714,20 +721,20 @@ pub const OPTIONS: &[OptionRow] = &[
     ),
     once_experimental(
         "value-memory-bytes",
-        UINT,
-        "536870912",
+        SIZE,
+        "512MiB",
         "Bytes of memory for the newest values. The default is less if memory is limited.",
     ),
     once_experimental(
         "page-cache-bytes",
-        UINT,
-        "4194304",
+        SIZE,
+        "4MiB",
         "Bytes of memory for pages of the db file.",
     ),
     once_experimental(
         "recent-events-bytes",
-        UINT,
-        "2097152",
+        SIZE,
+        "2MiB",
         "Bytes of memory for recent events; slower watchers read the db file.",
     ),
     once_experimental(

@@ -2,6 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
+use std::time::Duration;
 
 use cli::{GoDuration, NOT_UTF8, ParseNumberError, parse_bool, parse_int, parse_uint, split_list};
 use net::Url;
@@ -25,6 +26,13 @@ pub enum ValueKind {
     Int,
     /// A duration in Go's format.
     Duration,
+    /// A duration as people write it, such as `7d`. A config file may also have nanoseconds, from
+    /// this duration on. A smaller number was meant as seconds or milliseconds.
+    Time(Duration),
+    /// A number of bytes, which may have a unit.
+    Size,
+    /// The same, or a negative number.
+    SignedSize,
     /// URLs separated by commas; sorted, without duplicates. An empty text keeps the current value.
     Urls,
     /// URLs separated by commas, or `*` alone.
@@ -133,6 +141,11 @@ impl ValueKind {
             ValueKind::Duration => {
                 Value::Duration(GoDuration::parse(text).map_err(|_| "parse error".to_owned())?)
             }
+            ValueKind::Time(_) => Value::Duration(
+                GoDuration::parse_as_typed(text).map_err(|_| "not a time with a unit")?,
+            ),
+            ValueKind::Size => Value::Uint(parse_uint(text, 64).or_else(|_| size(text))?),
+            ValueKind::SignedSize => Value::Int(parse_int(text).or_else(|_| size(text))?),
             ValueKind::Urls if text.is_empty() => current.clone(),
             ValueKind::Urls => Value::Urls(urls(text)?),
             ValueKind::Origins if text == "*" => Value::List(vec![text.to_owned()]),
@@ -160,6 +173,10 @@ impl ValueKind {
             ValueKind::Ignored => Value::Ignored,
         })
     }
+}
+
+fn size<T: TryFrom<u64>>(text: &str) -> Result<T, &'static str> {
+    cli::parse_bytes(text).and_then(|bytes| bytes.try_into().ok()).ok_or("not a size")
 }
 
 fn split(text: &str) -> Vec<String> {

@@ -30,7 +30,7 @@ pub(super) const COMMAND: Command = Command {
     flags: &[
         CLUSTER,
         flag("depth", FlagKind::Uint(8), "2", "number of directories in a prefix"),
-        flag("interval", FlagKind::Duration, "2s", "time for which the load is measured"),
+        flag("interval", FlagKind::Time, "2s", "time for which the load is measured"),
         flag("once", FlagKind::Bool, "", "print the tables once, also on a terminal"),
         flag("rows", FlagKind::Uint(32), "10", "rows of each table; 0 is all"),
         flag("sort", FlagKind::Text, "all", "order: all, requests, bytes, watches or time"),

@@ -101,7 +101,7 @@ const PRUNE: Command = Command {
             "delete the run even if it has the newest or largest backup",
         ),
         flag("keep-daily", FlagKind::Uint(32), "30", "number of days that keep one base"),
-        flag("retention", FlagKind::Duration, "0s", "keep each point of this time, such as 168h"),
+        flag("retention", FlagKind::Time, "0s", "keep each point of this time, such as 7d"),
         BACKUP_RUN_FLAG,
     ],
     run: Some(prune),
