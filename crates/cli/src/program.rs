@@ -8,6 +8,7 @@ mod parse;
 mod similar;
 #[cfg(test)]
 mod tests;
+mod topic;
 
 use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
@@ -16,7 +17,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use crate::flag::{Flag, FlagKind, Flags, flag};
 use crate::similar::did_you_mean;
 
-pub use completion::SHELLS;
+pub use completion::{SHELLS, completion};
+pub use examples::example_lines;
+pub use help::flag_lines;
+pub use similar::similar_names;
+pub use topic::Topic;
 
 /// A program with its commands. `R` is the type of the functions that run them.
 #[derive(Debug)]

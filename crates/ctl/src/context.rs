@@ -192,6 +192,11 @@ impl Context {
         self.settings.as_ref().ok_or_else(|| Error::failed("there are no settings"))
     }
 
+    /// Returns the settings, if the command has read them.
+    pub(crate) fn settings_in_use(&self) -> Option<&Settings> {
+        self.settings.as_ref()
+    }
+
     /// Returns what to check if an endpoint cannot be reached.
     pub(crate) fn address_source(&self) -> &str {
         self.stored_context.as_deref().unwrap_or("--endpoints and the TLS flags")

@@ -11,12 +11,14 @@ pub(crate) struct Error {
     pub(crate) code: u8,
     /// The text after `Error: `. If it is empty, the command has already reported the error.
     pub(crate) text: String,
+    /// Whether a call has lost its connection.
+    pub(crate) is_lost: bool,
 }
 
 impl Error {
     /// Creates an error with the given exit code.
     pub(crate) fn with_code(code: u8, text: impl Into<String>) -> Error {
-        Error { code, text: text.into() }
+        Error { code, text: text.into(), is_lost: false }
     }
 
     /// A call failed, or anything else without its own code: 1.
@@ -62,11 +64,8 @@ impl Error {
 
 impl From<client::Error> for Error {
     fn from(error: client::Error) -> Error {
-        let remedy = match &error {
-            client::Error::Lost(_) => "; check the port, and whether the server uses TLS",
-            _ => "",
-        };
-        Error::failed(format!("{error}{remedy}"))
+        let is_lost = matches!(error, client::Error::Lost(_));
+        Error { is_lost, ..Error::failed(error.to_string()) }
     }
 }
 

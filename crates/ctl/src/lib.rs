@@ -18,7 +18,7 @@
 //! Files in reading order: `program`, `commands`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
 //! `connection_problems`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
-//! `v2_migration`.
+//! `waiting_members`, `v2_migration`.
 
 mod commands;
 mod connection_problems;
@@ -41,10 +41,11 @@ mod streams;
 mod tests;
 mod v2;
 mod v2_migration;
+mod waiting_members;
 
-pub use program::{run, run_with};
+pub use program::{run, run_with, topics};
 pub use streams::Streams;
-pub use v2_migration::start as start_v2_migration;
+pub use v2_migration::{COMMAND as V2_MIGRATION, start as start_v2_migration};
 
 use context::Context;
 use error::Error;

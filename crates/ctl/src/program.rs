@@ -2,11 +2,11 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use cli::program::Request;
+use cli::program::{Request, Topic};
 
 use crate::commands::{PROGRAM, Run};
 use crate::connection_problems::ConnectionProblems;
-use crate::{Context, Error, Streams, v2};
+use crate::{Context, Error, Streams, v2, waiting_members};
 
 /// Runs the program with the arguments after its name.
 pub fn run(arguments: &[OsString]) -> ExitCode {
@@ -42,19 +42,34 @@ pub fn run_with(
     let mut context = Context::new(arguments, variables, streams);
     let problems = ConnectionProblems::default();
     let _guard = tracing::subscriber::set_default(problems.clone());
-    match run_command(run, &mut context) {
-        Ok(()) => 0,
-        Err(Error { code, text }) => {
-            let source = context.address_source().to_owned();
-            for problem in problems.take() {
-                let _ = context.write_error_line(format_args!("{problem}; check {source}"));
-            }
-            if !text.is_empty() {
-                let _ = context.write_error_line(format_args!("Error: {text}"));
-            }
-            code
-        }
+    let Err(error) = run_command(run, &mut context) else { return 0 };
+    report(&mut context, &error, &problems.take());
+    error.code
+}
+
+/// Prints an error after the problems with connections. Port and TLS are not blamed if a member
+/// says that it waits for its cluster.
+fn report(context: &mut Context, error: &Error, problems: &[String]) {
+    let has_bad_connection = error.is_lost || !problems.is_empty();
+    let waiting = if has_bad_connection { waiting_members::ask(context) } else { Vec::new() };
+    let advice =
+        |text: &str| if waiting.is_empty() { format!("; check {text}") } else { String::new() };
+    let source = advice(context.address_source());
+    let mut lines: Vec<_> = problems.iter().map(|problem| format!("{problem}{source}")).collect();
+    if error.is_lost {
+        lines
+            .push(format!("Error: {error}{}", advice("the port, and whether the server uses TLS")));
+    } else if !error.text.is_empty() {
+        lines.push(format!("Error: {error}"));
     }
+    for line in lines.iter().chain(&waiting) {
+        let _ = context.write_error_line(line);
+    }
+}
+
+/// Returns the descriptions of all commands.
+pub fn topics() -> Vec<Topic> {
+    PROGRAM.topics()
 }
 
 /// Runs a command, and writes the rest of its output.

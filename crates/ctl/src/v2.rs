@@ -84,7 +84,7 @@ pub(crate) fn run(
         }
         Ok((run, arguments)) => {
             let mut context = Context::new(arguments, variables, streams);
-            let Err(Error { code, text }) = run_command(run, &mut context) else { return 0 };
+            let Err(Error { code, text, .. }) = run_command(run, &mut context) else { return 0 };
             if !text.is_empty() {
                 let _ = context.write_error_line(text);
             }

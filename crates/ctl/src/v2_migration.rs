@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use cli::Flags;
 use mirror::v2::Migration;
 
-use self::flags::COMMAND;
+pub use self::flags::COMMAND;
 use self::report::{format_comparison, format_preview, new_report};
 use crate::Error;
 

@@ -24,6 +24,11 @@ impl LogConfig {
         LogConfig { level, format: Format::Json, outputs, rotation: None }
     }
 
+    /// Returns the configuration for warnings on a terminal.
+    pub fn terminal() -> LogConfig {
+        LogConfig { format: Format::Terminal, ..LogConfig::to_stderr(Level::Warn) }
+    }
+
     /// Returns the configuration for lines that people read, on standard error.
     pub fn console() -> LogConfig {
         LogConfig { format: Format::Console, ..LogConfig::to_stderr(Level::Info) }

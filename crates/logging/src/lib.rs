@@ -19,7 +19,7 @@
 //! - `target: "raft"` is the name of the logger.
 //!
 //! Files in reading order: `lib`, `level`, `line`, `layer`, `sampling`, `config`, `output`,
-//! `queue`, `rotation`, `journal`.
+//! `queue`, `rotation`, `journal`, `terminal`.
 
 mod config;
 mod journal;
@@ -30,6 +30,7 @@ mod output;
 mod queue;
 mod rotation;
 mod sampling;
+mod terminal;
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;

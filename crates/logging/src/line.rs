@@ -16,6 +16,8 @@ pub enum Format {
     Json,
     /// Columns separated by tabs; the last one has the fields as a JSON object.
     Console,
+    /// Short lines for a person who has started the program. No option selects it.
+    Terminal,
 }
 
 /// Builds a log line.
@@ -155,6 +157,7 @@ pub(crate) fn render(
             }
             out.push('}');
         }
+        Format::Terminal => return crate::terminal::render(header, &time, fields),
         Format::Console => {
             let columns = [
                 Some(time.as_str()),

@@ -5,12 +5,14 @@
 //!
 //! Invariant: every failed start has a log line and an exit code that users of etcd know.
 //!
-//! Files in reading order: `main`, `programs`, `run`, `member`, `signals`, `systemd`,
-//! `check_config`, `misplaced_data`, `command/`, `gateway/`, `grpc_proxy/`.
+//! Files in reading order: `main`, `command_line/`, `programs`, `run`, `member`, `greeting`,
+//! `signals`, `systemd`, `check_config`, `misplaced_data`, `command/`, `gateway/`, `grpc_proxy/`.
 
 mod check_config;
 mod command;
+mod command_line;
 mod gateway;
+mod greeting;
 mod grpc_proxy;
 mod member;
 mod misplaced_data;
@@ -25,7 +27,11 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let arguments = programs::resolve_aliases(std::env::args_os().collect());
+    let arguments: Vec<_> = std::env::args_os().collect();
+    if let Some(exit_code) = command_line::run(arguments.get(1..).unwrap_or_default()) {
+        return exit_code;
+    }
+    let arguments = programs::resolve_aliases(arguments);
     if let Some(exit_code) = programs::run(&arguments) {
         return exit_code;
     }

@@ -8,7 +8,7 @@ use logging::{Level, Logger};
 use server::{Member, StopReason, program};
 
 use crate::signals::{Signals, exit_by_signal};
-use crate::systemd;
+use crate::{greeting, systemd};
 
 /// Runs a member until it stops. The member logs its failures.
 pub(crate) fn run(logger: &Logger, settings: Settings) -> ExitCode {
@@ -23,11 +23,10 @@ pub(crate) fn run(logger: &Logger, settings: Settings) -> ExitCode {
 
 async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> {
     let mut signals = Signals::listen()?;
-    let may_wait = program::may_wait(&settings);
-    let Ok(member) = program::start(settings, logger) else { return Ok(ExitCode::FAILURE) };
+    let Ok(member) = program::start(settings.clone(), logger) else { return Ok(ExitCode::FAILURE) };
     let reason = tokio::select! {
         biased;
-        reason = notify_and_wait(logger, &member, may_wait) => reason,
+        reason = notify_and_wait(logger, &member, &settings) => reason,
         signal = signals.wait(logger) => {
             if program::is_opening(&member) {
                 exit_by_signal(logger, signal);
@@ -41,13 +40,20 @@ async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> 
     Ok(if reason == StopReason::Removed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn notify_and_wait(logger: &Logger, member: &Member, may_wait: bool) -> StopReason {
+async fn notify_and_wait(logger: &Logger, member: &Member, settings: &Settings) -> StopReason {
+    let (may_wait, greets) = (program::may_wait(settings), greeting::is_wanted(settings));
+    if greets {
+        logger.print_to_stderr(greeting::text(settings, member));
+    }
     let ready = tokio::select! {
         ready = member.ready() => ready,
         never = systemd::extend_start_timeout(), if may_wait => match never {},
     };
     if ready.is_ok() {
         systemd::notify_ready(logger);
+        if greets {
+            logger.print_to_stderr(greeting::READY.to_owned());
+        }
     }
     member.stopped().await
 }

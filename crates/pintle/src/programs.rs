@@ -53,12 +53,17 @@ pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
 
 /// Runs the offline tool. As in etcd, its progress is logged to standard error.
 fn run_utl(arguments: &[OsString]) -> ExitCode {
+    install_logger(&LogConfig::console());
+    utl::run(arguments)
+}
+
+/// Starts the log of a command that works on files.
+pub(crate) fn install_logger(config: &LogConfig) {
     let logger = Logger::startup(Arc::new(RealClock::new()));
-    if let Err(error) = logger.configure(&LogConfig::console()) {
+    if let Err(error) = logger.configure(config) {
         eprintln!("{error}");
     }
     logger.install();
-    utl::run(arguments)
 }
 
 /// Creates links to this program under the names of etcd's programs: all of them, or none if a name

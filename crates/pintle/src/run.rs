@@ -1,6 +1,7 @@
 //! Runs the program: from the command line to the exit code.
 
 use std::ffi::OsString;
+use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::{Finding, Settings, help};
 use config::sources::Sources;
 use env::RealClock;
-use logging::{Level, Logger};
+use logging::{Level, LogConfig, Logger};
 use server::version;
 
-use crate::{check_config, gateway, grpc_proxy, member, misplaced_data};
+use crate::{check_config, gateway, greeting, grpc_proxy, member, misplaced_data};
 
 /// The arguments and environment variables of the process.
 #[derive(Debug)]
@@ -130,6 +131,10 @@ fn read_settings(
         }
         None => {
             let sources = Sources::read(settings, &invocation.variables);
+            if greeting::is_wanted(&sources.settings) {
+                // A failure is reported below, at the second attempt.
+                let _ = logger.configure(&LogConfig::terminal());
+            }
             sources.log(logger);
             let result = check(&sources.settings);
             if !sources.conflicts.is_empty() {
@@ -139,7 +144,10 @@ fn read_settings(
             (sources.settings, result)
         }
     };
-    let log = log_options::read(&settings);
+    let log = match greeting::is_wanted(&settings) {
+        true => Ok(LogConfig::terminal()),
+        false => log_options::read(&settings),
+    };
     if let Err(problem) = log.and_then(|log| logger.configure(&log).map_err(Finding::new)) {
         result.warnings.clear();
         result.problems.insert(0, problem);
@@ -169,7 +177,7 @@ fn log_problems(logger: &Logger, problems: &[Finding]) {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "help and version are what the user asked for")]
+/// Prints what the user has asked for. It is no error if the reader has gone, as `head` does.
 pub(crate) fn print(text: &str) {
-    print!("{text}");
+    let _ = std::io::stdout().write_all(text.as_bytes());
 }

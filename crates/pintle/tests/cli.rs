@@ -62,7 +62,7 @@ fn help_explains_a_command() {
 
 #[test]
 fn help_prints_the_usage_to_stderr_and_the_flags_to_stdout() {
-    for line in ["-h", "--help", "-help", "help", "help help", "help version"] {
+    for line in ["-h", "--help", "-help"] {
         let output = run(&line.split(' ').collect::<Vec<_>>(), &[]);
         assert_eq!(output.status.code(), Some(0));
         assert!(text(&output.stderr).starts_with("Usage:\n"));

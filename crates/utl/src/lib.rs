@@ -46,7 +46,7 @@ pub use error::{Error, MigrationError, RecoverError};
 pub use hash_kv::hash_kv;
 pub use key_usage::key_usage;
 pub use migrate::migrate;
-pub use program::{run, run_parsed, run_with};
+pub use program::{run, run_parsed, run_with, topics};
 pub use restore::{ChecksumVerifier, DbOpener, has_checksum};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};
 pub use takeover::check_takeover;

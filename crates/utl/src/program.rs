@@ -4,13 +4,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::program::{Arguments, Request};
+use cli::program::{Arguments, Request, Topic};
 use env::{Disk, RealDisk};
 
 use crate::DbOpener;
 use crate::commands::{Context, Failure, PROGRAM, dump_logs, usage_of};
 
-/// The time that commands of `ctl` wait for the lock of a db file.
+/// The time that commands wait for the lock of a db file without `--timeout`, which `ctl` lacks.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the program with the arguments after its name.
@@ -44,9 +44,7 @@ pub fn run_with(
             return 1;
         }
     };
-    let timeout = arguments.flags.duration("timeout").to_std();
-    let lock_timeout = Some(timeout).filter(|timeout| !timeout.is_zero());
-    let opener = DbOpener { disk, lock_timeout };
+    let opener = DbOpener { disk, lock_timeout: lock_timeout(&arguments) };
     let result = run(&mut Context { arguments, opener, output: &mut *output });
     let result = result.and_then(|()| output.flush().map_err(Failure::from));
     let Err(failure) = result else { return 0 };
@@ -60,7 +58,7 @@ pub fn run_with(
     failure.code()
 }
 
-/// Runs the command with this name, such as `snapshot status`, for `ctl`, which has parsed its
+/// Runs the command with this name, such as `snapshot status`, for a caller that has parsed its
 /// arguments. An error has the exit code.
 pub fn run_parsed(
     name: &str,
@@ -73,9 +71,22 @@ pub fn run_parsed(
     }
     let run = command.and_then(|command| command.run);
     let run = run.ok_or_else(|| (1, format!("there is no command {name:?}")))?;
-    let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: Some(LOCK_TIMEOUT) };
-    let result = run(&mut Context { arguments, opener, output });
+    let opener = DbOpener { disk: Arc::new(RealDisk), lock_timeout: lock_timeout(&arguments) };
+    let result = run(&mut Context { arguments, opener, output: &mut *output });
+    let result = result.and_then(|()| output.flush().map_err(Failure::from));
     result.map_err(|failure| (failure.code(), failure.into_text()))
+}
+
+/// Returns the descriptions of all commands.
+pub fn topics() -> Vec<Topic> {
+    PROGRAM.topics()
+}
+
+fn lock_timeout(arguments: &Arguments) -> Option<Duration> {
+    if !arguments.flags.is_given("timeout") {
+        return Some(LOCK_TIMEOUT);
+    }
+    Some(arguments.flags.duration("timeout").to_std()).filter(|timeout| !timeout.is_zero())
 }
 
 /// Returns the error without the help text that follows it. etcdutl prints the error again at the

@@ -4,8 +4,8 @@
 //!   bin/pintle
 //!   lib/systemd/system/pintle.service
 //!   share/doc/pintle/          license, licenses of dependencies, manual, sample config file
-//!   share/man/man1/            pages of the server, of etcdctl and of etcdutl
-//!   share/pintle/completions/  of etcdctl and etcdutl
+//!   share/man/man1/            pages of pintle, etcdctl and etcdutl
+//!   share/pintle/completions/  of the same three
 //!   share/pintle/monitoring/   rules for Prometheus, dashboard for Grafana
 //! ```
 
@@ -39,10 +39,19 @@ const DOCUMENTS: [&str; 8] = [
     "docs",
 ];
 
-/// The other programs in pintle: the subcommand, the name and a description.
-const TOOLS: [(&str, &str, &str); 2] = [
-    ("ctl", "etcdctl", "client for etcd and pintle"),
-    ("utl", "etcdutl", "tool for snapshots and stopped members of etcd and pintle"),
+/// The names of the program, each with its man page and the arguments that select it.
+const PROGRAMS: [(&str, &str, &[&str]); 3] = [
+    ("pintle", "pintle.1", &[]),
+    ("etcdctl", "pintle-ctl.1", &["ctl"]),
+    ("etcdutl", "pintle-utl.1", &["utl"]),
+];
+/// The places where shells look for the completion of `pintle`. Those for the names of etcd's
+/// programs are linked at the installation, since other packages may have them.
+const COMPLETIONS: [(&str, &str); 4] = [
+    ("bash", "share/bash-completion/completions/pintle"),
+    ("fish", "share/fish/vendor_completions.d/pintle.fish"),
+    ("zsh", "share/zsh/vendor-completions/_pintle"),
+    ("zsh", "share/zsh/site-functions/_pintle"),
 ];
 
 /// Returns the time of the release in seconds: `SOURCE_DATE_EPOCH`, or the time of the program.
@@ -79,26 +88,17 @@ pub(super) fn write_help(release: &Release, directory: &Path) -> anyhow::Result<
     fs::create_dir_all(&completions)?;
     let manual = directory.join("share/man/man1");
     fs::create_dir_all(&manual)?;
-    let help = run_program(release, &["--help"])?;
-    let page = manual_page(release, "pintle", "server compatible with etcd", &[("", &help)]);
-    fs::write(manual.join("pintle.1"), page)?;
-    for (command, name, description) in TOOLS {
+    for (name, page, arguments) in PROGRAMS {
+        fs::write(manual.join(page), run_program(release, &["man-page", name])?)?;
         for shell in ["bash", "zsh", "fish"] {
-            let script = run_program(release, &[command, "completion", shell])?;
+            let script = run_program(release, &[arguments, &["completion", shell]].concat())?;
             fs::write(completions.join(format!("{name}.{shell}")), script)?;
         }
-        let mut sections = Vec::new();
-        for path in commands(&run_program(release, &[command, "completion", "bash"])?) {
-            let arguments: Vec<_> = path.split(' ').skip(1).collect();
-            let help = [&[command][..], &arguments, &["--help"]].concat();
-            sections.push((path.clone(), run_program(release, &help)?));
-        }
-        let sections: Vec<_> =
-            sections.iter().map(|(path, help)| (path.as_str(), help.as_str())).collect();
-        let page = manual_page(release, name, description, &sections);
-        fs::write(manual.join(format!("pintle-{command}.1")), page)?;
     }
-    let pages = ["pintle.1", "pintle-ctl.1", "pintle-utl.1"];
+    for (shell, place) in COMPLETIONS {
+        copy(&completions.join(format!("pintle.{shell}")), &directory.join(place), 0o644)?;
+    }
+    let pages = PROGRAMS.map(|(_, page, _)| page);
     run_command(Command::new("gzip").current_dir(manual).args(["-9", "--no-name"]).args(pages))
 }
 
@@ -117,8 +117,8 @@ fn copy(from: &Path, to: &Path, mode: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns what the program prints; a part of the help goes to standard error. If the program is
-/// for another architecture, cargo builds one for this machine.
+/// Returns what the program prints. If the program is for another architecture, cargo builds one
+/// for this machine.
 fn run_program(release: &Release, arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new(&release.program);
     if release.architecture.rust_name() != std::env::consts::ARCH {
@@ -131,53 +131,4 @@ fn run_program(release: &Release, arguments: &[&str]) -> anyhow::Result<String> 
         bail!("pintle {} failed: {}\n{text}", arguments.join(" "), output.status);
     }
     Ok(text)
-}
-
-/// Returns all commands from a script for bash, such as `etcdctl lease grant`. In the script, each
-/// has a line such as `etcdctl/lease/grant) names='--help' ;;`.
-fn commands(completion: &str) -> Vec<String> {
-    let rows = completion.lines().filter_map(|line| line.trim().split_once(") names='"));
-    rows.map(|(path, _)| path.replace('/', " ")).collect()
-}
-
-/// Returns a manual page with the help texts of commands.
-fn manual_page(
-    release: &Release,
-    name: &str,
-    description: &str,
-    sections: &[(&str, &str)],
-) -> String {
-    let title = name.to_uppercase();
-    let version = &release.version;
-    let mut page = format!(
-        ".TH {title} 1 \"\" \"pintle {version}\"\n.SH NAME\n{name} \\- {description}\n\
-         .SH DESCRIPTION\n"
-    );
-    for (command, help) in sections {
-        if !command.is_empty() {
-            page.push_str(&format!(".SS {command}\n"));
-        }
-        page.push_str(".nf\n");
-        for line in help.lines() {
-            // A line that starts with one of these characters would be a request.
-            let mark = if line.starts_with(['.', '\'']) { "\\&" } else { "" };
-            let line = line.replace('\\', "\\e").replace('-', "\\-");
-            page.push_str(&format!("{mark}{line}\n"));
-        }
-        page.push_str(".fi\n");
-    }
-    page.push_str(
-        ".SH FILES\n/usr/share/doc/pintle/docs/README.md\n\
-         .SH SEE ALSO\n.BR pintle (1),\n.BR pintle\\-ctl (1),\n.BR pintle\\-utl (1)\n",
-    );
-    page
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn commands_are_those_of_the_completion_script() {
-        let script = "    etcdctl) names='get lease' ;;\n    etcdctl/lease) names='grant' ;;\n";
-        assert_eq!(super::commands(script), ["etcdctl", "etcdctl lease"]);
-    }
 }

@@ -2,16 +2,18 @@
 //!
 //! Each script has a table from levels, such as `etcdctl/lease`, to the names that can follow.
 
-use super::{HELP, Program};
+use std::collections::BTreeSet;
+
+use super::{HELP, Program, Topic};
 
 /// The shells of [`Program::completion`].
 pub const SHELLS: &[&str] = &["bash", "zsh", "fish", "powershell"];
 
 /// A command with all that can follow its name.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Level {
+struct Level {
     /// The names of the commands up to this one: `etcdctl/lease`.
-    pub(super) path: String,
+    path: String,
     /// The names of its commands, flags and arguments.
     names: String,
 }
@@ -19,29 +21,32 @@ pub(super) struct Level {
 impl<R: 'static> Program<R> {
     /// Returns the script for a shell; for bash if it is none of [`SHELLS`].
     pub fn completion(&'static self, shell: &str) -> String {
-        let (program, levels) = (self.root.name(), self.levels());
-        match shell {
-            "zsh" => zsh(program, &levels),
-            "fish" => fish(program, &levels),
-            "powershell" => powershell(program, &levels),
-            _ => bash(program, &levels),
-        }
+        completion(self.root.name(), shell, &self.topics(), &[])
     }
+}
 
-    /// Returns all commands that the help lists, sorted by path.
-    pub(super) fn levels(&'static self) -> Vec<Level> {
-        let mut levels = Vec::new();
-        let mut open = vec![(self.root.name().to_owned(), &self.root)];
-        while let Some((path, command)) = open.pop() {
-            let flags = command.flags.iter().chain(self.global_flags).chain([&HELP]);
-            let names = command.listed_commands().map(|it| it.name().to_owned());
-            let names = names.chain(command.valid_arguments.iter().map(|it| (*it).to_owned()));
-            let names: Vec<_> = names.chain(flags.map(|flag| format!("--{}", flag.name))).collect();
-            open.extend(command.listed_commands().map(|it| (format!("{path}/{}", it.name()), it)));
-            levels.push(Level { path, names: names.join(" ") });
-        }
-        levels.sort_by(|one, other| one.path.cmp(&other.path));
-        levels
+/// Returns the script of a program with these commands, which are sorted by path. `options` are
+/// the names of further flags, which the program has without a command.
+pub fn completion(program: &str, shell: &str, topics: &[Topic], options: &[&str]) -> String {
+    let level = |same: &[Topic]| {
+        let path = &same[0].path;
+        let commands = topics.iter().filter_map(|it| it.name_below(path));
+        let words = commands.chain(same.iter().flat_map(|it| it.valid_arguments).copied());
+        let flags = same.iter().flat_map(|it| it.flags.iter().chain(it.global_flags));
+        let options = options.iter().copied().filter(|_| path.is_empty());
+        let flags = flags.chain([&HELP]).map(|flag| flag.name).chain(options);
+        let mut names: Vec<_> =
+            words.map(str::to_owned).chain(flags.map(|name| format!("--{name}"))).collect();
+        let mut seen = BTreeSet::new();
+        names.retain(|name| seen.insert(name.clone()));
+        Level { path: same[0].full_name(program).replace(' ', "/"), names: names.join(" ") }
+    };
+    let levels: Vec<_> = topics.chunk_by(|one, other| one.path == other.path).map(level).collect();
+    match shell {
+        "zsh" => zsh(program, &levels),
+        "fish" => fish(program, &levels),
+        "powershell" => powershell(program, &levels),
+        _ => bash(program, &levels),
     }
 }
 

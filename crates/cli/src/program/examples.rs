@@ -29,15 +29,13 @@ impl<R: 'static> Program<R> {
         if examples.is_empty() {
             return String::new();
         }
-        let columns: Vec<_> = examples.iter().map(|example| split_comment(example)).collect();
-        let widths = columns.iter().map(|(line, _)| line.len()).filter(|width| *width <= MAX_WIDTH);
-        let width = widths.max().unwrap_or_default();
-        let lines = columns.iter().map(|(line, comment)| format!("\n  {line:width$}  {comment}"));
-        let lines: String = lines.map(|line| line.trim_end().to_owned()).collect();
-        format!("\n\nExamples:{lines}")
+        format!("\n\nExamples:{}", example_lines(&examples))
     }
 
-    fn examples_of(&self, full_name: &str) -> impl Iterator<Item = &'static str> + use<R> {
+    pub(super) fn examples_of(
+        &self,
+        full_name: &str,
+    ) -> impl Iterator<Item = &'static str> + use<R> {
         let mut lines = self.examples.lines();
         lines.find(|line| *line == full_name);
         lines.take_while(|line| line.starts_with(' ')).map(str::trim)
@@ -58,11 +56,11 @@ impl<R: 'static> Program<R> {
                 problems.push(format!("{line}: {problem}"));
             }
         }
-        for level in self.levels() {
-            let words = level.path.split('/').skip(1).chain(["--help"]).map(OsString::from);
+        for topic in self.topics() {
+            let words = topic.path.iter().copied().chain(["--help"]).map(OsString::from);
             let help = self.parse(&words.collect::<Vec<_>>());
             if !matches!(help, Request::Help(text) if text.contains("\n\nExamples:\n")) {
-                problems.push(format!("{} has no examples", level.path));
+                problems.push(format!("{} has no examples", topic.full_name(self.root.name())));
             }
         }
         problems
@@ -84,6 +82,15 @@ impl<R: 'static> Program<R> {
         let command = path.last().copied().unwrap_or(&self.root);
         self.parse_flags(command, &rest).map(|_| ())
     }
+}
+
+/// Returns examples with aligned comments, each after a line break.
+pub fn example_lines(examples: &[impl AsRef<str>]) -> String {
+    let columns: Vec<_> = examples.iter().map(|example| split_comment(example.as_ref())).collect();
+    let widths = columns.iter().map(|(line, _)| line.len()).filter(|width| *width <= MAX_WIDTH);
+    let width = widths.max().unwrap_or_default();
+    let lines = columns.iter().map(|(line, comment)| format!("\n  {line:width$}  {comment}"));
+    lines.map(|line| line.trim_end().to_owned()).collect()
 }
 
 /// Splits an example into command and comment.

@@ -46,7 +46,7 @@ impl<R: 'static> Program<R> {
 
     /// Returns the list of global flags.
     pub fn global_flag_list(&self) -> String {
-        flag_list(self.global_flags.iter().map(|flag| (flag.name, flag.usage_columns())).collect())
+        flag_lines(self.global_flags.iter())
     }
 
     fn command_lists(&self, command: &Command<R>) -> String {
@@ -112,6 +112,12 @@ fn usage_line<R: 'static>(command: &Command<R>, names: &[&str]) -> String {
     let is_complete = line.contains("[flags]") || !command.valid_arguments.is_empty();
     let flags = if is_complete { "" } else { " [flags]" };
     format!("{}{flags}", line.trim_start())
+}
+
+/// Returns a line for each flag that has a description.
+pub fn flag_lines<'a>(flags: impl Iterator<Item = &'a Flag>) -> String {
+    let listed = flags.filter(|flag| !flag.usage.is_empty());
+    flag_list(listed.map(|flag| (flag.name, flag.usage_columns())).collect())
 }
 
 /// The name of a flag and its two columns.

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::{Arguments, Command, HELP, Program, is_flag};
+use super::{Arguments, Command, HELP, Program, Topic, is_flag};
 use crate::flag::{Flag, FlagKind, Flags};
 use crate::os_text::{quoted, split_flag};
 use crate::similar::did_you_mean;
@@ -16,7 +16,18 @@ impl<R: 'static> Program<R> {
         command: &'static Command<R>,
         arguments: &[OsString],
     ) -> Result<Option<Arguments>, String> {
-        let known = || command.flags.iter().chain(self.global_flags).chain([&HELP]);
+        self.topic(vec![command.name()], command).parse_flags(self.root.name(), arguments)
+    }
+}
+
+impl Topic {
+    /// Like [`Program::parse_flags`], for a command of the program with this name.
+    pub fn parse_flags(
+        &self,
+        program: &str,
+        arguments: &[OsString],
+    ) -> Result<Option<Arguments>, String> {
+        let known = || self.flags.iter().chain(self.global_flags).chain([&HELP]);
         let mut parser = Parser { known: known().collect(), flags: Flags::defaults_of(known()) };
         let (mut words, mut words_before_dashes) = (Vec::new(), None);
         let mut rest = arguments.iter();
@@ -38,8 +49,8 @@ impl<R: 'static> Program<R> {
         if flags.bool(HELP.name) {
             return Ok(None);
         }
-        self.check_words(command, &words)?;
-        let missing = command.flags.iter().filter(|flag| flag.is_required);
+        self.check_words(program, &words)?;
+        let missing = self.flags.iter().filter(|flag| flag.is_required);
         let missing: Vec<_> = missing.filter(|flag| !flags.is_given(flag.name)).collect();
         if !missing.is_empty() {
             let names: Vec<_> = missing.iter().map(|flag| format!("\"{}\"", flag.name)).collect();
@@ -49,8 +60,8 @@ impl<R: 'static> Program<R> {
     }
 
     /// Checks the argument of a command with a fixed list of valid ones.
-    fn check_words(&self, command: &Command<R>, words: &[OsString]) -> Result<(), String> {
-        let valid = command.valid_arguments;
+    fn check_words(&self, program: &str, words: &[OsString]) -> Result<(), String> {
+        let valid = self.valid_arguments;
         if valid.is_empty() {
             return Ok(());
         }
@@ -61,8 +72,8 @@ impl<R: 'static> Program<R> {
             return Ok(());
         }
         let similar = did_you_mean(&word.to_string_lossy(), valid.iter().copied());
-        let (word, program, name) = (quoted(word), self.root.name(), command.name());
-        Err(format!("invalid argument {word} for \"{program} {name}\"{similar}"))
+        let (word, name) = (quoted(word), self.full_name(program));
+        Err(format!("invalid argument {word} for \"{name}\"{similar}"))
     }
 }
 

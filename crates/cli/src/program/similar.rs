@@ -10,10 +10,7 @@ const SWAP_COST: usize = 2;
 
 /// Returns the names that begin with the word, or differ from it in at most two characters. Letter
 /// case does not matter.
-pub(super) fn similar_names(
-    word: &str,
-    names: impl Iterator<Item = &'static str>,
-) -> Vec<&'static str> {
+pub fn similar_names(word: &str, names: impl Iterator<Item = &'static str>) -> Vec<&'static str> {
     let word = word.to_lowercase();
     let is_similar = |name: &&str| {
         let name = name.to_lowercase();

@@ -7,7 +7,8 @@ use client::{Options, Tls, User, V2Client, V2Options};
 use mirror::v2::Failure;
 use net::{ClientTls, Proxies, TlsInfo};
 
-pub(crate) const COMMAND: Command = Command {
+/// The command `v2-migration start`.
+pub const COMMAND: Command = Command {
     group: "v2-migration",
     name: "start",
     short: "Copies the keys of the v2 API to v3 keys, and follows their changes",
@@ -79,7 +80,7 @@ pub(crate) const COMMAND: Command = Command {
         flag("prefix", FlagKind::Text, "/", "the v2 directory to copy"),
         flag(
             "quiet-time",
-            FlagKind::Duration,
+            FlagKind::Time,
             "10s",
             "time without writes to the v2 keys that --finish requires",
         ),

@@ -287,7 +287,13 @@ fn the_rpm_and_the_tarball_have_the_same_files() {
     let files = tarball.lines().filter_map(|line| line.split_once('/'));
     let mut files: Vec<_> = files.map(|(_, path)| path).filter(|it| !it.ends_with('/')).collect();
     files.retain(|path| !path.is_empty());
-    for file in ["bin/pintle", "share/doc/pintle/LICENSE", "lib/systemd/system/pintle.service"] {
+    for file in [
+        "bin/pintle",
+        "share/bash-completion/completions/pintle",
+        "share/man/man1/pintle.1.gz",
+        "share/doc/pintle/LICENSE",
+        "lib/systemd/system/pintle.service",
+    ] {
         assert!(files.contains(&file), "{file} is not in {files:?}");
     }
 

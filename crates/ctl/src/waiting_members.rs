@@ -1,0 +1,43 @@
+//! Asks endpoints whether they still wait for their cluster. Such a member closes connections of
+//! gRPC, so that clients use the other members, and tells its reason only over HTTP/1.
+
+use std::time::Duration;
+
+use client::{V2Client, V2Options};
+use http::Method;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::Context;
+
+/// The longest delay that the question adds to a failed command.
+const TIME_LIMIT: Duration = Duration::from_millis(500);
+/// The beginning of the answer of a waiting member.
+const WAITING: &str = "this member waits";
+
+/// Returns a line for each endpoint that waits, with its reason.
+pub(crate) fn ask(context: &mut Context) -> Vec<String> {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+        return Vec::new();
+    };
+    let lines = runtime.block_on(ask_all(context));
+    // The lookup of a name may still be blocked.
+    runtime.shutdown_background();
+    lines.unwrap_or_default()
+}
+
+async fn ask_all(context: &mut Context) -> Option<Vec<String>> {
+    let settings = context.settings_in_use()?;
+    let mut questions = JoinSet::new();
+    for endpoint in settings.endpoints.clone() {
+        let options = V2Options { tls: settings.http_tls(true).ok()?, ..V2Options::default() };
+        questions.spawn(async move {
+            let client = V2Client::new(vec![endpoint.clone()], options).ok()?;
+            let answer = timeout(TIME_LIMIT, client.send(Method::GET, "/version", &[])).await;
+            let text =
+                String::from_utf8_lossy(&answer.ok()?.ok()?.body).replace(char::is_control, "");
+            text.starts_with(WAITING).then(|| format!("{endpoint}: {text}"))
+        });
+    }
+    Some(questions.join_all().await.into_iter().flatten().collect())
+}

@@ -1,0 +1,103 @@
+//! The command line under the name `pintle`: all commands of `ctl` and `utl` without these words.
+//!
+//! The guarantee: arguments that start a member are never taken for a command, and a call that
+//! could mean both a running cluster and the files of a stopped member is refused.
+//!
+//! Files in reading order: `table`, `find`, `help`, `man_page`.
+
+mod find;
+mod help;
+mod man_page;
+mod table;
+
+use std::ffi::OsString;
+use std::io::IsTerminal as _;
+use std::process::ExitCode;
+
+use cli::program::{Arguments, completion};
+use config::options::command_line::{Parsed, parse};
+use logging::{Level, LogConfig};
+
+use self::find::Call;
+use self::table::{Command, Runner};
+use crate::programs::install_logger;
+use crate::run::print;
+
+const PROGRAM: &str = "pintle";
+
+/// Runs the command in the arguments after the program's name. Returns `None` if they are for a
+/// member or for a command with a parser of its own, and under the names of etcd's programs.
+pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
+    if cli::program_name().starts_with("etcd") {
+        return None;
+    }
+    let begins_with_flag = find::is_flag(arguments.first()?);
+    match begins_with_flag.then(|| parse(arguments)) {
+        Some(Parsed::Settings(_, rest)) if rest.is_empty() => return None,
+        // Scripts search the output of `--help` for options, as they do with etcd.
+        Some(Parsed::Help) if !std::io::stdout().is_terminal() => return None,
+        Some(Parsed::Help) => return run(&["help".into()]),
+        _ => {}
+    }
+    let commands = table::commands();
+    let call = Call::find(&commands, arguments);
+    let runner = call.commands[0].runner;
+    let uses_v2 = std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2");
+    let is_unknown = call.path.is_empty();
+    if uses_v2 && (runner == Runner::Ctl || is_unknown && call.word.is_some()) {
+        return Some(ctl::run(arguments));
+    }
+    if runner == Runner::OwnParser || is_unknown && begins_with_flag && !call.is_for_a_client() {
+        return None;
+    }
+    run_call(&commands, &call, arguments).unwrap_or_else(|error| {
+        let topic = call.commands[0].topic.full_name("pintle help");
+        eprintln!("Error: {error}\nSee \"{topic}\".");
+        Some(ExitCode::FAILURE)
+    })
+}
+
+/// Runs a command or prints its help. The error describes a mistake in the arguments.
+fn run_call(
+    commands: &[Command],
+    call: &Call<'_>,
+    arguments: &[OsString],
+) -> Result<Option<ExitCode>, String> {
+    let Command { runner, topic } = call.choose(commands)?;
+    let parsed = match runner {
+        // Its words and flags are those of another command.
+        Runner::Help => return Ok(help::answer(commands, &call.rest)?.map(|it| show(&it))),
+        _ => topic.parse_flags(PROGRAM, &call.rest)?,
+    };
+    let Some(parsed) = parsed.filter(|_| !topic.is_group) else {
+        return Ok(Some(show(&help::of_call(commands, call))));
+    };
+    let word = parsed.text(0).unwrap_or_default().into_owned();
+    Ok(match runner {
+        Runner::Ctl => Some(ctl::run(arguments)),
+        Runner::Utl => Some(run_utl(&topic.path.join(" "), parsed)),
+        Runner::Completion => {
+            let topics: Vec<_> = commands.iter().map(|it| it.topic.clone()).collect();
+            Some(show(&completion(PROGRAM, &word, &topics, &table::member_flags())))
+        }
+        Runner::ManPage => Some(show(&man_page::text(&word, commands))),
+        Runner::Member | Runner::Help | Runner::OwnParser => None,
+    })
+}
+
+fn show(text: &str) -> ExitCode {
+    print(text);
+    ExitCode::SUCCESS
+}
+
+fn run_utl(name: &str, arguments: Arguments) -> ExitCode {
+    install_logger(&match std::io::stderr().is_terminal() {
+        true => LogConfig { level: Level::Info, ..LogConfig::terminal() },
+        false => LogConfig::console(),
+    });
+    let Err((code, text)) = utl::run_parsed(name, arguments, &mut std::io::stdout()) else {
+        return ExitCode::SUCCESS;
+    };
+    eprintln!("Error: {text}");
+    code.into()
+}

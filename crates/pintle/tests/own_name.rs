@@ -1,0 +1,139 @@
+//! The command line under the name `pintle`, and the lines of a member on a terminal.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command};
+
+use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
+use testkit::{TempDir, free_port};
+
+fn command(dir: &TempDir, line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pintle"));
+    command.args(line.split_whitespace()).env_clear().current_dir(dir.path());
+    command
+}
+
+/// Asserts the exit code of a command, and a part of its output. Returns all output.
+#[track_caller]
+fn expect(command: &mut Command, code: i32, part: &str) -> String {
+    let output = command.output().expect("the program starts");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.code() == Some(code) && text.contains(part), "{command:?}: {text}");
+    text
+}
+
+/// A member whose standard error is a terminal.
+struct Member {
+    process: Child,
+    terminal: BufReader<File>,
+    /// The flags with which a client reaches it.
+    flags: String,
+}
+
+impl Member {
+    fn start(dir: &TempDir, name: &str, options: &str) -> Self {
+        let [client, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+        let line = format!(
+            "--listen-client-urls={client} --advertise-client-urls={client} \
+             --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} {options}"
+        );
+        let mode = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+        let terminal = openpt(mode).expect("there are terminals");
+        unlockpt(&terminal).expect("the terminal is new");
+        let device = ioctl_tiocgptpeer(&terminal, mode).expect("the terminal is unlocked");
+        let process = command(dir, &line).arg0(name).stderr(device).spawn().expect("it starts");
+        let flags = format!("--endpoints {client} --command-timeout=1m");
+        Self { process, terminal: BufReader::new(terminal.into()), flags }
+    }
+
+    fn read_until(&mut self, part: &str) -> String {
+        let mut text = String::new();
+        while !text.contains(part) {
+            assert!(self.terminal.read_line(&mut text).is_ok_and(|bytes| bytes > 0), "{text}");
+        }
+        text
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+#[test]
+fn a_new_user_runs_a_member_and_restores_a_key() {
+    let dir = TempDir::new("own-name");
+    let ok = |line: &str, part| expect(&mut command(&dir, line), 0, part);
+    let mut member = Member::start(&dir, "pintle", "--enable-console --name get");
+    let greeting = member.read_until("Ready for clients");
+    assert!(greeting.contains("/get.etcd") && greeting.contains("/console/"), "{greeting}");
+    assert!(!greeting.contains("info") && !greeting.contains("single port"), "{greeting}");
+    ok(&format!("{} put color blue", member.flags), "OK");
+    ok(&format!("member {} -w json list", member.flags), "\"name\":\"get\"");
+    ok(&format!("defrag {}", member.flags), "Finished defragmenting");
+    ok(&format!("snapshot save demo.db {}", member.flags), "Snapshot saved");
+    assert!(!ok("snapshot restore demo.db --data-dir new.etcd", "").contains("Deprecated"));
+    ok("defrag --data-dir new.etcd", "");
+    assert_eq!(ok("check new.etcd", ""), ok("utl check new.etcd", ""));
+    let mut restored = Member::start(&dir, "pintle", "--data-dir new.etcd");
+    restored.read_until("Ready for clients");
+    ok(&format!("get color {}", restored.flags), "blue");
+}
+
+#[test]
+fn the_log_stays_etcds_under_its_name_and_with_log_options() {
+    for (name, options) in [("etcd", ""), ("pintle", "--log-level=info")] {
+        let dir = TempDir::new("etcd-log");
+        let log = Member::start(&dir, name, options).read_until("ready to serve");
+        assert!(log.lines().all(|line| line.starts_with("{\"level\"")), "{log}");
+    }
+}
+
+#[test]
+fn the_client_of_a_waiting_member_gets_its_reason() {
+    let dir = TempDir::new("waiting");
+    let join = format!("--join=http://127.0.0.1:{}", free_port());
+    let mut member = Member::start(&dir, "pintle", &join);
+    member.read_until("no answer");
+    let mut put = command(&dir, &format!("put a 1 {}", member.flags));
+    assert!(!expect(&mut put, 1, "this member waits to join its cluster").contains("TLS"));
+}
+
+#[test]
+fn mistakes_and_ambiguous_calls_are_refused_with_advice() {
+    let dir = TempDir::new("mistakes");
+    std::fs::create_dir(dir.join("perf")).unwrap();
+    for (line, advice) in [
+        ("gte color", "Did you mean \"pintle get\"?"),
+        ("--endpoints a:1 membr list", "Did you mean \"pintle member\"?"),
+        ("backup restor", "Did you mean \"pintle backup restore\"?"),
+        ("help snapshots", "Did you mean \"pintle snapshot\"?"),
+        ("serve", "pintle --data-dir DIR"),
+        ("get a --prefx", "Did you mean --prefix?\nSee \"pintle help get\"."),
+        ("snapshot restore a.db --endpoints a:1", "unknown flag: --endpoints"),
+        ("defrag --data-dir a --cluster", "leave one out"),
+        ("defrag m0.etcd", "put --data-dir or --endpoints before"),
+        ("check perf", "pintle check ./perf"),
+    ] {
+        expect(&mut command(&dir, line), 1, advice);
+    }
+    expect(command(&dir, "get color").arg0("etcd"), 1, "is not a valid flag");
+}
+
+#[test]
+fn help_completion_and_man_page_have_the_commands_of_both_tools() {
+    let dir = TempDir::new("help");
+    let ok = |line: &str, part| expect(&mut command(&dir, line), 0, part);
+    assert_eq!(ok("help backup", "\n  now "), ok("backup --help", "\n  restore "));
+    assert!(!ok("help options backup", "--backup-retention '7d'").contains("--cert-file"));
+    ok("man-page pintle", "\n.SS \\&pintle backup restore <url>");
+    let script = ok("completion bash", "");
+    for (words, expected) in [("snapshot s", "save status"), ("--name=a --data-d", "--data-dir")] {
+        let ask =
+            format!("COMP_WORDS=(pintle {words}) COMP_CWORD=2; _pintle; echo ${{COMPREPLY[*]}}");
+        std::fs::write(dir.join("ask"), format!("{script}{ask}")).unwrap();
+        expect(Command::new("bash").arg(dir.join("ask")), 0, expected);
+    }
+}
