@@ -4,7 +4,7 @@ use e2e::Server;
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::start_members;
+use super::systemd::{create_identity, start_members};
 
 /// The settings that k3s writes for its embedded etcd at each start, but with a fifth of its times.
 const EMBEDDED_ETCD: &str = "\
@@ -120,7 +120,7 @@ fn pintle_takes_over_the_embedded_etcd_of_k3s() {
     }
     let table = run(&hosts[0], "etcdctl endpoint status --cluster --write-out=table");
     assert_eq!(table.matches(" 3.7.1 │").count(), 3, "all members are pintle:\n{table}");
-    for tested in ["external", "external-check"] {
+    for tested in ["identity", "external", "external-check"] {
         guide.block(tested);
     }
     guide.assert_complete();
@@ -133,7 +133,8 @@ fn k3s_uses_pintle_as_an_external_datastore() {
     let host = &network.hosts[0];
     let guide = Guide::read("k3s.md");
     let environment = start_members(&network.hosts);
-    host.run("mkdir -p /etc/rancher/k3s; cp -r /etc/etcd/pki /etc/rancher/k3s/etcd");
+    create_identity(host, &environment, &guide);
+    host.run("mkdir -p /etc/rancher/k3s/etcd; cp pki/ca.crt pki/k3s.* /etc/rancher/k3s/etcd");
     host.run(guide.block("external"));
     // The simulated k3s reads only this file.
     host.run("mkdir /etc/rancher/k3s/config.yaml.d");

@@ -6,7 +6,7 @@ use e2e::{Server, TempDir, in_path, workspace_root};
 
 use super::Guide;
 use super::host::{Host, Network};
-use super::systemd::start_members;
+use super::systemd::{create_identity, start_members};
 
 /// The manifest that `kubeadm init phase etcd local` of Kubernetes 1.37.2 writes for 10.0.0.1,
 /// without the parts that only a kubelet uses.
@@ -82,7 +82,7 @@ fn pintle_replaces_etcd_in_the_static_pod_of_kubeadm() {
     host.run("until curl --fail http://127.0.0.1:2381/readyz; do sleep 1; done");
     host.run("! curl http://127.0.0.1:2381/metrics | grep ^pintle_");
     assert_eq!(host.run(&read_and_write), "2\nOK\n");
-    for tested in ["external-check", "external"] {
+    for tested in ["identity", "external-check", "external"] {
         guide.block(tested);
     }
     guide.assert_complete();
@@ -94,18 +94,26 @@ fn pintle_passes_the_checks_for_an_external_etcd() {
     let network = Network::new("guide-external", 3);
     let host = &network.hosts[0];
     let guide = Guide::read("kubeadm.md");
-    start_members(&network.hosts);
+    let environment = start_members(&network.hosts);
+    create_identity(host, &environment, &guide);
     host.run("mkdir -p /etc/kubernetes/pki/etcd");
     let copied_files = [("ca.crt", "etcd/ca.crt")].into_iter();
     let copied_files = copied_files.chain([
-        ("client.crt", "apiserver-etcd-client.crt"),
-        ("client.key", "apiserver-etcd-client.key"),
+        ("apiserver.crt", "apiserver-etcd-client.crt"),
+        ("apiserver.key", "apiserver-etcd-client.key"),
     ]);
     for (from, to) in copied_files {
-        host.run(&format!("cp /etc/etcd/pki/{from} /etc/kubernetes/pki/{to}"));
+        host.run(&format!("cp pki/{from} /etc/kubernetes/pki/{to}"));
     }
     let versions = host.run(guide.block("external-check"));
     assert_eq!(versions.matches(r#""etcdserver":"3.7.1""#).count(), 3, "{versions}");
+    let script =
+        "own() { ETCDCTL_CERT=pki/apiserver.crt ETCDCTL_KEY=pki/apiserver.key etcdctl $@; }
+        own put /registry/a 1
+        own compaction 2
+        etcdctl user delete apiserver
+        ! own get /registry/a";
+    host.run(&format!("{environment}{script}"));
 }
 
 #[test]

@@ -29,6 +29,13 @@ pub(super) fn issue_certificates(guide: &Guide) -> &str {
     guide.block("certificates").split_once("pki/ca.crt\n").expect("the authority comes first").1
 }
 
+/// Turns users on, and creates the identity of the application of a guide. Returns the output.
+pub(super) fn create_identity(first: &Host, environment: &str, guide: &Guide) -> String {
+    let (systemd, security) = (Guide::read("systemd.md"), Guide::read_page("operate/security.md"));
+    let issue = issue_certificates(&systemd).split("issue m1").next().expect("the first part");
+    first.run(&[environment, security.block("enable"), issue, guide.block("identity")].concat())
+}
+
 #[test]
 #[ignore = "needs the programs of the guide"]
 fn three_members_start_with_systemd_and_tls() {
