@@ -4,7 +4,7 @@
 #
 # A config file replaces ALL flags and variables. If the member already has settings in
 # /etc/default/etcd or /etc/etcd/etcd.conf, copy them here first, above all ETCD_DATA_DIR.
-# `pintle --check-config --config-file FILE` checks the file; `pintle --help` lists all options.
+# `pintle --check-config --config-file FILE` checks the file; `pintle help options` lists all keys.
 #
 # To use an example below, remove the "#" before it.
 
@@ -48,8 +48,8 @@ data-dir: /var/lib/etcd/default
 
 # Continuous backups to directories or buckets, whose credentials come from the environment.
 #backup-url: file:///mnt/backups/etcd
-# Each moment of this time can be restored, in nanoseconds. Default: 7 days.
-#backup-retention: 604800000000000
+# Each moment of this time can be restored. Default: 7 days.
+#backup-retention: 7d
 # Encrypts them. Create it with `openssl rand -hex 32`, and keep a copy elsewhere.
 #backup-key-file: /etc/etcd/backup.key
 

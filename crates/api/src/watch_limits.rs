@@ -128,7 +128,7 @@ impl WatchLimits {
                 client = client.to_string(),
                 reason = reached,
                 "refused-total" = self.refused.get(),
-                "refused a watch; \"pintle ctl top --sort=watches\" shows who has them"
+                "refused a watch; \"pintle top --sort=watches\" shows who has them"
             );
         }
         let text =

@@ -97,7 +97,7 @@ pub(crate) fn warn_of_empty_password(
         return Ok(());
     }
     context.write_error_line(format_args!(
-        "Warning: the password of {name} is empty; set one with `etcdctl user passwd {name}`"
+        "Warning: the password of {name} is empty; set one with `pintle user passwd {name}`"
     ))
 }
 

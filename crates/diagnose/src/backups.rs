@@ -55,7 +55,7 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
             ("verify_failures_total", "has failed a rehearsal since the last restart", "verify"),
             ("verify_skips_total", "has skipped a rehearsal since the last restart", "verify"),
         ] {
-            let remedy = format!("run `pintle utl backup {command}`");
+            let remedy = format!("run `pintle backup {command}`");
             findings.extend(
                 (highest(name) > 0.0)
                     .then(|| Finding::warning(format!("{subject} {text}"), remedy)),

@@ -144,8 +144,8 @@ impl Cluster {
     /// Returns a command line for an endpoint.
     fn command_at(&self, endpoint: &str, command: &str) -> String {
         match self.has_endpoints_variable {
-            true => format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl {command}"),
-            false => format!("etcdctl --endpoints={endpoint} {command}"),
+            true => format!("ETCDCTL_ENDPOINTS={endpoint} pintle {command}"),
+            false => format!("pintle --endpoints={endpoint} {command}"),
         }
     }
 }

@@ -110,7 +110,7 @@ fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
     let remedy = match remedies::remove_command(cluster, id) {
         Some(remove) => format!("{remove}, then add it again with another data directory"),
         None => {
-            "remove no member until `etcdctl diagnose` finds that the others work and have the \
+            "remove no member until `pintle diagnose` finds that the others work and have the \
                  same keys"
                 .to_owned()
         }

@@ -9,8 +9,8 @@ use crate::{Cluster, members};
 
 /// The remedy for members that disagree. Two of three can have lost the same write.
 pub(crate) const RECONCILE: &str = "remove no member, since each may have the only copy of a \
-    write. Stop the clients, run `etcdctl snapshot save` for each member, and compare the files \
-    with `etcdutl dump-db iterate-bucket FILE key --decode`. Restore all members from the best \
+    write. Stop the clients, run `pintle snapshot save` for each member, and compare the files \
+    with `pintle dump-db iterate-bucket FILE key --decode`. Restore all members from the best \
     one into new directories, and put the keys that it lacks";
 
 /// The remedy for a member that is down. The others cannot tell that they have lost a write.
@@ -22,7 +22,7 @@ pub(crate) const START: &str = "start it, or check its client URL and its disk. 
 pub(crate) const REGAIN_QUORUM: &str = "start the missing members, which may have the only copies \
     of the latest writes. Copy their data directories first if another member was restored, rolled \
     back or wiped meanwhile. Only if their data is lost for good: stop the others, make a new \
-    cluster from their data directories with `pintle utl recover`, and add new members";
+    cluster from their data directories with `pintle recover`, and add new members";
 
 /// Returns the command that removes a member, if the others have shown that they have all writes:
 /// they are a working majority without it, none has lost its log, and a comparison has found equal

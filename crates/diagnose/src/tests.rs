@@ -108,7 +108,7 @@ fn warns_once_of_a_member_with_another_peer_url_until_the_list_has_it() {
         texts,
         ["warning: m3 advertises the peer URL http://a:1,http://b:1, but the cluster has \
           http://10.0.0.3:2380 for it, so it cannot get a snapshot. Remedy: restart it with the \
-          peer URL http://10.0.0.3:2380, or if it has moved: etcdctl \
+          peer URL http://10.0.0.3:2380, or if it has moved: pintle \
           --endpoints=http://10.0.0.1:2379 member update 3 --peer-urls=http://a:1,http://b:1"]
     );
     for state in &mut endpoints {
@@ -135,7 +135,7 @@ fn names_a_member_that_does_not_answer() {
             "error: m2 (10.0.0.2:2379) does not answer: connection refused. Remedy: start it, or \
              check its client URL and its disk. Copy its data directory first if another member \
              was restored, rolled back or wiped meanwhile: the leader may overwrite writes that \
-             only this member has. If its data is lost: etcdctl \
+             only this member has. If its data is lost: pintle \
              --endpoints=http://10.0.0.1:2379 member remove 2",
         ]
     );

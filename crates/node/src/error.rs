@@ -187,9 +187,9 @@ pub enum Fatal {
     Db(#[from] bolt::OpenError),
     /// The db file does not match its checksums, or the keys of most other members.
     #[error(
-        "the data in {0} is damaged: {what}. Nothing was deleted. `etcdutl check {0}` tells what \
+        "the data in {0} is damaged: {what}. Nothing was deleted. `pintle check {0}` tells what \
          is affected. If the other members are healthy, replace this one; if there are none, \
-         `etcdutl salvage` saves what is intact",
+         `pintle salvage` saves what is intact",
         .data_dir.display()
     )]
     Damaged {

@@ -133,8 +133,8 @@ fn log_unhealthy_peer(peer: &RemotePeer, error: &RequestError, round_trip_time: 
         rtt = ?round_trip_time,
         %error,
         remedy = "start that member, or find out why its peer URLs cannot be reached from here; \
-                  replace a member that is lost for good by `etcdctl member remove` and \
-                  `etcdctl member add`",
+                  replace a member that is lost for good by `pintle member remove` and \
+                  `pintle member add`",
         "prober detected unhealthy status"
     );
 }

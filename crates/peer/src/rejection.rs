@@ -104,16 +104,16 @@ impl Rejection {
                  and start it with an empty data directory, as the old one keeps its cluster ID"
             }
             Self::Removed => {
-                "stop the removed member; to have it back, run `etcdctl member add` and start it \
+                "stop the removed member; to have it back, run `pintle member add` and start it \
                  with an empty data directory"
             }
             Self::UnknownSender => {
-                "compare `etcdctl member list` with the members that were started; one that is \
-                 not in the list needs `etcdctl member add` and an empty data directory"
+                "compare `pintle member list` with the members that were started; one that is \
+                 not in the list needs `pintle member add` and an empty data directory"
             }
             Self::MemberId => {
-                "a peer URL leads to the wrong member: compare `etcdctl member list` with \
-                 --initial-advertise-peer-urls of the members, and run `etcdctl member update`"
+                "a peer URL leads to the wrong member: compare `pintle member list` with \
+                 --initial-advertise-peer-urls of the members, and run `pintle member update`"
             }
         }
     }

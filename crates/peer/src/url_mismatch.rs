@@ -51,7 +51,7 @@ impl Mismatch {
             "peer-urls-in-cluster" = listed,
             "advertised-peer-urls" = advertised,
             remedy = format!(
-                "restart it with the peer URL {listed}, or if it has moved: etcdctl member update \
+                "restart it with the peer URL {listed}, or if it has moved: pintle member update \
                  {id} --peer-urls={advertised}"
             ),
             "member advertises other peer URLs than the cluster has, and cannot get a snapshot"

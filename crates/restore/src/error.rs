@@ -36,7 +36,7 @@ pub enum Error {
     Wal(#[from] wal::Error),
     /// A member's db file does not match the checksums beside it.
     #[error(
-        "{} is damaged: {source}. `etcdutl check` tells what is affected, and `etcdutl salvage` \
+        "{} is damaged: {source}. `pintle check` tells what is affected, and `pintle salvage` \
          saves what is intact", .path.display()
     )]
     DamagedDb {

@@ -342,7 +342,7 @@ fn adapt_db(
     let bump_revision = options.bump_revision;
     // This may be the last copy, so a record that cannot be read does not stop the restore.
     let warnings = warnings::find(&backend, cluster).unwrap_or_else(|error| {
-        vec![format!("the member may not start: {error}. Examine it with `etcdutl check`")]
+        vec![format!("the member may not start: {error}. Examine it with `pintle check`")]
     });
     if bump_revision > 0 {
         let latest = backend.latest_revision()?;

@@ -39,14 +39,14 @@ pub(crate) fn find(backend: &Backend, cluster: &NewCluster) -> Result<Vec<String
     }
     if stored.has_leases {
         let text = "the snapshot has leases, whose time runs again from the start of the cluster: \
-                    locks and other keys of former clients stay until they expire. `etcdctl lease \
+                    locks and other keys of former clients stay until they expire. `pintle lease \
                     list` shows them";
         warnings.push(text.to_owned());
     }
     if let Some(version) = stored.downgrade_target {
         warnings.push(format!(
             "a downgrade to {version} is enabled. Unless the members are to run that version, end \
-             it with `etcdctl downgrade cancel`"
+             it with `pintle downgrade cancel`"
         ));
     }
     Ok(warnings)
@@ -62,7 +62,7 @@ fn alarm(alarm: &AlarmMember) -> Option<String> {
     };
     Some(format!(
         "the snapshot has the alarm {name} of the former member {}: {effect} until you run \
-         `etcdctl alarm disarm`",
+         `pintle alarm disarm`",
         MemberId(alarm.member_id)
     ))
 }

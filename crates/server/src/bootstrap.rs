@@ -160,7 +160,7 @@ pub(crate) async fn check_versions(
         return Ok(());
     }
     Err(format!(
-        "the cluster has not agreed on a version that this member, {}, can join: see `etcdctl \
+        "the cluster has not agreed on a version that this member, {}, can join: see `pintle \
          endpoint status --cluster`",
         node::SERVER_VERSION
     ))
@@ -261,8 +261,8 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
 fn already_bootstrapped(local_member: &Member) -> String {
     format!(
         "member {id} has already been bootstrapped (it has lost its data directory, or was given \
-         another one: bring that back, or remove the member from the cluster with `etcdctl member \
-         remove {id}`, add it anew with `etcdctl member add`, and start it with \
+         another one: bring that back, or remove the member from the cluster with `pintle member \
+         remove {id}`, add it anew with `pintle member add`, and start it with \
          --initial-cluster-state=existing)",
         id = local_member.id
     )

@@ -315,7 +315,7 @@ async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error
     let Some(own) = differing_entry() else { return Ok(()) };
     Err(Error::Bootstrap(format!(
         "the cluster knows this member by another peer URL than {}: start it with {}, or change that \
-         with `etcdctl member update {:x}`",
+         with `pintle member update {:x}`",
         advertised.join(","),
         own.peer_urls.join(","),
         own.id

@@ -110,13 +110,13 @@ impl MemberDirs {
     /// Returns how to replace a member whose db file is damaged.
     fn salvage(&self) -> String {
         let data_dir = self.data_dir.display();
-        replace_or(&format!("save what is intact: `etcdutl salvage {data_dir} NEW_DIR`"))
+        replace_or(&format!("save what is intact: `pintle salvage {data_dir} NEW_DIR`"))
     }
 
     /// Returns how to replace a member that has lost a part of its log.
     fn restore_db(&self) -> String {
         replace_or(&format!(
-            "restore the keys, without the latest changes, and start it with NEW_DIR: `etcdutl \
+            "restore the keys, without the latest changes, and start it with NEW_DIR: `pintle \
              snapshot restore {} --skip-hash-check --safe --data-dir NEW_DIR`",
             self.db.display()
         ))
@@ -125,13 +125,13 @@ impl MemberDirs {
 
 /// Returns how to replace a member that has lost its db file.
 fn restore_backup() -> String {
-    replace_or("restore a backup: `etcdutl snapshot restore BACKUP --safe --data-dir NEW_DIR`")
+    replace_or("restore a backup: `pintle snapshot restore BACKUP --safe --data-dir NEW_DIR`")
 }
 
 fn replace_or(otherwise: &str) -> String {
     format!(
         "keep this directory, which may have the only copy of a write. If the cluster has other \
-         members, `pintle ctl diagnose` tells whether it is safe to replace this one; otherwise \
+         members, `pintle diagnose` tells whether it is safe to replace this one; otherwise \
          {otherwise}"
     )
 }

@@ -22,7 +22,7 @@ pub enum Error {
     Damaged(Vec<bolt::Problem>),
     /// A page is lost without which no member can be made. Has its description.
     #[error(
-        "{0}. No member can be made without it: restore a backup. `etcdutl dump-db scan-keys` \
+        "{0}. No member can be made without it: restore a backup. `pintle dump-db scan-keys` \
          shows the keys that are left"
     )]
     CannotSalvage(String),

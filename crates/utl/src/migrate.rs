@@ -31,7 +31,7 @@ pub fn migrate(
         let (cluster, target) = (minor_text(cluster), minor_text(target));
         tracing::warn!(
             "only the storage version is changed: etcd {target} does not start as a member of a \
-             cluster of version {cluster}. `etcdctl downgrade enable` on the running cluster \
+             cluster of version {cluster}. `pintle downgrade enable` on the running cluster \
              lowers both versions"
         );
     }

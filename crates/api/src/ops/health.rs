@@ -162,7 +162,7 @@ impl Check {
             }
             Self::NonLearner => Ok(()),
             Self::RaftLog if node.status().has_lost_log() => {
-                Err("this member has lost a part of its raft log and does not vote; `pintle ctl \
+                Err("this member has lost a part of its raft log and does not vote; `pintle \
                  diagnose` tells whether it is safe to replace it"
                     .into())
             }

@@ -164,7 +164,7 @@ impl Report {
                         prefix,
                         percent,
                         enforced,
-                        remedy = "see `pintle ctl quota status`",
+                        remedy = "see `pintle quota status`",
                         "{text}"
                     );
                 }

@@ -44,7 +44,7 @@ pub(super) const REMOVED_OPTIONS: &[(&str, Replacement)] = &[
     ("log-package-levels", NoEffect(Text, "use log-level, which holds for all packages")),
     (
         "next-cluster-version-compatible",
-        NoEffect(Bool, "leave it out: `etcdctl downgrade` needs no option"),
+        NoEffect(Bool, "leave it out: `pintle downgrade` needs no option"),
     ),
     (
         "experimental-enable-v2v3",

@@ -110,7 +110,7 @@ async fn keep_alive(context: &mut Context) -> Result<(), Error> {
     let mut keep_alive = KeepAlive::new(context, client.with_call_timeout(None), id);
     let not_renewed = |reason| {
         Error::bad_connection(format!(
-            "lease {} was not renewed ({reason}); `etcdctl lease timetolive` shows whether it \
+            "lease {} was not renewed ({reason}); `pintle lease timetolive` shows whether it \
              still exists",
             id_text(id)
         ))

@@ -37,7 +37,7 @@ pub(crate) fn make_sole_member(
         // Its cluster went on without it, and would never learn of a second one with its id.
         return Err(Fatal::Bootstrap(format!(
             "member {local_id} was removed from its cluster: use --force-new-cluster on one of \
-             the remaining members, or create a new cluster from member/snap/db with `etcdutl \
+             the remaining members, or create a new cluster from member/snap/db with `pintle \
              snapshot restore --skip-hash-check`"
         )));
     }

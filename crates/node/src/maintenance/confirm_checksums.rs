@@ -61,7 +61,7 @@ impl Maintenance<'_> {
                 tracing::warn!(
                     revision,
                     "the keys of this member differ from those of another one; compare all \
-                     members with `pintle ctl diagnose`"
+                     members with `pintle diagnose`"
                 );
             }
             pause = match verdict {

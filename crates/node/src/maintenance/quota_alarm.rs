@@ -120,7 +120,7 @@ impl Maintenance<'_> {
         if !sizes.is_empty() {
             tracing::warn!(
                 "largest-prefixes" = sizes.join(", "),
-                remedy = "see their keys and history with `pintle ctl du`",
+                remedy = "see their keys and history with `pintle du`",
                 "the NOSPACE alarm is active"
             );
         }

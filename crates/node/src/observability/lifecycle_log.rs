@@ -156,7 +156,7 @@ impl MemberLog {
             "cluster-id" = self.cluster(),
             reason = fatal.to_string(),
             "this member has lost a part of its raft log and no longer votes; was its data \
-             directory restored from an old copy? `pintle ctl diagnose` tells whether it is safe \
+             directory restored from an old copy? `pintle diagnose` tells whether it is safe \
              to replace the member; a restart only hides this"
         );
     }

@@ -83,7 +83,7 @@ fn rehearse(target: &Target, program: Option<&Path>, (run, db_bytes): (RunId, u6
     let Target { logger, metrics, node, url, .. } = target;
     let dir = target.scratch_dir.join("rehearsal");
     let program =
-        program.ok_or("an embedded member cannot start `pintle utl backup verify`".into());
+        program.ok_or("an embedded member cannot start `pintle backup verify`".into());
     let program = match program.and_then(|program| check_room(&dir, db_bytes).map(|()| program)) {
         Ok(program) => program,
         Err(reason) => {

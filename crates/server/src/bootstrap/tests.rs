@@ -313,7 +313,7 @@ async fn refuses_a_known_member_that_has_lost_its_log() {
             bootstrap_beside(&url, state).await.0.expect_err("the member has been started before");
         let begins = format!("member {id} has already been bootstrapped (");
         assert!(error.starts_with(&begins), "{error}");
-        assert!(error.contains(&format!("etcdctl member remove {id}")), "{error}");
+        assert!(error.contains(&format!("pintle member remove {id}")), "{error}");
     }
     // A member without client URLs has never started, so it may bootstrap.
     let me = [json(id.0, "", ME, false)];

@@ -145,7 +145,7 @@ async fn disarm_alarms(logger: &Logger, node: &Node, old_id: u64) {
             Ok(false) => logger
                 .warn("the CORRUPT alarm of this member's old id stays")
                 .text("reason", reason)
-                .text("remedy", "find the right data with `pintle ctl diagnose`, then disarm it"),
+                .text("remedy", "find the right data with `pintle diagnose`, then disarm it"),
             Err(error) => {
                 log.pause(error.to_string()).await;
                 continue;

@@ -153,7 +153,7 @@ fn describe(error: backup::Error) -> String {
     match error {
         backup::Error::Empty => format!("{error}, or form an empty cluster without this option"),
         backup::Error::Ambiguous { .. } | backup::Error::NewerData { .. } => {
-            format!("`pintle utl backup restore` has to do it: {error}")
+            format!("`pintle backup restore` has to do it: {error}")
         }
         _ => error.to_string(),
     }
@@ -232,7 +232,7 @@ impl FormerCluster {
         ensure!(
             missing.is_empty() || !is_same_place,
             "its cluster also had voters at {}, which may still run. Add them to \
-             --initial-cluster, or if they are gone for good, use `pintle utl backup restore`",
+             --initial-cluster, or if they are gone for good, use `pintle backup restore`",
             missing.join(" and ")
         );
         Ok(())

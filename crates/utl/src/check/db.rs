@@ -21,7 +21,7 @@ pub(super) fn check_pages(dirs: &MemberDirs, backend: &Backend, findings: &mut V
     let (db, count) = (dirs.db.display(), problems.len());
     let text = format!("{db} is damaged: {count} problems, the first in {first}");
     let remedy = restore_backup();
-    let remedy = format!("{remedy}. `etcdutl dump-db scan-keys {db} 0` shows what is left");
+    let remedy = format!("{remedy}. `pintle dump-db scan-keys {db} 0` shows what is left");
     findings.push(Finding::warning(text, remedy));
 }
 
@@ -31,7 +31,7 @@ pub(super) fn invalid_state(dirs: &MemberDirs, error: &state::Error) -> Finding 
         state::Error::SchemaUnsupported { newest, .. } => {
             let (major, minor) = (newest.major, newest.minor);
             let remedy = format!(
-                "start the version of etcd that has written it, or `etcdutl migrate --force \
+                "start the version of etcd that has written it, or `pintle migrate --force \
                  --target-version {major}.{minor} --data-dir {}`",
                 dirs.data_dir.display()
             );
@@ -104,7 +104,7 @@ fn check_members(started: &Started, findings: &mut Vec<Finding>) {
     let id = MemberId(member.member_id());
     if members.is_removed(id) {
         let text = format!("member {id} was removed from the cluster, so it stops after its start");
-        let remedy = "to use it again, `etcdctl member add`, and start it with another data \
+        let remedy = "to use it again, `pintle member add`, and start it with another data \
                       directory";
         findings.push(Finding::error(text, remedy));
     }
@@ -128,11 +128,11 @@ fn active_alarm(alarm: AlarmMember) -> Finding {
     match AlarmType::try_from(alarm.alarm) {
         Ok(AlarmType::Nospace) => Finding::warning(
             format!("the alarm NOSPACE of member {id} is active: the cluster accepts no writes"),
-            "start the member, `etcdctl compaction` and `etcdctl defrag`, then `etcdctl alarm disarm`",
+            "start the member, `pintle compaction` and `pintle defrag`, then `pintle alarm disarm`",
         ),
         _ => Finding::warning(
             format!("the alarm CORRUPT of member {id} is active: its data differs from the others"),
-            "remove no member: start them all, and compare them with `pintle ctl diagnose`",
+            "remove no member: start them all, and compare them with `pintle diagnose`",
         ),
     }
 }

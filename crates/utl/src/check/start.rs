@@ -81,7 +81,7 @@ fn unusable_snapshots(dirs: &MemberDirs) -> Finding {
         dirs.snap_dir.display()
     );
     let remedy = replace_or("restore the `.snap` file from a backup");
-    let unused = "If it does not use the v2 API, run `etcdutl check` with --enable-v2=false";
+    let unused = "If it does not use the v2 API, run `pintle check` with --enable-v2=false";
     Finding::error(text, format!("{remedy}. {unused}"))
 }
 

@@ -85,7 +85,7 @@ impl Survey {
             ),
         };
         let remedy =
-            "compare them with `etcdutl dump-logs`, and see docs/operate/another-history.md";
+            "compare them with `pintle dump-logs`, and see docs/operate/another-history.md";
         Finding::warning(text, remedy)
     }
 
@@ -153,7 +153,7 @@ impl Survey {
     }
 
     fn dump_logs(&self, at: usize) -> String {
-        format!("keep {}: `etcdutl dump-logs` shows the writes in its log", self.path(at))
+        format!("keep {}: `pintle dump-logs` shows the writes in its log", self.path(at))
     }
 
     fn next_steps(&self, plan: &Plan, Written { options, .. }: &Written) -> Vec<Step> {
@@ -224,7 +224,7 @@ fn inherited(content: &Content) -> Vec<Finding> {
         let name = AlarmType::try_from(alarm.alarm).unwrap_or_default().as_str_name();
         let id = MemberId(alarm.member_id);
         let text = format!("the alarm {name} of the former member {id} stays, and blocks writes");
-        Finding::warning(text, "remove its cause, then run `etcdctl alarm disarm`")
+        Finding::warning(text, "remove its cause, then run `pintle alarm disarm`")
     });
     let mut findings: Vec<_> = alarms.collect();
     if content.has_v2_keys {

@@ -130,7 +130,7 @@ impl Source {
             applied.and_then(|applied| source.load(opener, applied, &mut log, &mut candidate));
         if let Err(error) = loaded {
             let remedy = format!(
-                "unless another directory has its entries, copy what is intact with `etcdutl \
+                "unless another directory has its entries, copy what is intact with `pintle \
                  salvage {} NEW_DIR`, and name that copy instead",
                 source.dirs.path.display()
             );

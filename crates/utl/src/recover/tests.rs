@@ -214,7 +214,7 @@ fn the_log_of_a_member_with_a_damaged_db_file_continues_an_older_one() {
     let (disk, acknowledged) = cluster_with_a_lagging_member().kill();
     damage(&disk, 1, "/db", "key0003");
     let (code, text) = run(&disk, "recover /m1");
-    assert!(code == 1 && text.contains("etcdutl salvage /m1 NEW_DIR"), "{text}");
+    assert!(code == 1 && text.contains("pintle salvage /m1 NEW_DIR"), "{text}");
     let (report, member) = recover(&disk, &options(&["/m1", "/m2"]), false);
     assert!(report.contains("data of /m2 and the later log entries of /m1"), "{report}");
     assert_eq!(lost(&member, &acknowledged), [0; 0]);

@@ -75,7 +75,7 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     assert!(findings.iter().any(|it| it.text.contains("\"key100\"")), "{findings:?}");
     let error = findings.iter().find(|it| it.severity == Severity::Error).unwrap();
     assert!(error.text.contains("does not match its checksum"), "{error}");
-    assert!(error.remedy.contains("etcdutl salvage"), "{error}");
+    assert!(error.remedy.contains("pintle salvage"), "{error}");
     let defragmented = crate::defragment(&opener(), &old);
     let migrated = crate::migrate(&opener(), &old, state::Version::new(3, 6), true);
     let options = crate::fixture::restore_options(&db, &dir.join("restored"));

@@ -309,7 +309,7 @@ fn two_wiped_members_of_three_wait_whether_or_not_the_third_runs() {
     cluster.restart_without_waiting(2).unwrap();
     for at in 0..2 {
         cluster.wait_for_reason(at, "m2 belongs to a cluster").unwrap();
-        cluster.wait_for_reason(at, "pintle utl recover").unwrap();
+        cluster.wait_for_reason(at, "pintle recover").unwrap();
         assert_eq!(cluster.member(at).get("/livez").unwrap().0, 200);
         assert!(!cluster.member(at).data_dir().exists());
     }

@@ -107,7 +107,7 @@ fn recover_for_etcd(etcd: &Server) {
     let dir = cluster.temp_dir().path();
     let identity = "--name default --initial-advertise-peer-urls http://127.0.0.1:2380";
     let output =
-        run(&format!("pintle utl recover m1.etcd m2.etcd --data-dir new/data {identity}"), dir);
+        run(&format!("pintle recover m1.etcd m2.etcd --data-dir new/data {identity}"), dir);
     assert!(output.stdout.contains("--join-user root"), "{output:?}");
 
     let mut member = Member::start(etcd, &dir.join("new"), &[]).unwrap();

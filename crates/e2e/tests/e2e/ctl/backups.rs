@@ -141,7 +141,7 @@ fn a_member_on_fresh_volumes_accepts_writes_after_the_remedy_for_old_alarms() {
         e2e::member_flags().join(" ")
     );
     let warnings = run_ok(&member, dir.path(), &script).stderr;
-    assert_eq!(warnings.matches("`etcdctl alarm disarm`").count(), 2, "{warnings}");
+    assert_eq!(warnings.matches("`pintle alarm disarm`").count(), 2, "{warnings}");
     let wal_dir = format!("--wal-dir={}", dir.join("new/log").display());
     let restored = Member::start(&Server::pintle(), &dir.join("new"), &[&wal_dir]).unwrap();
     assert_eq!(run(&restored, dir.path(), "ctl put a 1").code, 1);
@@ -156,7 +156,7 @@ fn migrate_warns_that_the_cluster_version_stays() {
     for (version, warns) in [("3.6", true), ("3.7", false)] {
         let script = format!("utl migrate --data-dir \"$DATA\" --target-version {version}");
         let log = run_ok(&member, dir.path(), &script).stderr;
-        assert_eq!(log.contains("`etcdctl downgrade enable`"), warns, "{log}");
+        assert_eq!(log.contains("`pintle downgrade enable`"), warns, "{log}");
     }
 }
 

@@ -187,7 +187,7 @@ impl Answers {
             learners.iter().map(|it| format!("{} {:?}", it.id, it.name)).collect();
         Err(format!(
             "there is no place for a learner: {cause}, and the learners are [{}]. {remedy}, or \
-             promote or remove a learner with `etcdctl member`",
+             promote or remove a learner with `pintle member`",
             learners.join(", ")
         ))
     }

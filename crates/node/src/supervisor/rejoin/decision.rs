@@ -474,7 +474,7 @@ impl Round<'_> {
                     on another disk, start it once without --join, --auto-rejoin and the state \
                     auto";
         }
-        ". Only if most members have lost their data for good, see `pintle utl recover`"
+        ". Only if most members have lost their data for good, see `pintle recover`"
     }
 
     /// Returns the own entry if this member is a voter that has never served, so that the others
@@ -561,7 +561,7 @@ impl Round<'_> {
         match quorum.corrupt.iter().find(may_send_data) {
             Some(id) => Err(Action::Wait(format!(
                 "a CORRUPT alarm names the member {id}, so this one might copy wrong data: find \
-                 the right data with `pintle ctl diagnose`, then disarm the alarm"
+                 the right data with `pintle diagnose`, then disarm the alarm"
             ))),
             None => Ok(()),
         }
