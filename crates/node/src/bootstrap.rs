@@ -432,9 +432,13 @@ impl Bootstrapper<'_> {
             ));
         };
         let (applied, now) = (state.applied().index, self.environment.v2_time());
-        for entry in recovered.entries.iter().take_while(|entry| entry.index() <= applied) {
-            replayed.replay(entry, &stored, now)?;
-        }
+        let count = recovered.entries.partition_point(|entry| entry.index() <= applied);
+        replayed.replay_all(
+            &recovered.entries[..count],
+            &stored,
+            self.options.max_learners,
+            now,
+        )?;
         Ok(replayed)
     }
 

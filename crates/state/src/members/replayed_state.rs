@@ -70,6 +70,26 @@ impl ReplayedState {
         Self { membership, ..Self::empty(history_len) }
     }
 
+    /// Replays entries like [`Self::replay`], on a member whose `--max-learners` is known.
+    pub fn replay_all(
+        &mut self,
+        entries: &[Entry],
+        stored: &Membership,
+        max_learners: usize,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        for (at, entry) in entries.iter().enumerate() {
+            // A learner that is refused has the same id if it asks again within a second. The db
+            // file does not tell which attempt has succeeded, but v2 indexes depend on that.
+            let was_refused = is_repeated_addition(entry, &entries[at + 1..])
+                && self.membership.learners().count() >= max_learners;
+            if !was_refused {
+                self.replay(entry, stored, now)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Replays an entry that was already applied to the db file. `stored` is the membership in that
     /// file. `now` is the wall clock of this member, which only determines the `ttl` in events.
     pub fn replay(
@@ -183,6 +203,17 @@ impl ReplayedState {
         }
         merged
     }
+}
+
+/// Returns whether an entry adds a learner, and the next change of that id does the same.
+fn is_repeated_addition(entry: &Entry, later: &[Entry]) -> bool {
+    let change_of = |entry: &Entry| {
+        let data = entry.data.as_ref().filter(|_| entry.r#type() == EntryType::EntryConfChange)?;
+        let change = ConfChange::decode(data.clone()).ok()?;
+        Some((ConfChangeKind::of(&change)?, change.node_id()))
+    };
+    let Some(first @ (ConfChangeKind::AddLearnerNode, id)) = change_of(entry) else { return false };
+    later.iter().filter_map(change_of).find(|(_, other)| *other == id) == Some(first)
 }
 
 /// Returns `membership`, corrected by the raft configuration: only its voters and learners belong
@@ -349,6 +380,26 @@ mod tests {
             recorded.replay(&entry, &stored, UnixTime(0)).expect("conf changes");
         }
         assert_eq!(ids(&recorded.membership), [(1, false), (2, false)]);
+    }
+
+    #[test]
+    fn a_learner_that_has_asked_twice_is_added_by_the_attempt_that_had_a_place() {
+        let add =
+            |id| conf_change(1, ConfChangeType::ConfChangeAddLearnerNode, member(id, true), false);
+        let promote =
+            |id| conf_change(1, ConfChangeType::ConfChangeAddNode, member(id, false), true);
+        let stored = Membership::new([member(2, false), member(3, true)], [], None);
+        let replay = |entries: &[Entry], limit| {
+            let mut replayed = ReplayedState::empty(1);
+            replayed.replay_all(entries, &stored, limit, UnixTime(0)).expect("conf changes");
+            assert_eq!(ids(&replayed.membership), ids(&stored));
+            replayed.v2_store.snapshot().encode()
+        };
+        let log = [add(2), add(3), promote(2), add(3), add(2)];
+        assert_eq!(replay(&log, 1), replay(&[add(2), promote(2), add(3)], 1));
+        assert_eq!(replay(&log, 2), replay(&log[..3], 2));
+        // A limit that was lowered since then loses no member and no promotion.
+        replay(&log, 0);
     }
 
     #[test]
