@@ -135,7 +135,7 @@ impl Quotas {
         caller: &Caller,
         request: &InternalRaftRequest,
     ) -> Result<Reservation<'_>, Status> {
-        let mut costs = self.estimate(request, &self.ledger().rules);
+        let mut costs = self.costs(request, cost::estimate);
         if !costs.is_empty() {
             if self.node.auth().is_enabled() {
                 Box::pin(self.check_permission(authorizer, caller, request)).await?;
@@ -176,8 +176,19 @@ impl Quotas {
         self.node.reads().with_store(|store| store.usage(&KeyRange::Single(put.key.clone())))
     }
 
-    fn estimate(&self, request: &InternalRaftRequest, rules: &QuotaRules) -> Vec<Cost> {
-        cost::of_request(request, rules, |put| cost::estimate(put, || self.usage_of_key(put)))
+    fn costs(
+        &self,
+        request: &InternalRaftRequest,
+        of_new_value: impl Fn(&PutRequest) -> Usage,
+    ) -> Vec<Cost> {
+        let ledger = self.ledger();
+        cost::of_request(request, &ledger.rules, |put, prefix| {
+            if !put.ignore_value {
+                return of_new_value(put);
+            }
+            let in_flight = ledger.accounts.get(prefix).map(|it| it.in_flight);
+            cost::of_kept_value(self.usage_of_key(put), in_flight.unwrap_or_default())
+        })
     }
 
     async fn measure_and_reserve(
@@ -185,18 +196,21 @@ impl Quotas {
         request: &InternalRaftRequest,
     ) -> Result<Vec<Cost>, Status> {
         let rules = Arc::clone(&self.ledger().rules);
-        let costs = self.estimate(request, &rules);
-        self.measure(&rules, &costs).await?;
+        let exact_costs = || self.costs(request, |put| cost::exact(put, self.usage_of_key(put)));
+        self.measure(&rules, &self.costs(request, cost::estimate)).await?;
+        // Other writes may have been admitted meanwhile.
+        let costs = self.costs(request, cost::estimate);
         if self.reserve_if_far(&costs) {
             return Ok(costs);
         }
         if costs.iter().any(|cost| cost.limits.is_enforced) {
             // This member may not have applied the last writes and deletions yet.
             self.node.read_barrier().await?;
+            let costs = exact_costs();
+            self.ledger().expire_doubtful(&costs, Instant::now());
             self.measure(&rules, &costs).await?;
         }
-        let costs =
-            cost::of_request(request, &rules, |put| cost::exact(put, self.usage_of_key(put)));
+        let costs = exact_costs();
         let used = |prefix: &Bytes| self.node.reads().with_store(|it| it.usage_of_prefix(prefix));
         // The measurements are void if the rules have changed meanwhile.
         let reserved = Some(self.ledger())

@@ -62,12 +62,12 @@ impl KeyUsage {
         };
         let prefixes = self.prefixes.iter().map(|prefix| {
             let about = if prefix.is_estimate { "about " } else { "" };
-            let (name, size) = (quote(&prefix.prefix), human_bytes(prefix.bytes));
+            let (name, size) = (short_name(&prefix.prefix), human_bytes(prefix.bytes));
             let noun = if prefix.keys == 1 { "key" } else { "keys" };
             format!("{name} {about}{size} in {} {noun}", prefix.keys)
         });
         let keys = self.most_revisions.iter();
-        let keys = keys.map(|(key, revisions)| format!("{} {revisions}", quote(key)));
+        let keys = keys.map(|(key, revisions)| format!("{} {revisions}", short_name(key)));
         let lines = [
             (format!("largest prefixes{unseen}"), prefixes.collect::<Vec<_>>()),
             ("keys with the most revisions".to_owned(), keys.collect()),
@@ -91,6 +91,12 @@ impl KeyUsage {
 /// ```
 pub fn prefix_of(key: &[u8]) -> &[u8] {
     proto::key_range::prefix_at_depth(key, 2)
+}
+
+/// Quotes a name, or the beginning of a long one.
+fn short_name(name: &[u8]) -> String {
+    const MAX_BYTES: usize = 256;
+    if name.len() > MAX_BYTES { quote(&name[..MAX_BYTES]) + "..." } else { quote(name) }
 }
 
 #[cfg(test)]

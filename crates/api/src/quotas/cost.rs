@@ -20,18 +20,22 @@ pub(super) struct Cost {
     pub(super) added: Usage,
 }
 
-/// Returns the cost of a put as a new key, and as an update too. That needs no lookup, unless the
-/// put stores the old value again.
-pub(super) fn estimate(put: &PutRequest, old: impl FnOnce() -> Usage) -> Usage {
-    let bytes =
-        if put.ignore_value { old().bytes } else { (put.key.len() + put.value.len()) as u64 };
+/// Returns the cost of a put as a new key, and as an update too. That needs no lookup.
+pub(super) fn estimate(put: &PutRequest) -> Usage {
+    let bytes = (put.key.len() + put.value.len()) as u64;
     Usage { keys: 1, bytes, history_bytes: bytes + Usage::VERSION_BYTES }
 }
 
 /// Returns the cost of a put, given the usage of its key.
 pub(super) fn exact(put: &PutRequest, old: Usage) -> Usage {
     let history_bytes = old.bytes + old.keys * Usage::VERSION_BYTES;
-    Usage { history_bytes, ..estimate(put, || old).saturating_sub(old) }
+    Usage { history_bytes, ..estimate(put).saturating_sub(old) }
+}
+
+/// Returns the cost of a put that stores the old value again. By then, that value may have grown by
+/// the writes to its prefix that are in flight.
+pub(super) fn of_kept_value(old: Usage, in_flight: Usage) -> Usage {
+    Usage { history_bytes: old.bytes + in_flight.bytes + Usage::VERSION_BYTES, ..Usage::default() }
 }
 
 /// Returns whether this is the revision that kube-apiserver puts before it compacts. If a full
@@ -40,17 +44,18 @@ fn precedes_compaction(put: &PutRequest) -> bool {
     put.key == "compact_rev_key" && (1..=20).contains(&put.value.len())
 }
 
-/// Returns the costs of a request for the prefixes that have limits.
+/// Returns the costs of a request for the prefixes that have limits. `of_put` gets a put and its
+/// prefix.
 pub(super) fn of_request(
     request: &InternalRaftRequest,
     rules: &QuotaRules,
-    of_put: impl Fn(&PutRequest) -> Usage,
+    of_put: impl Fn(&PutRequest, &[u8]) -> Usage,
 ) -> Vec<Cost> {
     let cost = |put: &PutRequest| {
         let (len, limits) = rules
             .find(&put.key)
             .filter(|(_, it)| !it.is_unlimited() && !precedes_compaction(put))?;
-        Some(Cost { prefix: put.key.slice(..len), limits, added: of_put(put) })
+        Some(Cost { prefix: put.key.slice(..len), limits, added: of_put(put, &put.key[..len]) })
     };
     match &request.txn {
         Some(txn) => of_txn(txn, &cost),
@@ -111,7 +116,9 @@ impl Cost {
         }
         // Without its own cost, so that even the largest value can be replaced after a compaction.
         let limit = human_bytes(exceeded(used.history_bytes, limits.history_bytes)?);
-        Some(format!("its old versions may use {limit}; they go with the next compaction"))
+        Some(format!(
+            "its old versions may use {limit}; compact the store, or shorten its retention"
+        ))
     }
 }
 
@@ -151,9 +158,8 @@ mod tests {
 
     #[test]
     fn a_put_that_keeps_its_value_costs_that_value() {
-        let put = PutRequest { key: "a".into(), ignore_value: true, ..PutRequest::default() };
-        assert_eq!(estimate(&put, || usage([1, 1000, 0])).history_bytes, 1064);
-        assert_eq!(exact(&put, usage([1, 1000, 0])), usage([0, 0, 1064]));
+        assert_eq!(of_kept_value(usage([1, 1000, 0]), Usage::default()), usage([0, 0, 1064]));
+        assert_eq!(of_kept_value(usage([1, 1, 0]), usage([0, 5000, 9])), usage([0, 0, 5065]));
     }
 
     #[test]
@@ -167,9 +173,10 @@ mod tests {
         let txn = Some(txn(vec![put("a/1"), nested], vec![put("b/1"), put("a/3")]));
         let mut rules = QuotaRules::default();
         rules.add("*/", LIMITS).unwrap();
-        let costs = of_request(&InternalRaftRequest { txn, ..Default::default() }, &rules, |put| {
-            exact(put, Usage::default())
-        });
+        let costs =
+            of_request(&InternalRaftRequest { txn, ..Default::default() }, &rules, |put, _| {
+                exact(put, Usage::default())
+            });
         let keys: Vec<_> = costs.into_iter().map(|it| (it.prefix, it.added.keys)).collect();
         assert_eq!(keys, [("a/".into(), 2), ("b/".into(), 1)]);
     }

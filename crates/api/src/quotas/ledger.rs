@@ -68,6 +68,22 @@ impl Ledger {
         true
     }
 
+    /// Ends the validity of measurements that would refuse a write only with the writes since then.
+    /// The costs of those were estimates, which take each update for a new key.
+    pub(super) fn expire_doubtful(&mut self, costs: &[Cost], now: Instant) {
+        for cost in costs {
+            let account = self.account(&cost.prefix);
+            let fits = |used| cost.find_excess(used + account.in_flight).is_none();
+            if let (Some((measured, _)), Some((used, end))) =
+                (account.measured, &mut account.recent)
+                && fits(measured)
+                && !fits(*used)
+            {
+                *end = now;
+            }
+        }
+    }
+
     /// Reserves the costs, or returns the reason of the refusal. `used` has the size of a prefix
     /// without exceptions.
     pub(super) fn reserve(
@@ -124,4 +140,27 @@ pub(super) fn measure(store: &Reader, prefix: &Bytes, later: &[Bytes]) -> Usage 
         }
     }
     used + store.usage(&KeyRange::new(from, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::QuotaLimits;
+
+    #[test]
+    fn estimates_alone_do_not_refuse_a_write() {
+        let keys = |keys| Usage { keys, ..Usage::default() };
+        let limits =
+            QuotaLimits { keys: Some(10), bytes: None, history_bytes: None, is_enforced: true };
+        let now = Instant::now();
+        let later = now + std::time::Duration::from_secs(1);
+        for (measured, estimated, end) in [(1, 1, later), (1, 20, now), (10, 20, later)] {
+            let mut ledger = Ledger::default();
+            ledger.account(b"").measured = Some((keys(measured), Growth::default()));
+            ledger.account(b"").recent = Some((keys(measured), later));
+            ledger.release(b"", keys(estimated));
+            ledger.expire_doubtful(&[Cost { prefix: Bytes::new(), limits, added: keys(1) }], now);
+            assert_eq!(ledger.account(b"").recent.unwrap().1, end);
+        }
+    }
 }

@@ -111,15 +111,14 @@ pub(super) async fn quotas(
     if !serializable {
         services.node.read_barrier().await?;
     }
+    // An empty transaction needs no permission, so this only finds the user.
+    let nothing = proto::etcdserverpb::TxnRequest::default();
+    let user = services.authorizer.permit(&caller, RequiredPermission::Txn(&nothing)).await?;
     let mut reply = match services.quotas.get() {
         Some(quotas) => quotas.survey().await?,
         None => QuotasResponse::default(),
     };
-    // An empty transaction needs no permission, so this only finds the user.
-    let nothing = proto::etcdserverpb::TxnRequest::default();
-    if let Some(user) =
-        services.authorizer.permit(&caller, RequiredPermission::Txn(&nothing)).await?
-    {
+    if let Some(user) = user {
         reply.quotas.retain(|quota| {
             let (key, range_end) = with_prefix(quota.used.clone().unwrap_or_default().prefix);
             let required = RequiredPermission::Read { key: &key, range_end: &range_end };

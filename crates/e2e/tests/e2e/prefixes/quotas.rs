@@ -60,7 +60,7 @@ fn a_full_prefix_refuses_only_its_own_new_keys() {
 fn a_compaction_frees_the_history_of_a_prefix() {
     let (member, _dir) = start("- { prefix: '', history-bytes: 100 }", &[]);
     (0..3).for_each(|_| _ = ok(&member, "put a 123456789"));
-    assert_fails(run(&member, "put a 1", ""), "with the next compaction");
+    assert_fails(run(&member, "put a 1", ""), "compact the store");
     ok(&member, "put compact_rev_key 4");
     ok(&member, "compaction --physical 4");
     ok(&member, "put a 1");
