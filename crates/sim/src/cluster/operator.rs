@@ -71,6 +71,10 @@ impl Cluster {
         let host = self.random.index(self.hosts.len());
         let voters = (0..self.hosts.len()).filter(|at| self.has_own_data(*at)).count();
         let is_spare = voters > 3 && self.has_own_data(host) && self.has_quorum_without(host);
+        // A copy with `--join` takes the removal for its turn, and adds the same URLs again.
+        let mut clones = self.healers.iter().filter(|it| it.is_clone && it.policy.may_add);
+        let is_spare =
+            is_spare && clones.all(|it| it.policy.name != self.healers[host].policy.name);
         let Some(leader) = self.leader().filter(|_| is_spare) else { return Ok(()) };
         self.healers[host].is_dismissed = true;
         let change = MemberChange::Remove(MemberId(self.hosts[host].id));

@@ -152,7 +152,7 @@ impl Cluster {
         let (healer, id) = (&self.healers[host], self.hosts[host].id);
         if healer.is_dismissed {
             return ensure(!joins_again, Checker::Healing, || {
-                format!("{id:x} was removed by an operator, and comes back")
+                format!("{id:x} was removed by an operator, and comes back: {answers:?}")
             });
         }
         ensure(self.ids.given_up.contains(&id), Checker::Healing, || {
