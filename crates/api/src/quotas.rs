@@ -139,6 +139,7 @@ impl Quotas {
         if !costs.is_empty() {
             if self.node.auth().is_enabled() {
                 Box::pin(self.check_permission(authorizer, caller, request)).await?;
+                costs = self.costs(request, cost::estimate);
             }
             if !self.reserve_if_far(&costs) {
                 costs = Box::pin(self.measure_and_reserve(request)).await?;
