@@ -46,8 +46,8 @@ impl Membership<'_> {
     }
 
     /// Learners that do not answer are left out, so that none blocks the replacement of a voter.
-    /// For a voter that does not answer, this member or another one may remember the limit.
     /// Without `--strict-reconfig-check`, so are all members that do not tell their limit.
+    /// For a voter that does not answer, this member or another one may remember the limit.
     async fn ask_for_limits(self, is_asked: fn(&Member) -> bool) -> Limits {
         let (own_id, own) = (MemberId(self.context.member_id), self.context.limits);
         let mut limits = vec![(own_id, Some(own.max_learners))];

@@ -180,7 +180,7 @@ fn a_voter_heals_beside_a_learner_while_another_voter_is_down() {
 
 #[test]
 fn machines_join_while_the_limit_is_being_raised() {
-    let mut cluster = start("raised-limit", 1, &[AT_ONCE]);
+    let mut cluster = start("raised-limit", 3, &[AT_ONCE]);
     for _ in 0..2 {
         let at = join(&mut cluster, &["--max-learners=17", AT_ONCE]);
         cluster.wait_until_voter(at).unwrap();
