@@ -72,6 +72,8 @@ fn format_status(code: u32, message: &str) -> String {
 }
 
 impl Error {
+    /// The name of the `tracing` event for a lost connection, whose call may still be repeated.
+    pub const LOST_EVENT: &str = "connection lost";
     /// The gRPC status code for an unknown or expired token.
     const UNAUTHENTICATED: u32 = 16;
     /// The error message of a cluster on which authentication is disabled.
@@ -119,6 +121,7 @@ impl Error {
     }
 
     pub(crate) fn lost(cause: impl std::fmt::Display) -> Self {
+        tracing::trace!(name: Error::LOST_EVENT, "a call has lost its connection");
         Error::Lost(cause.to_string())
     }
 

@@ -1,4 +1,5 @@
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tracing::field::{Field, Visit};
@@ -10,12 +11,18 @@ use tracing::{Event, Level, Metadata, Subscriber};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConnectionProblems {
     texts: Arc<Mutex<Vec<String>>>,
+    has_any: Arc<AtomicBool>,
 }
 
 impl ConnectionProblems {
     /// Returns the problems since the last call, each once.
     pub(crate) fn take(&self) -> Vec<String> {
         std::mem::take(&mut *self.texts())
+    }
+
+    /// Returns whether a connection has ever failed, or was lost.
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Relaxed)
     }
 
     fn texts(&self) -> MutexGuard<'_, Vec<String>> {
@@ -25,10 +32,11 @@ impl ConnectionProblems {
 
 impl Subscriber for ConnectionProblems {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() <= Level::WARN
+        *metadata.level() <= Level::WARN || metadata.name() == client::Error::LOST_EVENT
     }
 
     fn event(&self, event: &Event<'_>) {
+        self.has_any.store(true, Ordering::Relaxed);
         let mut error = ErrorText(None);
         event.record(&mut error);
         let mut texts = self.texts();

@@ -24,7 +24,7 @@ pub(crate) const GLOBAL_FLAGS: &[Flag] = &[
         "context",
         FlagKind::Text,
         "",
-        "use the settings that \"etcdctl context set\" has stored under this name",
+        "use the settings that \"context set\" has stored under this name",
     ),
     flag("debug", FlagKind::Bool, "", "print the settings in effect to standard error"),
     flag(

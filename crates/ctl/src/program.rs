@@ -43,19 +43,19 @@ pub fn run_with(
     let problems = ConnectionProblems::default();
     let _guard = tracing::subscriber::set_default(problems.clone());
     let Err(error) = run_command(run, &mut context) else { return 0 };
-    report(&mut context, &error, &problems.take());
+    report(&mut context, &error, &problems);
     error.code
 }
 
 /// Prints an error after the problems with connections. Port and TLS are not blamed if a member
 /// says that it waits for its cluster.
-fn report(context: &mut Context, error: &Error, problems: &[String]) {
-    let has_bad_connection = error.is_lost || !problems.is_empty();
-    let waiting = if has_bad_connection { waiting_members::ask(context) } else { Vec::new() };
+fn report(context: &mut Context, error: &Error, problems: &ConnectionProblems) {
+    let waiting = if problems.has_any() { waiting_members::ask(context) } else { Vec::new() };
     let advice =
         |text: &str| if waiting.is_empty() { format!("; check {text}") } else { String::new() };
     let source = advice(context.address_source());
-    let mut lines: Vec<_> = problems.iter().map(|problem| format!("{problem}{source}")).collect();
+    let mut lines: Vec<_> =
+        problems.take().iter().map(|problem| format!("{problem}{source}")).collect();
     if error.is_lost {
         lines
             .push(format!("Error: {error}{}", advice("the port, and whether the server uses TLS")));

@@ -41,7 +41,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
     }
     let commands = table::commands();
     let call = Call::find(&commands, arguments);
-    let runner = call.commands[0].runner;
+    let chosen = call.choose(&commands).ok().filter(|it| !it.topic.is_group);
+    let runner = chosen.unwrap_or(call.commands[0]).runner;
     let uses_v2 = std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2");
     let is_unknown = call.path.is_empty();
     if uses_v2 && (runner == Runner::Ctl || is_unknown && call.word.is_some()) {

@@ -29,8 +29,16 @@ pub(crate) fn text(settings: &Settings, member: &Member) -> String {
         Some(url) => format!("{url}/console/"),
         None => "run `pintle console`, or add --enable-console".to_owned(),
     };
+    let mut notes = String::new();
+    if let Some(path) = &settings.path {
+        notes += &format!("  config   {} (all flags and variables are ignored)\n", path.display());
+    }
+    for name in ["force-new-cluster", "unsafe-no-fsync"].iter().filter(|it| settings.flag(it)) {
+        notes += &format!("  unsafe   --{name}\n");
+    }
     format!(
-        "pintle {}, member {}\n  data     {}\n  clients  {}\n  peers    {}\n  console  {console}\n",
+        "pintle {}, member {}\n  data     {}\n  clients  {}\n  peers    {}\n  console  {console}\n\
+         {notes}Starting, and waiting for the cluster...\n",
         version::PINTLE,
         settings.text("name"),
         std::path::absolute(&data_dir).unwrap_or(data_dir).display(),

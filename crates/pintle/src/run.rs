@@ -76,7 +76,10 @@ fn run_with_logger(logger: &Logger, invocation: &Invocation) -> ExitCode {
             for problem in check(&sources.settings).problems {
                 eprintln!("{problem}");
             }
-            eprintln!("{}", help::usage(&program_name()));
+            match greeting::is_wanted(&sources.settings) {
+                true => eprintln!("See \"pintle help\" and \"pintle help options\"."),
+                false => eprintln!("{}", help::usage(&program_name())),
+            }
             USAGE_ERROR.into()
         }
         Parsed::Settings(settings, rest) => {

@@ -36,7 +36,7 @@ impl Member {
         let [client, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
         let line = format!(
             "--listen-client-urls={client} --advertise-client-urls={client} \
-             --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} {options}"
+             --listen-peer-urls={peer} {options}"
         );
         let mode = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let terminal = openpt(mode).expect("there are terminals");
@@ -94,11 +94,21 @@ fn the_log_stays_etcds_under_its_name_and_with_log_options() {
 #[test]
 fn the_client_of_a_waiting_member_gets_its_reason() {
     let dir = TempDir::new("waiting");
-    let join = format!("--join=http://127.0.0.1:{}", free_port());
+    let join = format!(
+        "--join=http://127.0.0.1:{} --initial-advertise-peer-urls=http://127.0.0.1:{}",
+        free_port(),
+        free_port()
+    );
     let mut member = Member::start(&dir, "pintle", &join);
-    member.read_until("no answer");
-    let mut put = command(&dir, &format!("put a 1 {}", member.flags));
-    assert!(!expect(&mut put, 1, "this member waits to join its cluster").contains("TLS"));
+    member.read_until("waiting to join");
+    for line in ["put a 1", "snapshot save a.db"] {
+        let mut call = command(&dir, &format!("{line} {}", member.flags));
+        let errors = String::from_utf8(call.output().unwrap().stderr).unwrap();
+        assert!(
+            errors.contains("waits to join its cluster") && !errors.contains("TLS"),
+            "{errors}"
+        );
+    }
 }
 
 #[test]
@@ -115,6 +125,8 @@ fn mistakes_and_ambiguous_calls_are_refused_with_advice() {
         ("snapshot restore a.db --endpoints a:1", "unknown flag: --endpoints"),
         ("defrag --data-dir a --cluster", "leave one out"),
         ("defrag m0.etcd", "put --data-dir or --endpoints before"),
+        ("check", "Error"),
+        ("check -- missing", "missing"),
         ("check perf", "pintle check ./perf"),
     ] {
         expect(&mut command(&dir, line), 1, advice);
@@ -129,11 +141,17 @@ fn help_completion_and_man_page_have_the_commands_of_both_tools() {
     assert_eq!(ok("help backup", "\n  now "), ok("backup --help", "\n  restore "));
     assert!(!ok("help options backup", "--backup-retention '7d'").contains("--cert-file"));
     ok("man-page pintle", "\n.SS \\&pintle backup restore <url>");
+    std::fs::create_dir(dir.join("demo")).unwrap();
     let script = ok("completion bash", "");
-    for (words, expected) in [("snapshot s", "save status"), ("--name=a --data-d", "--data-dir")] {
+    for (words, expected) in [
+        ("snapshot s", "save status"),
+        ("--name=a --data-d", "--data-dir"),
+        ("--data-dir d", "[]"),
+        ("check d", "demo"),
+    ] {
         let ask =
-            format!("COMP_WORDS=(pintle {words}) COMP_CWORD=2; _pintle; echo ${{COMPREPLY[*]}}");
+            format!("COMP_WORDS=(pintle {words}) COMP_CWORD=2; _pintle; echo [${{COMPREPLY[*]}}]");
         std::fs::write(dir.join("ask"), format!("{script}{ask}")).unwrap();
-        expect(Command::new("bash").arg(dir.join("ask")), 0, expected);
+        expect(Command::new("bash").current_dir(dir.path()).arg("ask"), 0, expected);
     }
 }

@@ -55,7 +55,7 @@ fn paths(levels: &[Level], separator: &str) -> String {
 }
 
 /// Returns the part that bash and zsh have in common: it sets `names` to what can follow the words
-/// in `before`.
+/// in `before`. The value of a flag for a path has no names, so the shell offers files.
 fn find_names(program: &str, levels: &[Level]) -> String {
     let known = paths(levels, "|");
     let rows =
@@ -69,17 +69,23 @@ fn find_names(program: &str, levels: &[Level]) -> String {
     done
     case \"$level\" in
 {}    esac
+    case \"${{word-}}\" in
+        = | --*-dir | --*-file | --*cert | --key) names='' ;;
+    esac
 ",
         rows.collect::<String>()
     )
 }
 
+/// `pintle check` takes a directory as well as commands.
 fn bash(program: &str, levels: &[Level]) -> String {
     format!(
         "# bash completion for {program}
 _{program}() {{
     local before=(\"${{COMP_WORDS[@]:1:COMP_CWORD-1}}\")
-{}    COMPREPLY=($(compgen -W \"$names\" -- \"${{COMP_WORDS[COMP_CWORD]}}\"))
+{}    local directories=''
+    if [[ $level == pintle/check ]]; then directories=-d; fi
+    COMPREPLY=($(compgen $directories -W \"$names\" -- \"${{COMP_WORDS[COMP_CWORD]}}\"))
 }}
 complete -o default -F _{program} {program}
 ",

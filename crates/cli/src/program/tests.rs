@@ -327,8 +327,8 @@ fn each_completion_script_has_all_commands() {
     for shell in SHELLS {
         let script = PROGRAM.completion(shell);
         for (path, names) in [
-            ("tool", "get lease shell help --debug --write-out --help"),
-            ("tool/lease", "list grant --debug --write-out --help"),
+            ("tool", "get help lease shell --debug --write-out --help"),
+            ("tool/lease", "grant list --debug --write-out --help"),
             ("tool/lease/grant", "--id --debug --write-out --help"),
             ("tool/shell", "a b --debug --write-out --help"),
         ] {

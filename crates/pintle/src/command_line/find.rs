@@ -6,6 +6,7 @@ use std::path::Path;
 
 use cli::program::similar_names;
 use cli::{Flag, FlagKind, most_similar, quoted, split_flag};
+use config::options::ValueKind;
 
 use super::PROGRAM;
 use super::table::{Command, Runner};
@@ -56,7 +57,7 @@ impl<'a> Call<'a> {
             [of_ctl, of_utl] if !of_ctl.topic.is_group => {
                 self.choose_by_data_dir(of_ctl, of_utl)?
             }
-            [_, of_utl] if self.word.is_some() => of_utl,
+            [_, of_utl] => of_utl,
             _ => self.commands[0],
         };
         if command.topic.is_group {
@@ -146,7 +147,9 @@ fn first_word(commands: &[&Command], arguments: &[OsString]) -> Option<usize> {
         let (name, value) = split_flag(argument);
         let has_value = value.is_some() || (!name.starts_with("--") && name.len() > 2);
         let is_switch = find_flag(commands, argument).is_some_and(|it| it.kind == FlagKind::Bool);
-        if !has_value && !is_switch {
+        let option = config::options::find(name.trim_start_matches('-'));
+        let is_of_member = option.is_some_and(|row| row.kind == ValueKind::Bool);
+        if !has_value && !is_switch && !is_of_member {
             rest.next();
         }
     }

@@ -64,6 +64,10 @@ const EXAMPLES: [&str; 5] = [
     "pintle snapshot restore demo.db --data-dir new.etcd  # for pintle --data-dir new.etcd",
 ];
 
+const ABOUT_BACKUPS: &str = "\
+Works with continuous backups, from which any moment can be restored. To turn them on, give
+each member a directory or a bucket: pintle --backup-url file:///var/backups/etcd";
+
 /// Returns the program itself and all commands, sorted by path. If `ctl` and `utl` both have a
 /// path, that of `ctl` is first.
 pub(super) fn commands() -> Vec<Command> {
@@ -77,6 +81,9 @@ pub(super) fn commands() -> Vec<Command> {
     for (runner, topics) in [(Runner::Ctl, of_ctl), (Runner::Utl, of_utl)] {
         let topics = topics.into_iter().filter(|topic| !replaced.contains(&topic.path));
         commands.extend(topics.map(|topic| Command { runner, topic }));
+    }
+    for command in commands.iter_mut().filter(|it| it.topic.path == ["backup"]) {
+        command.topic.long = ABOUT_BACKUPS;
     }
     commands.sort_by(|one, other| one.topic.path.cmp(&other.topic.path));
     commands

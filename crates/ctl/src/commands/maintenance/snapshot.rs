@@ -253,6 +253,10 @@ async fn copy(
 
 /// Writes a log line to standard error.
 fn log(context: &mut Context, message: &str, fields: &[(&str, &str)]) -> Result<(), Error> {
+    // A person needs only the progress bar and the result.
+    if cli::program_name() == "pintle" && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        return Ok(());
+    }
     let line = Object::new().string("level", "info").string("msg", message);
     let line = fields.iter().fold(line, |line, (name, value)| line.string(name, value));
     context.write_error_line(line.finish())
