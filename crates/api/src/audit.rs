@@ -92,16 +92,6 @@ impl Audit {
 }
 
 impl AuditFilter {
-    /// Returns all names in `methods` that can match a call.
-    pub fn known_methods() -> Vec<String> {
-        let rpcs = crate::service::rpc_table::rows().into_iter();
-        let calls = rpcs.map(|(service, method, _)| (service, method));
-        let names = |(service, method): (&str, &str)| {
-            [method.to_owned(), service.to_owned(), format!("{service}/{method}")]
-        };
-        calls.chain(crate::v2::audit::calls()).flat_map(names).collect()
-    }
-
     fn includes_method(&self, service: &str, method: &str) -> bool {
         let is_match = |method_filter: &String| match method_filter.split_once('/') {
             Some((service_name, name)) => service_name == service && name == method,

@@ -24,6 +24,7 @@
 
 mod address_turns;
 mod audit;
+mod audit_methods;
 mod auth;
 mod budget;
 mod client_id;
@@ -54,6 +55,7 @@ mod v2;
 mod watch_limits;
 
 pub use audit::{Audit, AuditFilter, AuditLine};
+pub use audit_methods::audit_methods;
 pub use auth::{Auth, AuthError, JwtOptions, TokenOptions};
 pub use budget::Account;
 pub use connection_info::ListenerKind;

@@ -64,6 +64,10 @@ pub(super) fn out_of_range(settings: &Settings) -> Option<String> {
             return Some(format!("--{name} must be at least {least}, not {given}"));
         }
     }
+    let retention = settings.duration("backup-retention");
+    if retention.0 > 0 && retention.to_std() < Duration::from_millis(1) {
+        return Some(format!("--backup-retention is {retention}: write a time such as 7d"));
+    }
     let bytes = settings.uint("backup-buffer-bytes");
     (bytes < MIN_BUFFER_BYTES)
         .then(|| format!("--backup-buffer-bytes must be at least {MIN_BUFFER_BYTES}, not {bytes}"))

@@ -126,6 +126,7 @@ const CHECKS: &[Check] = &[
     ),
     Check::Problem(&["audit-log-methods"], unknown_audit_method),
     Check::Warning(tiny_size),
+    Check::Warning(short_retention),
     Check::Warning(progress_interval),
     Check::Warning(|settings| cipher_suite_warning(&settings.list("cipher-suites"))),
 ];
@@ -375,13 +376,21 @@ fn negative(settings: &Settings, name: &str) -> Option<String> {
 }
 
 fn unknown_audit_method(settings: &Settings) -> Option<String> {
-    let known = api::AuditFilter::known_methods();
+    let known = api::audit_methods();
     let unknown = super::audit_methods(settings).into_iter().find(|it| !known.contains(it))?;
     let advice = match cli::most_similar(&unknown, known.iter().map(|it| (it.as_str(), it))) {
         Some(similar) => format!("did you mean {similar}?"),
         None => "write names such as DeleteRange, etcdserverpb.KV or v2.keys/PUT".to_owned(),
     };
     Some(format!("--audit-log-methods has the unknown name {unknown:?}: {advice}"))
+}
+
+fn short_retention(settings: &Settings) -> Option<Warning> {
+    let retention = settings.duration("backup-retention");
+    (1..3600 * 1000).contains(&retention.to_std().as_millis()).then(|| Warning {
+        message: "backups are kept for less than an hour; the unit m means minutes, and d days",
+        field: Some(("backup-retention", retention.to_string())),
+    })
 }
 
 fn tiny_size(settings: &Settings) -> Option<Warning> {

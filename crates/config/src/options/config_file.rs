@@ -279,7 +279,7 @@ fn parse_value(
         true => format!("{key} cannot be this {}", json_type_name(json, "")),
         false => type_error(json, &go_field(row, key), go_type(row.kind)),
     };
-    let is_list = if is_own { json.is_array() } else { row.file != FileKey::CommaSeparated };
+    let is_list = row.file != FileKey::CommaSeparated || is_own && json.is_array();
     let value = match row.kind {
         ValueKind::Time(_) | ValueKind::Size | ValueKind::SignedSize => {
             parse_with_unit(row.kind, json, current)

@@ -19,7 +19,7 @@ const UINT32: ValueKind = ValueKind::Uint(32);
 const INT: ValueKind = ValueKind::Int;
 const DURATION: ValueKind = ValueKind::Duration;
 // Times of pintle's own options, by the smallest unit that makes sense for them.
-const MILLIS: ValueKind = ValueKind::Time(Duration::from_micros(100));
+const MILLIS: ValueKind = ValueKind::Time(Duration::from_millis(1));
 const SECONDS: ValueKind = ValueKind::Time(Duration::from_secs(1));
 const MINUTES: ValueKind = ValueKind::Time(Duration::from_secs(60));
 const SIZE: ValueKind = ValueKind::Size;
@@ -544,7 +544,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "false",
         "Join again if this member finds at its start that it was removed.",
     ),
-    extension("rejoin-delay", SECONDS, "0s", "Time to wait before joining, after a removal.")
+    extension("rejoin-delay", MILLIS, "0s", "Time to wait before joining, after a removal.")
         .second_line("With --rejoin-if-removed, a removed member then waits instead of exiting."),
     extension(
         "rejoin-delay-at-start",

@@ -19,7 +19,6 @@ fn flags_and_files_take_units() {
         ("value-memory-bytes", "0x10000", "65536"),
         ("catch-up-log-bytes", "2GB", "2000000000"),
         ("catch-up-log-bytes", "-1", "-1"),
-        ("audit-log-methods", "Put,Txn", "Put,Txn"),
     ] {
         let mut flags = Settings::defaults();
         flags.set_by_name(name, given.as_ref());
@@ -42,20 +41,22 @@ fn no_own_option_takes_seconds_for_nanoseconds() {
             assert_eq!(settings.value(row.name).to_string(), "1h0m0s");
         }
     }
-    for given in ["604800", "'604800'", "31536000000", "1.5", "1M", "1 2h", "-7d", "[7d]"] {
+    for given in ["604800", "'604800'", "31536000000", "1.5", "1M", "7ns", "1 2h", "-7d", "[7d]"] {
         assert!(problems(&format!("backup-retention: {given}")).contains("backup-retention"));
     }
 }
 
 #[test]
-fn a_size_that_was_meant_as_megabytes_draws_a_warning() {
+fn values_that_were_meant_as_months_or_megabytes_draw_a_warning() {
+    let warnings = check(&config_file::parse("backup-retention: 6m")).warnings;
+    assert!(format!("{warnings:?}").contains("6m0s"));
     let warnings = check(&config_file::parse("request-memory-bytes: 64")).warnings;
     assert!(format!("{warnings:?}").contains("request-memory-bytes"));
 }
 
 #[test]
 fn unknown_methods_of_the_audit_log_are_refused() {
-    assert_eq!(problems("audit-log-methods: Put, v2.keys/PUT, etcdserverpb.Auth,"), "");
+    assert_eq!(problems("audit-log-methods: [' Put', v2.keys/PUT, etcdserverpb.Auth, '']"), "");
     assert!(problems("audit-log-methods: [Txn, put]").contains("did you mean Put?"));
     assert!(problems("audit-log-methods: [etcdserverpb.Auth/Put]").contains("Auth/Put"));
 }

@@ -142,7 +142,7 @@ impl ValueKind {
                 Value::Duration(GoDuration::parse(text).map_err(|_| "parse error".to_owned())?)
             }
             ValueKind::Time(_) => Value::Duration(
-                GoDuration::parse_as_typed(text).map_err(|_| "not a time with a unit")?,
+                GoDuration::parse_as_typed(text).map_err(|_| "the unit is missing or unknown")?,
             ),
             ValueKind::Size => Value::Uint(parse_uint(text, 64).or_else(|_| size(text))?),
             ValueKind::SignedSize => Value::Int(parse_int(text).or_else(|_| size(text))?),
