@@ -37,7 +37,7 @@ use crate::quotas::Quotas;
 use crate::rpc::Table;
 use crate::status::{Code, Status};
 use crate::watch_limits::WatchLimits;
-pub use backup::BackupHandler;
+pub use backup::{BackupHandler, BackupListHandler};
 
 /// The state that all calls of a member share.
 pub struct Services {
@@ -53,7 +53,7 @@ pub struct Services {
     watch_metrics: WatchMetrics,
     watch_limits: Arc<WatchLimits>,
     quotas: OnceLock<Quotas>,
-    backup_handler: OnceLock<BackupHandler>,
+    backup_handlers: OnceLock<(BackupHandler, BackupListHandler)>,
     /// The status that the gRPC health service reports.
     serving: Sender<bool>,
     /// Set when the member stops.

@@ -66,5 +66,5 @@ pub use shipper::{
 };
 pub use store::Store;
 pub use target::{ListedObject, Target, Visitor};
-pub use times::Range;
+pub use times::{Range, find_gaps};
 pub use verify::{Verification, verify};

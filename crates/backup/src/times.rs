@@ -25,6 +25,16 @@ pub struct Range {
     pub bases: usize,
 }
 
+/// Returns the points around each time that no range has.
+pub fn find_gaps(ranges: &[Range]) -> Vec<(Position, Position)> {
+    let (mut gaps, mut reached) = (Vec::new(), None::<Position>);
+    for Range { start, end, .. } in ranges {
+        gaps.extend(reached.filter(|it| it.time < start.time).map(|it| (it, *start)));
+        reached = reached.into_iter().chain([*end]).max_by_key(|it| it.time);
+    }
+    gaps
+}
+
 impl Route {
     fn spans(&self, time: UnixMillis) -> bool {
         (self.base.position.time..=self.end.time).contains(&time)

@@ -5,8 +5,9 @@
 //! The guarantee: a target that is slow, full or unreachable never stops or slows the member, and
 //! delays its stop by at most [`FLUSH_TIME`] and a second.
 //!
-//! Files in reading order: this one, `shipping`, `upkeep`, `requests`, `metrics`.
+//! Files in reading order: this one, `shipping`, `upkeep`, `requests`, `listing`, `metrics`.
 
+mod listing;
 mod metrics;
 mod requests;
 mod shipping;
@@ -133,7 +134,7 @@ impl Backups {
         let (handler, queue) = requests::queue();
         let (targets, runtime) = (backups.targets.clone(), new_runtime()?);
         spawn("backup-requests", running, move || requests::run(&targets, &queue, &runtime))?;
-        services.serve_backups(handler);
+        services.serve_backups(handler, listing::handler(&backups.targets));
         Ok(Some(backups))
     }
 }

@@ -267,6 +267,7 @@ fn all_calls() -> Vec<(&'static str, Bytes)> {
         ("pintlepb.Monitor/Usage", none()),
         ("pintlepb.Monitor/Quotas", none()),
         ("pintlepb.Backup/BackupNow", none()),
+        ("pintlepb.Backup/BackupList", none()),
     ]
 }
 

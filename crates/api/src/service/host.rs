@@ -10,7 +10,7 @@ use prometheus::Registry;
 use tokio::runtime::Runtime;
 use tokio::sync::watch::{Receiver, Sender};
 
-use super::{BackupHandler, Services, health, rpc_table};
+use super::{BackupHandler, BackupListHandler, Services, health, rpc_table};
 use crate::audit::{Audit, AuditSlot};
 use crate::auth::{Auth, Authorizer};
 use crate::budget::{Account, Budget};
@@ -83,7 +83,7 @@ impl Services {
             watch_metrics: WatchMetrics::new(registry),
             watch_limits,
             quotas: OnceLock::new(),
-            backup_handler: OnceLock::new(),
+            backup_handlers: OnceLock::new(),
             serving: Sender::new(true),
             stop,
         })
@@ -109,9 +109,9 @@ impl Services {
         let _ = self.router.console.set(handler);
     }
 
-    /// Sets the handler of requests for a backup. It cannot be replaced.
-    pub fn serve_backups(&self, handler: BackupHandler) {
-        let _ = self.backup_handler.set(handler);
+    /// Sets the handlers of the calls about backups. They cannot be replaced.
+    pub fn serve_backups(&self, upload: BackupHandler, list: BackupListHandler) {
+        let _ = self.backup_handlers.set((upload, list));
     }
 
     /// Has the gRPC health service report that the member is ready.

@@ -100,5 +100,6 @@ pub(crate) fn rows() -> Vec<Row<Services>> {
         unary!(USAGE, monitor::usage),
         unary!(QUOTAS, monitor::quotas),
         unary!(BACKUP_NOW, backup::now),
+        unary!(BACKUP_LIST, backup::list),
     ]
 }

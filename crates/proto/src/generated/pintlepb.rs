@@ -30,6 +30,51 @@ pub struct BackupPoint {
     #[prost(uint64, tag = "4")]
     pub index: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupListRequest {
+    /// The URL of the target, without its parameters.
+    #[prost(string, tag = "1")]
+    pub target: ::prost::alloc::string::String,
+}
+/// Each list has its oldest entry first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupListResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// All points from the start to the end can be restored.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<BackupRange>,
+    /// No time between the start and the end can be restored.
+    #[prost(message, repeated, tag = "3")]
+    pub gaps: ::prost::alloc::vec::Vec<BackupRange>,
+    #[prost(message, repeated, tag = "4")]
+    pub names: ::prost::alloc::vec::Vec<NamedBackup>,
+    /// Objects that are damaged, missing or unreadable, as far as a listing shows that.
+    #[prost(string, repeated, tag = "5")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupRange {
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<BackupTime>,
+    #[prost(message, optional, tag = "2")]
+    pub end: ::core::option::Option<BackupTime>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedBackup {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub point: ::core::option::Option<BackupTime>,
+}
+/// A revision, and a time at which the cluster had it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupTime {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    #[prost(uint64, tag = "2")]
+    pub unix_ms: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopRequest {
     /// From 1 to 60,000.

@@ -450,6 +450,16 @@ impl Rpc for crate::pintlepb::BackupNowRequest {
     const PATH: &str = BACKUP_NOW.path;
 }
 
+/// The unary method `BackupList` of `pintlepb.Backup`.
+pub const BACKUP_LIST: Method<
+    crate::pintlepb::BackupListRequest,
+    crate::pintlepb::BackupListResponse,
+> = Method::new("pintlepb.Backup", "BackupList", "/pintlepb.Backup/BackupList");
+impl Rpc for crate::pintlepb::BackupListRequest {
+    type Reply = crate::pintlepb::BackupListResponse;
+    const PATH: &str = BACKUP_LIST.path;
+}
+
 /// The unary method `Top` of `pintlepb.Monitor`.
 pub const TOP: Method<crate::pintlepb::TopRequest, crate::pintlepb::TopResponse> =
     Method::new("pintlepb.Monitor", "Top", "/pintlepb.Monitor/Top");
