@@ -21,7 +21,7 @@ const bundle = buildSync({
   format: 'esm',
   write: false,
 });
-const licenses = ['diff', 'htm', 'preact'].map((name) => {
+const licenses = ['diff', 'htm', 'js-yaml', 'preact', 'prismjs'].map((name) => {
   const { version } = JSON.parse(read(installed, 'node_modules', name, 'package.json'));
   return `${name} ${version}\n\n${read(installed, 'node_modules', name, 'LICENSE').trimEnd()}\n`;
 });

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::error::{Error, Kind};
 use crate::session::{Cluster, Login, Visitor};
-use crate::{keys, leases, overview, users};
+use crate::{backups, keys, leases, overview, rights, space, users};
 
 #[derive(Deserialize)]
 struct Envelope {
@@ -24,24 +24,36 @@ pub(crate) async fn run(
     match name {
         "settings" => session.settings().await,
         "login" => session.log_in(parse(body)?).await,
+        "logout" => Ok(session.log_out()),
+        "rights" => rights::describe(session).await,
+        "cluster" => overview::cluster(session).await,
         "members" => overview::members(session).await,
         "findings" => overview::findings(session).await,
         "top" => overview::top(session).await,
-        "usage" => overview::usage(session).await,
-        "quotas" => overview::quotas(session).await,
+        "usage" => space::usage(session, parse(body)?).await,
+        "quotas" => space::quotas(session, parse(body)?).await,
+        "backups" => backups::uploads(session).await,
+        "restorable" => backups::restorable(session, parse(body)?).await,
         "list" => keys::list(session, parse(body)?).await,
         "search" => keys::search(session, parse(body)?).await,
         "get" => keys::get(session, parse(body)?).await,
         "history" => keys::history(session, parse(body)?).await,
         "changes" => keys::wait_for_change(session, parse(body)?).await,
         "count" => keys::count(session, parse(body)?).await,
+        "export" => keys::export(session, parse(body)?).await,
+        "compare" => keys::compare(session, parse(body)?).await,
         "leases" => leases::list(session, parse(body)?).await,
+        "locks" => leases::locks(session, parse(body)?).await,
+        "ttls" => leases::ttls(session, parse(body)?).await,
         "users" => users::list(session).await,
-        "put" | "delete" if !cluster.allows_writes => {
+        "put" | "delete" | "undelete" | "import" | "revoke" if !cluster.allows_writes => {
             Err(Error::new(Kind::Denied, "this console is read-only"))
         }
         "put" => keys::put(session, parse(body)?).await,
         "delete" => keys::delete(session, parse(body)?).await,
+        "undelete" => keys::undelete(session, parse(body)?).await,
+        "import" => keys::import(session, parse(body)?).await,
+        "revoke" => leases::revoke(session, parse(body)?).await,
         _ => Err(Error::new(Kind::NotFound, "there is no such call")),
     }
 }

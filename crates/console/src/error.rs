@@ -5,8 +5,13 @@ use http::StatusCode;
 use serde::Serialize;
 
 /// gRPC status codes.
-const PERMISSION_DENIED: u32 = 7;
-const OUT_OF_RANGE: u32 = 11;
+pub(crate) const INVALID_ARGUMENT: u32 = 3;
+pub(crate) const NOT_FOUND: u32 = 5;
+pub(crate) const PERMISSION_DENIED: u32 = 7;
+pub(crate) const RESOURCE_EXHAUSTED: u32 = 8;
+pub(crate) const FAILED_PRECONDITION: u32 = 9;
+pub(crate) const OUT_OF_RANGE: u32 = 11;
+pub(crate) const UNIMPLEMENTED: u32 = 12;
 const UNAVAILABLE: u32 = 14;
 /// Error codes of the v2 API.
 pub(crate) const V2_KEY_NOT_FOUND: u32 = 100;
@@ -24,6 +29,8 @@ pub(crate) enum Kind {
     /// The secret of `ctl console` is missing.
     Token,
     Host,
+    /// The call does not come from a page of the console.
+    Origin,
     Denied,
     /// Somebody else has changed the key.
     Conflict,
@@ -43,7 +50,7 @@ impl Kind {
     pub(crate) fn status(self) -> StatusCode {
         match self {
             Self::Login | Self::LoginV2 => StatusCode::UNAUTHORIZED,
-            Self::Token | Self::Denied => StatusCode::FORBIDDEN,
+            Self::Token | Self::Origin | Self::Denied => StatusCode::FORBIDDEN,
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
             Self::Conflict => StatusCode::CONFLICT,
             Self::Compacted => StatusCode::GONE,
@@ -85,7 +92,10 @@ impl From<CallError> for Error {
             }
             _ => Kind::Unavailable,
         };
-        Self::new(kind, error.to_string())
+        match error {
+            CallError::Status { message, .. } => Self::new(kind, message),
+            error => Self::new(kind, error.to_string()),
+        }
     }
 }
 

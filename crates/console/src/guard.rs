@@ -35,11 +35,10 @@ pub(crate) struct Guard {
 impl Guard {
     /// Refuses a name that another site may have pointed at this address (DNS rebinding).
     pub(crate) fn check_host(&self, request: &Parts) -> Result<(), Error> {
-        let authority = authority(request).parse::<Authority>().ok();
-        let host = authority.as_ref().map_or("", Authority::host);
-        let mut names = self.host_names.iter().map(String::as_str).chain(["localhost"]);
+        let host = host_of(authority(request));
         if host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-            || names.any(|name| name != "*" && name.eq_ignore_ascii_case(host))
+            || host.eq_ignore_ascii_case("localhost")
+            || self.is_listed(&host)
         {
             return Ok(());
         }
@@ -56,21 +55,46 @@ impl Guard {
         let is_same_origin = match (header("sec-fetch-site"), request.headers.get(ORIGIN)) {
             (Some(site), _) => site == b"same-origin",
             (None, Some(origin)) => {
-                let origin = origin.to_str().unwrap_or_default().split_once("://");
-                origin.is_some_and(|(_, host)| host == authority(request))
+                self.check_origin(origin.to_str().unwrap_or_default(), authority(request))?;
+                true
             }
             (None, None) => true,
         };
         match (header(SECRET_HEADER).filter(|_| is_same_origin), &self.secret) {
-            (None, _) => Err(Error::new(Kind::Denied, "only pages of the console may make calls")),
+            (None, _) => Err(Error::new(Kind::Origin, "only pages of the console may make calls")),
             (Some(given), Some(secret)) if !is_equal(given, secret.as_bytes()) => Err(Error::new(
                 Kind::Token,
-                "this page lacks the token of the console: open the URL that `pintle ctl console` \
+                "this page lacks the token of the console: open the URL that `pintle console` \
                  has printed",
             )),
             _ => Ok(()),
         }
     }
+
+    /// Accepts the origin that the `Host` header names, and listed ones: a proxy may have replaced
+    /// that header. Other pages of a listed host still cannot send [`SECRET_HEADER`].
+    fn check_origin(&self, origin: &str, own: &str) -> Result<(), Error> {
+        let authority = origin.split_once("://").map(|(_, authority)| authority);
+        if authority.is_some_and(|it| it == own || self.is_listed(&host_of(it))) {
+            return Ok(());
+        }
+        let text = format!(
+            "the page is from {origin:?}, but the header Host is {own:?}: add the name of the \
+             proxy to `--host-whitelist` of the member, or let the proxy pass on that header"
+        );
+        Err(Error::new(Kind::Origin, text))
+    }
+
+    fn is_listed(&self, host: &str) -> bool {
+        let host = host.trim_matches(['[', ']']);
+        let is_name = !host.is_empty() && host != "*";
+        is_name && self.host_names.iter().any(|name| name.eq_ignore_ascii_case(host))
+    }
+}
+
+/// Returns an authority without its port; an empty text if it is invalid.
+fn host_of(authority: &str) -> String {
+    authority.parse::<Authority>().map(|it| it.host().to_owned()).unwrap_or_default()
 }
 
 fn authority(request: &Parts) -> &str {
@@ -113,7 +137,8 @@ mod tests {
 
     #[test]
     fn a_call_needs_the_same_origin_and_the_secret() {
-        let guard = Guard { host_names: Vec::new(), secret: Some("s".into()) };
+        let guard =
+            Guard { host_names: vec!["*".into(), "proxy".into()], secret: Some("s".into()) };
         let check = |secret: &[(&str, &str)], header| {
             let headers = [&[("host", "a:1"), header], secret].concat();
             guard.check_call(&request(&headers)).map_err(|error| error.kind)
@@ -121,11 +146,12 @@ mod tests {
         let (own, right) = (("origin", "http://a:1"), [(SECRET_HEADER, "s")]);
         assert_eq!(check(&right, own), Ok(()));
         assert_eq!(check(&right, ("sec-fetch-site", "same-origin")), Ok(()));
-        assert_eq!(check(&[], own), Err(Kind::Denied));
+        assert_eq!(check(&right, ("origin", "http://proxy:8080")), Ok(()));
+        assert_eq!(check(&[], own), Err(Kind::Origin));
         assert_eq!(check(&[(SECRET_HEADER, "t")], own), Err(Kind::Token));
         for other in [("origin", "http://a:2"), ("origin", "null"), ("sec-fetch-site", "same-site")]
         {
-            assert_eq!(check(&right, other), Err(Kind::Denied));
+            assert_eq!(check(&right, other), Err(Kind::Origin));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The JSON forms of bytes, revisions and ids. JavaScript would round numbers above 2^53.
 
 use bytes::Bytes;
+use print::Printable;
 use proto::json::{Alphabet, decode_base64, encode_base64};
 use serde::Deserialize;
 
@@ -42,4 +43,9 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
 /// Returns the id of a lease as etcdctl prints it; `None` for no lease.
 pub(crate) fn lease_id(id: i64) -> Option<String> {
     (id != 0).then(|| format!("{id:016x}"))
+}
+
+/// Returns what `ctl` prints with `-w json`.
+pub(crate) fn as_value(reply: &impl Printable) -> serde_json::Value {
+    serde_json::from_str(&reply.json(false)).unwrap_or_default()
 }

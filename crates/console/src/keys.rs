@@ -1,10 +1,13 @@
 //! The calls for keys. They have the same arguments and replies for the v3 and the v2 API.
 //!
-//! Files in reading order: this one, `page`, `spans`, `v3`, `history`, `v2`.
+//! Files in reading order: this one, `page`, `spans`, `v3`, `previews`, `history`, `transfer`,
+//! `v2`.
 
 mod history;
 mod page;
+mod previews;
 mod spans;
+mod transfer;
 mod v2;
 mod v3;
 
@@ -18,6 +21,7 @@ use crate::error::{Error, Kind};
 use crate::json::{Base64, Revision, base64};
 use crate::session::Session;
 use page::{Listing, Search};
+pub(crate) use transfer::{compare, export, import, undelete};
 
 /// The longest time for which a call waits for a change. Proxies close idle connections.
 const WAIT_TIME: Duration = Duration::from_secs(25);
@@ -43,6 +47,8 @@ pub(crate) struct Arguments {
     revision: Revision,
     /// For the deletion of a prefix, the number of keys that the page has shown.
     count: i64,
+    /// Whether a v3 key is changed without a comparison, which needs the right to read it.
+    write_only: bool,
 }
 
 /// The call `list`: the next keys and directories below a prefix.
@@ -104,9 +110,10 @@ pub(crate) async fn wait_for_change(
 
 /// The call `put`. A key that exists keeps its lease or TTL.
 pub(crate) async fn put(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
-    let Arguments { v2, key, value, revision, .. } = arguments;
+    let Arguments { v2, key, value, revision, write_only, .. } = arguments;
     match v2 {
         true => v2::put(session, key.0, value.0, revision.0).await?,
+        false if write_only => v3::write_unread(session, key.0, Some(value.0)).await?,
         false => v3::put(session, key.0, value.0, revision.0).await?,
     }
     Ok(json!({}))
@@ -114,16 +121,19 @@ pub(crate) async fn put(session: &Session<'_>, arguments: Arguments) -> Result<V
 
 /// The call `delete`. Its reply has the last revision with the keys, for the v3 API.
 pub(crate) async fn delete(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
-    let Arguments { v2, key: Base64(key), is_prefix, revision, count, .. } = arguments;
+    let Arguments { v2, key: Base64(key), is_prefix, revision, count, write_only, .. } = arguments;
     if key.is_empty() {
         return Err(Error::new(Kind::Refused, "the console does not delete all keys"));
     }
     let before = match (v2, is_prefix) {
         (true, true) => v2::delete_directory(session, key, count).await.map(|()| None)?,
         (true, false) => v2::delete(session, key, revision.0).await.map(|()| None)?,
-        (false, _) => Some(v3::delete(session, key, is_prefix, revision.0).await?.to_string()),
+        (false, false) if write_only => {
+            v3::write_unread(session, key, None).await.map(|()| None)?
+        }
+        (false, _) => v3::delete(session, key, is_prefix, revision.0).await?,
     };
-    Ok(json!({ "revision": before }))
+    Ok(json!({ "revision": before.map(|revision| revision.to_string()) }))
 }
 
 /// Returns a value with its YAML, if it is JSON or an object of Kubernetes.

@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use client::ClusterClient;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{
-    LeaseLeasesRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest,
+    LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    RangeRequest,
 };
 use proto::key_range;
 use serde::Deserialize;
@@ -20,6 +22,11 @@ use crate::json::{base64, lease_id};
 use crate::session::Session;
 
 const PAGE_LEASES: usize = 100;
+/// The number of leases in which one call looks for locks, and the most locks in its reply.
+const SEARCHED_LEASES: usize = 2000;
+const MAX_LOCKS: usize = 200;
+/// At least the number of keys in a page.
+const MAX_TTLS: usize = 200;
 /// The numbers of keys that are listed for a lease in a page, for a single lease, and for a lock.
 const PAGE_KEYS: usize = 3;
 const SINGLE_KEYS: usize = 1000;
@@ -28,41 +35,70 @@ const LOCK_VALUE_BYTES: usize = 100;
 /// The number of requests in flight.
 const PARALLEL: usize = 16;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct Arguments {
     /// Only the lease with this id.
     id: Option<String>,
     /// The id with which the page begins.
     from: Option<String>,
+    /// The leases of the call `ttls`.
+    ids: Vec<String>,
+    /// For a revocation, the number of keys that the page has shown.
+    count: usize,
 }
 
-/// The call `leases`.
-pub(crate) async fn list(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
-    let (mut ids, max_keys) = match &arguments.id {
-        Some(id) => (vec![parse_id(id)?], SINGLE_KEYS),
+/// Some leases, in the order of their ids.
+struct Page {
+    ids: Vec<u64>,
+    total: usize,
+    next: Option<String>,
+}
+
+async fn find_page(
+    session: &Session<'_>,
+    arguments: &Arguments,
+    len: usize,
+) -> Result<Page, Error> {
+    let mut ids = match &arguments.id {
+        Some(id) => vec![parse_id(id)?],
         None => {
             let leases = session.client.read(&LeaseLeasesRequest {}).await?.leases;
-            (leases.iter().map(|lease| lease.id as u64).collect(), PAGE_KEYS)
+            leases.iter().map(|lease| lease.id as u64).collect()
         }
     };
     let (total, from) = (ids.len(), arguments.from.as_deref().map_or(Ok(0), parse_id)?);
     ids.retain(|id| *id >= from);
     ids.sort_unstable();
-    let next = ids.get(PAGE_LEASES).and_then(|id| lease_id(*id as i64));
-    ids.truncate(PAGE_LEASES);
+    let next = ids.get(len).and_then(|id| lease_id(*id as i64));
+    ids.truncate(len);
+    Ok(Page { ids, total, next })
+}
 
-    let replies = stream::iter(ids).map(|id| async move {
-        session.client.read(&LeaseTimeToLiveRequest { id: id as i64, keys: true }).await
-    });
-    let (mut replies, mut leases, mut locks) =
-        (replies.buffered(PARALLEL), Vec::new(), BTreeSet::new());
+fn read_leases(
+    client: &ClusterClient,
+    ids: Vec<u64>,
+    keys: bool,
+) -> impl Stream<Item = Result<LeaseTimeToLiveResponse, client::Error>> + Unpin + Send {
+    let read = move |id: u64| async move {
+        client.read(&LeaseTimeToLiveRequest { id: id as i64, keys }).await
+    };
+    stream::iter(ids).map(read).buffered(PARALLEL)
+}
+
+/// The call `leases`: a page of leases, and the locks that they take part in.
+pub(crate) async fn list(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
+    let Page { ids, total, next } = find_page(session, &arguments, PAGE_LEASES).await?;
+    let max_keys = if arguments.id.is_some() { SINGLE_KEYS } else { PAGE_KEYS };
+    let mut replies = read_leases(&session.client, ids, true);
+    let (mut leases, mut locks) = (Vec::new(), BTreeSet::new());
     while let Some(mut lease) = replies.try_next().await? {
         // It has ended.
         if lease.ttl < 0 {
             continue;
         }
         lease.keys.sort();
-        locks.extend(lock_prefixes(&lease).take(PAGE_LEASES));
+        locks.extend(lock_prefixes(&lease).take(MAX_LOCKS));
         leases.push(json!({
             "id": lease_id(lease.id),
             "ttl": lease.ttl,
@@ -71,10 +107,47 @@ pub(crate) async fn list(session: &Session<'_>, arguments: Arguments) -> Result<
             "keys": Vec::from_iter(lease.keys.iter().take(max_keys).map(|key| base64(key))),
         }));
     }
-    let locks = stream::iter(locks).take(PAGE_LEASES).map(|prefix| read_lock(session, prefix));
-    let locks: Vec<_> = locks.buffered(PARALLEL).try_collect().await?;
-    let locks: Vec<_> = locks.into_iter().flatten().collect();
+    let locks = read_locks(session, locks).await?;
     Ok(json!({ "total": total, "next": next, "leases": leases, "locks": locks }))
+}
+
+/// The call `locks`: those of the next [`SEARCHED_LEASES`] leases.
+pub(crate) async fn locks(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
+    let Page { ids, next, .. } = find_page(session, &arguments, SEARCHED_LEASES).await?;
+    let (mut replies, mut prefixes) = (read_leases(&session.client, ids, true), BTreeSet::new());
+    while prefixes.len() <= MAX_LOCKS
+        && let Some(lease) = replies.try_next().await?
+    {
+        prefixes.extend(lock_prefixes(&lease));
+    }
+    drop(replies);
+    let has_more = prefixes.len() > MAX_LOCKS;
+    Ok(json!({ "next": next, "has_more": has_more, "locks": read_locks(session, prefixes).await? }))
+}
+
+/// The call `ttls`: the remaining seconds of each lease; -1 if it has ended.
+pub(crate) async fn ttls(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
+    let ids: Result<_, _> = arguments.ids.iter().take(MAX_TTLS).map(|id| parse_id(id)).collect();
+    let leases: Vec<_> = read_leases(&session.client, ids?, false).try_collect().await?;
+    let ttls = arguments.ids.into_iter().zip(leases.iter().map(|lease| lease.ttl));
+    Ok(json!({ "ttls": Value::from_iter(ttls) }))
+}
+
+/// The call `revoke`. It compares the number of keys first; the API cannot do both in one step.
+pub(crate) async fn revoke(session: &Session<'_>, arguments: Arguments) -> Result<Value, Error> {
+    let id = parse_id(&arguments.id.unwrap_or_default())? as i64;
+    let lease = session.client.read(&LeaseTimeToLiveRequest { id, keys: true }).await?;
+    if lease.keys.len() != arguments.count {
+        return Err(Error::conflict());
+    }
+    session.client.write(&LeaseRevokeRequest { id }).await?;
+    Ok(json!({}))
+}
+
+async fn read_locks(session: &Session<'_>, prefixes: BTreeSet<Bytes>) -> Result<Vec<Value>, Error> {
+    let locks = stream::iter(prefixes).take(MAX_LOCKS).map(|prefix| read_lock(session, prefix));
+    let locks: Vec<_> = locks.buffered(PARALLEL).try_collect().await?;
+    Ok(locks.into_iter().flatten().collect())
 }
 
 fn parse_id(text: &str) -> Result<u64, Error> {

@@ -10,26 +10,32 @@
 //!
 //! Guarantees:
 //!
-//! - A call has the rights of the browser's user or certificate, and never those of a member.
+//! - A call has the rights of the browser's user or certificate, or of the user of `ctl`. A member
+//!   asks the others only for reports that it would give to that user itself.
 //! - Without [`Options::allows_writes`], no call changes a key.
-//! - A change is refused if its key was changed after the page has read it.
+//! - A change is refused if its key was changed after the page has read it. Only a user who may
+//!   not read the key writes without that check.
 //! - A page of another origin can make no call.
 //!
-//! Calls keep no state: long work is done in parts, each of which says where the next one begins.
+//! Long work is done in parts, each of which says where the next one begins.
 //!
-//! Files in reading order: this one, `guard`, `calls`, `session`, `keys`, `overview`, `leases`,
-//! `users`; `json`, `error`, `assets`, `loopback`.
+//! Files in reading order: this one, `guard`, `calls`, `session`, `logins`, `rights`, `keys`,
+//! `overview`, `backups`, `space`, `leases`, `users`; `json`, `error`, `assets`, `loopback`.
 
 mod assets;
+mod backups;
 mod calls;
 mod error;
 mod guard;
 mod json;
 mod keys;
 mod leases;
+mod logins;
 mod loopback;
 mod overview;
+mod rights;
 mod session;
+mod space;
 mod users;
 
 use bytes::Bytes;
@@ -45,13 +51,16 @@ pub use session::Visitor;
 /// The settings of a console.
 #[derive(Debug)]
 pub struct Options {
-    /// The way to the cluster. Its user or token is given to each browser that asks for it.
+    /// The way to the cluster. Each browser can log in with its user or token.
     pub connector: client::Connector,
     pub allows_writes: bool,
-    /// The names that a `Host` header may have, beside `localhost` and IP addresses.
+    /// The names that a `Host` header may have, beside `localhost` and IP addresses. They are also
+    /// the names of proxies that an `Origin` header may have.
     pub host_names: Vec<String>,
     /// A text that each call must have.
     pub secret: Option<String>,
+    /// The name in the header; without it, the names of the members.
+    pub cluster_name: Option<String>,
 }
 
 /// Answers the requests for `/console/`.
@@ -64,9 +73,9 @@ pub struct Console {
 impl Console {
     /// Creates a console whose connections run on the current runtime.
     pub fn new(options: Options) -> Result<Self, client::Error> {
-        let Options { connector, allows_writes, host_names, secret } = options;
+        let Options { connector, allows_writes, host_names, secret, cluster_name } = options;
         let guard = Guard { host_names, secret };
-        Ok(Self { guard, cluster: Cluster::new(connector, allows_writes)? })
+        Ok(Self { guard, cluster: Cluster::new(connector, allows_writes, cluster_name)? })
     }
 
     /// Answers a request. `visitor` is given if the console runs in a member.
@@ -119,9 +128,10 @@ fn typed_response(content_type: &'static str, body: impl Into<Bytes>) -> Respons
     response
 }
 
+/// The location is relative, so that it keeps the path of a proxy.
 fn redirect_to_start() -> Response<Bytes> {
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::FOUND;
-    response.headers_mut().insert(LOCATION, HeaderValue::from_static("/console/"));
+    response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
     response
 }

@@ -1,4 +1,4 @@
-//! The calls of the overview: members with their metrics, findings, load and space.
+//! The calls of the overview: members with their metrics, findings and load.
 
 use std::time::Duration;
 
@@ -7,14 +7,15 @@ use diagnose::{Checks, Metrics};
 use env::{Clock as _, RealClock};
 use futures_util::future::join_all;
 use http::Method;
-use print::Printable;
 use print::finding::Findings;
 use print::top::{ClusterLoad, Order, Top};
 use proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use proto::pintlepb::{QuotasRequest, TopRequest, UsageRequest};
+use proto::pintlepb::TopRequest;
 use serde_json::{Value, json};
 
-use crate::error::{Error, Kind};
+use crate::error::{Error, Kind, UNIMPLEMENTED};
+use crate::json::as_value;
+use crate::rights;
 use crate::session::Session;
 
 /// The time limit for one member, so that a dead one does not hold up the page.
@@ -22,7 +23,8 @@ const MEMBER_TIMEOUT: Duration = Duration::from_millis(1500);
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 const TOP_INTERVAL: Duration = Duration::from_secs(2);
 const TOP_ROWS: usize = 6;
-const UNIMPLEMENTED: u32 = 12;
+/// The fields of a status that only root gets.
+const TOTALS: [&str; 6] = ["db_bytes", "used_bytes", "quota_bytes", "keys", "backup", "counters"];
 
 /// The counters from which a page computes its charts, by their names there.
 const COUNTERS: [(&str, &str); 5] = [
@@ -34,8 +36,8 @@ const COUNTERS: [(&str, &str); 5] = [
 ];
 
 /// A member, with the clients that reach it.
-struct Target {
-    member: Member,
+pub(crate) struct Target {
+    pub(crate) member: Member,
     /// The error is the reason why the console cannot ask it.
     clients: Result<Vec<(ClusterClient, V2Client)>, String>,
 }
@@ -47,8 +49,8 @@ async fn find_obstacle(session: &Session<'_>) -> Option<String> {
     let reached = async { http_client(session, url)?.send(Method::GET, "/version", &[]).await };
     let error = reached.await.err()?;
     Some(format!(
-        "the console cannot use the client URL {url} ({error}). It shows no certificate, and \
-         trusts `--peer-trusted-ca-file`. `pintle ctl console` can show all members"
+        "the console cannot use the client URL {url} ({error}). If clients need certificates, \
+         that of the member must be valid for a client too. `pintle console` can show all members"
     ))
 }
 
@@ -57,7 +59,7 @@ fn http_client(session: &Session<'_>, url: &str) -> Result<V2Client, client::V2E
     Ok(V2Client::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
 }
 
-async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
+pub(crate) async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
     let list = session.client.read(&MemberListRequest { linearizable: false });
     let (list, obstacle) = tokio::join!(list, find_obstacle(session));
     let list = list?;
@@ -82,7 +84,9 @@ async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
 
 impl Target {
     /// Returns the status at the first client URL that answers, with the clients of that URL.
-    async fn status(&self) -> Result<(StatusResponse, &(ClusterClient, V2Client)), Error> {
+    pub(crate) async fn status(
+        &self,
+    ) -> Result<(StatusResponse, &(ClusterClient, V2Client)), Error> {
         let clients = self.clients.as_ref().map_err(|reason| Error::new(Kind::Refused, reason))?;
         let mut result = Err(Error::new(Kind::Unavailable, "it has not started yet"));
         for clients in clients {
@@ -96,7 +100,7 @@ impl Target {
         result
     }
 
-    async fn describe(&self) -> Value {
+    async fn describe(&self, shows_totals: bool) -> Value {
         let Member { id, name, client_urls, is_learner, .. } = &self.member;
         let mut member = json!({
             "id": format!("{id:x}"),
@@ -108,6 +112,9 @@ impl Target {
             Ok((status, (_, http))) => {
                 let metrics = Metrics::read(http).await.unwrap_or_default().0;
                 member["status"] = describe_status(*id, &status, &metrics);
+                for name in TOTALS.iter().filter(|_| !shows_totals) {
+                    member["status"][name] = Value::Null;
+                }
             }
             Err(error) => member["error"] = json!(error),
         }
@@ -145,25 +152,32 @@ fn describe_status(id: u64, status: &StatusResponse, metrics: &Metrics) -> Value
     })
 }
 
+/// The call `cluster`: its name and id.
+pub(crate) async fn cluster(session: &Session<'_>) -> Result<Value, Error> {
+    let list = session.client.read(&MemberListRequest { linearizable: false }).await?;
+    let mut names: Vec<_> = list.members.into_iter().map(|member| member.name).collect();
+    names.retain(|name| !name.is_empty());
+    names.sort();
+    let name = session.cluster.name.clone().unwrap_or_else(|| names.join(", "));
+    Ok(json!({ "name": name, "id": format!("{:x}", list.header.unwrap_or_default().cluster_id) }))
+}
+
 /// The call `members`.
 pub(crate) async fn members(session: &Session<'_>) -> Result<Value, Error> {
+    // This fails without a user, and any user may read the status of a member.
+    let is_root = rights::was_root(session).await?;
     let targets = targets(session).await?;
-    let members = join_all(targets.iter().map(Target::describe)).await;
+    let members = join_all(targets.iter().map(|target| target.describe(is_root))).await;
     // The list of members needs no user in some versions.
     match members.iter().all(|member| member["error"]["kind"] == json!(Kind::Login)) {
         true => Err(Error::new(Kind::Login, "the status of the members needs a user")),
-        false => Ok(json!({ "members": members })),
+        false => Ok(json!({ "members": members, "is_root": is_root })),
     }
 }
 
 /// The call `findings`. It leaves out the checks that read all keys.
 pub(crate) async fn findings(session: &Session<'_>) -> Result<Value, Error> {
-    // A missing user would look like a fault of each member.
-    if let Err(error) = session.client.read(&StatusRequest {}).await.map_err(Error::from)
-        && error.kind != Kind::Unavailable
-    {
-        return Err(error);
-    }
+    rights::require_root(session).await?;
     if let Some(obstacle) = find_obstacle(session).await {
         return Err(Error::new(Kind::Refused, obstacle));
     }
@@ -174,6 +188,10 @@ pub(crate) async fn findings(session: &Session<'_>) -> Result<Value, Error> {
 
 /// The call `top`, which takes [`TOP_INTERVAL`].
 pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
+    // The other members would check the certificate of this member, and not that of the browser.
+    if session.is_in_member() && session.connector.token.is_none() {
+        rights::require_root(session).await?;
+    }
     let request = TopRequest { interval_ms: TOP_INTERVAL.as_millis() as u64, depth: 2 };
     let measure = async |target: &Target| {
         let client = target.status().await?.1.0.clone();
@@ -186,7 +204,9 @@ pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
         })
     };
     let (mut load, mut failure) = (ClusterLoad::default(), None);
-    for reply in join_all(targets(session).await?.iter().map(measure)).await {
+    let replies = join_all(targets(session).await?.iter().map(measure)).await;
+    let missing = replies.iter().filter(|reply| reply.is_err()).count();
+    for reply in replies {
         match reply {
             Ok(reply) => load.add(reply),
             Err(error) if error.kind == Kind::Unavailable => drop(failure.get_or_insert(error)),
@@ -195,34 +215,10 @@ pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
     }
     match failure.filter(|_| load.is_empty()) {
         Some(error) => Err(error),
-        None => Ok(as_value(&Top { load: &load, order: Order::All, rows: TOP_ROWS })),
-    }
-}
-
-/// The call `usage`: the largest prefixes.
-pub(crate) async fn usage(session: &Session<'_>) -> Result<Value, Error> {
-    let request =
-        UsageRequest { depth: 2, limit: TOP_ROWS as u64, serializable: true, ..Default::default() };
-    space_reply(session.client.read(&request).await)
-}
-
-/// The call `quotas`: the fullest prefixes that have one.
-pub(crate) async fn quotas(session: &Session<'_>) -> Result<Value, Error> {
-    space_reply(
-        session.client.read(&QuotasRequest { limit: TOP_ROWS as u64, serializable: true }).await,
-    )
-}
-
-fn space_reply(reply: Result<impl Printable, CallError>) -> Result<Value, Error> {
-    match reply {
-        Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
-            Err(Error::new(Kind::NotFound, "only members of pintle know the sizes of prefixes"))
+        None => {
+            let mut top = as_value(&Top { load: &load, order: Order::All, rows: TOP_ROWS });
+            top["missing_members"] = missing.into();
+            Ok(top)
         }
-        reply => Ok(as_value(&reply?)),
     }
-}
-
-/// Returns what `ctl` prints with `-w json`.
-fn as_value(reply: &impl Printable) -> Value {
-    serde_json::from_str(&reply.json(false)).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! The clients with which one call reaches the cluster as the browser's user.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::{Channel, ChannelOptions, ClusterClient, Connector, User, V2Client, V2Options};
@@ -11,7 +11,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use crate::error::{Error, Kind};
+use crate::error::{Error, FAILED_PRECONDITION, Kind};
+use crate::logins::Logins;
+use crate::rights::RootCache;
 
 /// The time limit of each request to the cluster.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
@@ -21,6 +23,10 @@ const MAX_REPLY_BYTES: usize = 32 << 20;
 const SEARCHES: usize = 2;
 /// The name of the member in which the console runs.
 const THIS_MEMBER: &str = "http://localhost:2379";
+/// Stands for the user of `ctl` until the page has logged in. Without any token, the cluster would
+/// grant the rights of the certificate. It refuses this one, unless auth is off.
+const NOT_LOGGED_IN: &str = "not-logged-in";
+const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// A browser that is connected to a member.
 #[derive(Debug)]
@@ -39,6 +45,9 @@ pub(crate) struct Cluster {
     channel: Channel,
     pub(crate) allows_writes: bool,
     pub(crate) searches: Semaphore,
+    pub(crate) name: Option<String>,
+    pub(crate) root_cache: RootCache,
+    logins: Mutex<Logins>,
 }
 
 /// The user of a call.
@@ -47,6 +56,7 @@ pub(crate) struct Cluster {
 pub(crate) struct Login {
     /// Only tells whose roles to read. The cluster knows the user by the token.
     name: Option<String>,
+    /// A session id of [`Logins`]. Any other text goes to the cluster as a token.
     token: Option<String>,
     v2: Option<Password>,
 }
@@ -67,22 +77,57 @@ pub(crate) struct LoginArguments {
 pub(crate) struct Session<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) client: ClusterClient,
-    /// Reaches single members, with the token of the browser.
+    /// Reaches single members, with the token of the browser. In a member, it may have the
+    /// member's certificate: check the rights of the browser with `client` first.
     pub(crate) connector: Connector,
     pub(crate) user_name: String,
+    channel: Channel,
     v2_user: Option<User>,
     dialer: Option<LocalDialer>,
-    certificate_name: String,
+    pub(crate) certificate_name: String,
+    id: Option<String>,
 }
 
 impl Cluster {
     pub(crate) fn new(
         mut connector: Connector,
         allows_writes: bool,
+        name: Option<String>,
     ) -> Result<Self, client::Error> {
         connector.options.max_receive_bytes = MAX_REPLY_BYTES;
         let channel = Channel::new(connector.options.clone())?;
-        Ok(Self { connector, channel, allows_writes, searches: Semaphore::new(SEARCHES) })
+        Ok(Self {
+            connector,
+            channel,
+            allows_writes,
+            searches: Semaphore::new(SEARCHES),
+            name,
+            root_cache: RootCache::default(),
+            logins: Mutex::default(),
+        })
+    }
+
+    fn logins(&self) -> MutexGuard<'_, Logins> {
+        self.logins.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_own_user(&self) -> bool {
+        self.connector.user.is_some() || self.connector.token.is_some()
+    }
+
+    fn token_of(&self, login: &Login) -> Option<String> {
+        match login.token.as_deref().map(str::trim).filter(|id| !id.is_empty()) {
+            Some(id) => self.logins().token(id).or_else(|| Some(id.to_owned())),
+            None => self.has_own_user().then(|| NOT_LOGGED_IN.to_owned()),
+        }
+    }
+
+    /// Returns the user for the v2 API, which also takes the certificate if there is none.
+    fn v2_user_of(&self, given: Option<Password>) -> Option<User> {
+        let given = given.filter(|user| !user.name.is_empty());
+        let given = given.map(|Password { name, password }| User { name, password });
+        let nobody = || User { name: NOT_LOGGED_IN.to_owned(), password: String::new() };
+        given.or_else(|| self.connector.user.clone()).or_else(|| self.has_own_user().then(nobody))
     }
 
     pub(crate) fn session(
@@ -102,16 +147,18 @@ impl Cluster {
                 (self.channel.clone(), tls.map(|tls| tls.common_name()))
             }
         };
-        let client = ClusterClient::new(channel, None, login.token.as_deref());
+        let token = self.token_of(&login);
+        let client = ClusterClient::new(channel.clone(), None, token.as_deref());
         let client = client.map_err(|_| Error::new(Kind::Login, "the token is not valid"))?;
         let certificate_name = certificate_name.unwrap_or_default();
-        let v2_user = login.v2.map(|Password { name, password }| User { name, password });
         Ok(Session {
             cluster: self,
+            channel,
             client: client.with_call_timeout(Some(TIMEOUT)),
-            connector: Connector { user: None, token: login.token, ..self.connector.clone() },
+            connector: Connector { user: None, token, ..self.connector.clone() },
             user_name: login.name.unwrap_or_else(|| certificate_name.clone()),
-            v2_user,
+            v2_user: self.v2_user_of(login.v2),
+            id: login.token,
             dialer: visitor.map(|visitor| visitor.dialer),
             certificate_name,
         })
@@ -138,28 +185,49 @@ impl Session<'_> {
     pub(crate) async fn settings(&self) -> Result<Value, Error> {
         let http = self.http_client()?.with_response_timeout(TIMEOUT / 4);
         let v2 = http.send(Method::GET, "/v2/machines", &[]).await;
-        let Connector { user, token, options, .. } = &self.cluster.connector;
         Ok(json!({
             "allows_writes": self.cluster.allows_writes,
             "in_member": self.is_in_member(),
-            "endpoint": options.endpoints.first(),
+            "endpoint": self.connector.options.endpoints.first(),
             "has_v2": v2.is_ok_and(|response| response.status == 200),
-            "has_own_user": user.is_some() || token.is_some(),
+            "has_own_user": self.cluster.has_own_user(),
             "certificate_name": self.certificate_name,
         }))
     }
 
-    /// The call `login`: returns a token.
+    /// The call `login`: returns a session id.
     pub(crate) async fn log_in(&self, arguments: LoginArguments) -> Result<Value, Error> {
+        let is_own_user = arguments.user.is_none();
         let (name, password) = match (arguments.user, &self.cluster.connector) {
             (Some(Password { name, password }), _) => (name, password),
-            (None, Connector { token: Some(token), .. }) => return Ok(json!({ "token": token })),
+            (None, Connector { token: Some(token), .. }) => {
+                let id = self.cluster.logins().add(String::new(), token.clone())?;
+                return Ok(json!({ "name": "", "token": id }));
+            }
             (None, Connector { user: Some(user), .. }) => {
                 (user.name.clone(), user.password.clone())
             }
             (None, _) => return Err(Error::new(Kind::Refused, "name and password are missing")),
         };
-        let reply = self.client.read(&AuthenticateRequest { name: name.clone(), password }).await?;
-        Ok(json!({ "name": name, "token": reply.token }))
+        // etcd refuses a login that comes with an invalid token.
+        let client = ClusterClient::new(self.channel.clone(), None, None)?;
+        let client = client.with_call_timeout(Some(TIMEOUT));
+        let token = match client.read(&AuthenticateRequest { name: name.clone(), password }).await {
+            // Auth is off. etcd 3.4 refuses an invalid token even then.
+            Err(client::Error::Status { code: FAILED_PRECONDITION, message })
+                if is_own_user && message == AUTH_NOT_ENABLED =>
+            {
+                String::new()
+            }
+            reply => reply?.token,
+        };
+        let id = self.cluster.logins().add(name.clone(), token)?;
+        Ok(json!({ "name": name, "token": id }))
+    }
+
+    /// The call `logout`.
+    pub(crate) fn log_out(&self) -> Value {
+        self.cluster.logins().remove(self.id.as_deref().unwrap_or_default());
+        json!({})
     }
 }

@@ -50,11 +50,17 @@ pub(crate) async fn list(session: &Session<'_>) -> Result<Value, Error> {
 
 /// Returns the permissions with which the user of the session reads.
 pub(crate) async fn read_permissions(session: &Session<'_>) -> Result<Vec<Permission>, Error> {
+    let mut all = own_permissions(session).await?;
+    all.retain(|permission| permission.perm_type() != Type::Write);
+    Ok(all)
+}
+
+/// Returns the permissions of all roles that the user of the session has.
+pub(crate) async fn own_permissions(session: &Session<'_>) -> Result<Vec<Permission>, Error> {
     let mut all = Vec::new();
     for role in roles_of(session, session.user_name.clone()).await? {
         all.extend(permissions_of(session, role).await?);
     }
-    all.retain(|permission| permission.perm_type() != Type::Write);
     Ok(all)
 }
 
@@ -70,7 +76,7 @@ async fn permissions_of(session: &Session<'_>, role: String) -> Result<Vec<Permi
     Ok(session.client.read(&AuthRoleGetRequest { role }).await?.perm)
 }
 
-fn describe(permission: &Permission) -> Value {
+pub(crate) fn describe(permission: &Permission) -> Value {
     json!({
         "reads": permission.perm_type() != Type::Write,
         "writes": permission.perm_type() != Type::Read,

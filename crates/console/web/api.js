@@ -4,12 +4,25 @@
 /** @typedef {{name: string, password: string}} Password */
 /** @typedef {{isV2: boolean, hasExpired: boolean, end: (isDone: boolean) => void}} LoginRequest */
 
-const [LOGIN, SECRET] = ['pintle-login', 'pintle-console-token'];
+/** A proxy may serve several clusters below different paths. */
+const LOGIN = `pintle-login ${new URL('.', location.href).pathname}`;
+const SECRET = 'pintle-console-token';
 /**
  * The time limits of calls in seconds, above those of the server: a frozen one closes nothing.
  * @type {Record<string, number>}
  */
-const TIME_LIMITS = { members: 10, changes: 35, history: 90, search: 60, users: 60, other: 20 };
+const TIME_LIMITS = {
+  members: 10,
+  changes: 35,
+  history: 90,
+  search: 60,
+  users: 60,
+  locks: 60,
+  restorable: 60,
+  import: 60,
+  undelete: 60,
+  other: 20,
+};
 
 export class CallError extends Error {
   /** @param {string} kind @param {string} message */
@@ -23,6 +36,8 @@ export class CallError extends Error {
 export const session = {
   /** @type {Settings | null} */
   settings: null,
+  /** @type {Replies['rights'] | undefined} */
+  rights: undefined,
   /** @type {LoginRequest | null} */
   loginRequest: null,
   onChange() {},
@@ -30,6 +45,7 @@ export const session = {
 
 /** The v2 API takes a password with each request. It is kept until the page is closed. */
 let v2User = /** @type {Password | null} */ (null);
+let isLoggingOut = false;
 let loggingIn = /** @type {Promise<boolean> | null} */ (null);
 
 /** @returns {Partial<Replies['login']>} */
@@ -81,7 +97,7 @@ export async function call(name, args = {}, signal) {
       return await send(name, { ...args, login }, signal);
     } catch (error) {
       const kind = error instanceof CallError ? error.kind : '';
-      if (!kind.startsWith('login') || attempt > 3) throw error;
+      if (!kind.startsWith('login') || attempt > 3 || isLoggingOut) throw error;
       // Another call or tab may have logged in meanwhile.
       if (storedLogin().token !== login.token || v2User !== login.v2) continue;
       loggingIn ??= askForLogin(kind === 'login_v2').finally(() => (loggingIn = null));
@@ -116,7 +132,10 @@ export async function logIn(user, isV2) {
 // A logout in another tab ends this one too.
 addEventListener('storage', ({ key, newValue }) => key === LOGIN && !newValue && location.reload());
 
-export function logOut() {
+/** Ends the session. The browser forgets it even if the server does not answer. */
+export async function logOut() {
+  const login = storedLogin();
+  isLoggingOut = true;
   localStorage.removeItem(LOGIN);
-  location.reload();
+  await send('logout', { login }).finally(() => location.reload());
 }

@@ -27,8 +27,8 @@ export function fromText(text) {
   return bytes;
 }
 
-/** @param {Bytes} bytes */
-function decode(bytes) {
+/** Returns the text of UTF-8, or null. @param {Bytes} bytes */
+export function decode(bytes) {
   try {
     return strictDecoder.decode(toArray(bytes));
   } catch {

@@ -23,13 +23,14 @@ export interface Status {
   version: string;
   revision: string;
   applied_index: number;
-  db_bytes: number;
-  used_bytes: number;
+  /** Sizes, keys, backup and counters are null for a user without the role root. */
+  db_bytes: number | null;
+  used_bytes: number | null;
   quota_bytes: number | null;
   keys: number | null;
   problems: string[];
   backup: { age: number | null; is_failing: boolean; is_behind: boolean } | null;
-  counters: Record<string, number>;
+  counters: Record<string, number> | null;
 }
 
 export interface Member {
@@ -60,6 +61,9 @@ export interface Entry {
   is_directory?: boolean;
   count?: number | null;
   excerpt?: string | null;
+  preview?: { start: string; size: number };
+  lease?: string | null;
+  ttl?: number | null;
 }
 
 export interface Found {
@@ -117,19 +121,65 @@ export interface Usage {
 }
 
 export interface Quota extends Usage {
+  max_keys: number | null;
+  max_bytes: number | null;
+  max_history_bytes: number | null;
   percent: number;
   enforced: boolean;
   refused: number;
 }
 
+export interface Upload {
+  member: string;
+  member_name: string;
+  target: string;
+  is_uploading: boolean;
+  is_failing: boolean;
+  is_behind: boolean;
+  age: number | null;
+  rehearsal_age: number | null;
+  failed_rehearsals: number;
+  skipped_rehearsals: number;
+}
+
+export interface Point {
+  revision: string;
+  unix_ms: number;
+}
+
+export interface Period {
+  start: Point;
+  end: Point;
+}
+
+export interface KeyValue {
+  key: string;
+  value: string;
+  lease: string | null;
+}
+
+export interface Written {
+  written: number;
+  skipped: { key: string; reason: string }[];
+}
+
 export interface Replies {
   settings: Settings;
   login: { name?: string; token: string };
-  members: { members: Member[] };
+  rights: { is_root: boolean; permissions: Permission[] | null };
+  cluster: { name: string; id: string };
+  members: { members: Member[]; is_root: boolean };
   findings: { findings: Finding[] };
-  top: { clients: Load[]; prefixes: Load[] };
-  usage: { directories: Usage[] };
-  quotas: { quotas: Quota[] };
+  top: { clients: Load[]; prefixes: Load[]; missing_members: number };
+  usage: Usage & { directories: (Usage & { key: string })[]; omitted: number; incomplete: boolean };
+  quotas: { quotas: Quota[]; omitted: number; outdated: boolean };
+  backups: { uploads: Upload[]; silent_members: string[] };
+  restorable: {
+    ranges: Period[];
+    gaps: Period[];
+    names: { name: string; point: Point }[];
+    problems: string[];
+  };
   list: { entries: Entry[]; next: string | null; total: number | null; revision: string };
   search: { entries: Entry[]; next: string | null; searched: number; total: number };
   get: { found: Found | null; revision: string };
@@ -138,6 +188,13 @@ export interface Replies {
   count: { count: number; revision: string };
   put: object;
   delete: { revision: string | null };
+  undelete: Written & { next: string | null };
+  export: { keys: KeyValue[]; next: string | null; revision: string; is_partial: boolean };
+  compare: { keys: { revision: string; is_equal: boolean }[] };
+  import: Written;
   leases: { total: number; next: string | null; leases: Lease[]; locks: Lock[] };
+  locks: { next: string | null; has_more: boolean; locks: Lock[] };
+  ttls: { ttls: Record<string, number> };
+  revoke: object;
   users: Users;
 }

@@ -20,8 +20,9 @@ export function addSample(members) {
   /** A member that has restarted, or has not answered, adds nothing. @param {string} name */
   const growth = (name) =>
     members.reduce((sum, { id, status }) => {
-      const before = last.members.find((member) => member.id === id)?.status?.counters[name];
-      return sum + Math.max(status && before !== undefined ? status.counters[name] - before : 0, 0);
+      const before = last.members.find((member) => member.id === id)?.status?.counters?.[name];
+      const now = status?.counters?.[name];
+      return sum + Math.max(now !== undefined && before !== undefined ? now - before : 0, 0);
     }, 0);
   /** @param {string} name */
   const meanMs = (name) =>

@@ -1,6 +1,6 @@
 // The difference between two values, by lines.
 
-import { toHex, toText } from './bytes.js';
+import { indentJson, toHex, toText } from './bytes.js';
 import { html, structuredPatch, useMemo } from './vendor/libraries.js';
 import { counted } from './widgets.js';
 
@@ -13,13 +13,15 @@ const TIME_LIMIT_MS = 1000;
 
 /** Returns the most readable texts in which two values differ. @param {Side[]} sides */
 function textsOf(sides) {
-  const forms = [sides.map((it) => (it.bytes ? it.yaml : '')), sides.map((it) => toText(it.bytes))];
-  const texts = forms.find(
-    (form) => form.every((it) => typeof it === 'string') && form[0] !== form[1],
-  );
-  return (texts ?? sides.map((it) => toHex(it.bytes))).map((it) =>
-    (it ?? '').replace(/\r/g, '\\r'),
-  );
+  const plain = sides.map((it) => toText(it.bytes));
+  const isCompact = plain.some((text) => text && !text.trim().includes('\n'));
+  const indented = plain.map((text) => (isCompact ? text && indentJson(text) : null));
+  const forms = [sides.map((it) => (it.bytes ? it.yaml : '')), indented, plain];
+  const form =
+    forms.find((form) => form.every((it) => typeof it === 'string') && form[0] !== form[1]) ??
+    sides.map((it) => toHex(it.bytes));
+  const [old, text] = form.map((it) => (it ?? '').replace(/\r/g, '\\r'));
+  return { old, text, isIndented: form === indented };
 }
 
 /** @param {string} text @param {number} length */
@@ -66,11 +68,12 @@ function hunkLines(lines) {
 /** @param {Side} before @param {Side} after */
 function diffLines(before, after) {
   if (before.bytes === after.bytes) return [html`<div class="hunk">The value is the same.</div>`];
-  const [old, text] = textsOf([before, after]);
+  const { old, text, isIndented } = textsOf([before, after]);
   const patch = structuredPatch('', '', old, text, '', '', { context: 3, timeout: TIME_LIMIT_MS });
   if (!patch) return [html`<div class="hunk">The values differ in too many lines to show.</div>`];
+  const remark = isIndented && ' (indented only for this view)';
   const lines = patch.hunks.flatMap((hunk) => [
-    html`<div class="hunk">Line ${hunk.newStart}</div>`,
+    html`<div class="hunk">Line ${hunk.newStart}${remark}</div>`,
     ...hunkLines(hunk.lines.slice(0, MAX_LINES + 1)),
   ]);
   const more = html`<div class="hunk">More than ${counted(MAX_LINES, 'line')} differ.</div>`;

@@ -1,13 +1,16 @@
 // The editor of a value, and the dialog that shows a change before it is saved.
 
-import { call, session } from './api.js';
+import { CallError, call, session } from './api.js';
 import { fromEscaped, fromHex, fromText, keepLineEnds, toEscaped, toHex, toText } from './bytes.js';
 import { Diff } from './diff.js';
+import { findNewMistake, highlight } from './documents.js';
 import { useAction, useLoaded } from './hooks.js';
+import { mayWrite } from './rights.js';
 import { directoryOf, keyLink, prefixLink } from './route.js';
-import { html, useRef, useState } from './vendor/libraries.js';
+import { html, useLayoutEffect, useMemo, useRef, useState } from './vendor/libraries.js';
 import {
   Dialog,
+  Warning,
   breadcrumbs,
   empty,
   failedChange,
@@ -39,57 +42,136 @@ export const sideOf = (found) => ({
 });
 
 /**
+ * Reads a key. For a v3 key that the user may not read, the result is `isHidden`.
+ * @param {{v2: boolean, key: string}} key @param {AbortSignal} signal
+ */
+async function readIfAllowed(key, signal) {
+  try {
+    return { found: (await call('get', key, signal)).found, isHidden: false };
+  } catch (error) {
+    if (key.v2 || !(error instanceof CallError) || error.kind !== 'denied') throw error;
+    return { found: null, isHidden: true };
+  }
+}
+
+/**
+ * Returns the reasons to look twice at a change, each as a title and a text.
+ * @param {{found: Found | null, isHidden: boolean}} current
+ * @param {Value} value @param {string} base
+ */
+function warningsOf({ found, isHidden }, value, base) {
+  const broken = findNewMistake(sideOf(found).bytes, value.bytes);
+  const isConflict = !isHidden && (found?.revision ?? '0') !== base;
+  const warnings = [];
+  if (isHidden) {
+    warnings.push(['You may not read this key.', 'If it exists, its value is replaced unseen.']);
+  }
+  if (isConflict) {
+    const change = `Somebody has ${found ? 'changed' : 'deleted'} this key meanwhile.`;
+    const event = base === '0' ? 'This key exists already.' : change;
+    warnings.push([event, 'Below is what you would change in the key as it is now.']);
+  }
+  if (broken) warnings.push([`This is no longer valid ${broken.language}:`, `${broken.mistake}.`]);
+  if (value.expires && !expires(found)) {
+    warnings.push(['This value had a lease or TTL.', 'The saved key will not expire.']);
+  }
+  const action = isConflict ? 'Overwrite' : broken || isHidden ? 'Save anyway' : 'Save';
+  return { warnings, action };
+}
+
+/**
  * Shows a new value beside the current one, and saves it unless that changes in the meantime.
  * `base` is the revision from which the user has started; 0 for no key.
  * @param {{name: string, v2: boolean, value: Value, base: string, onClose: () => void}} props
  */
 export function SaveDialog({ name, v2, value, base, onClose }) {
   const key = { v2, key: btoa(name) };
-  const current = useLoaded((signal) => call('get', key, signal), null);
+  const current = useLoaded((signal) => readIfAllowed(key, signal), null);
+  const write_only = current.data?.isHidden;
   const { run, error, isBusy } = useAction();
+  const [isSaved, setIsSaved] = useState(false);
+  const showKey = () => (location.hash = keyLink(name, v2));
   /** @param {string} revision */
   const save = (revision) =>
     run(async () => {
-      await call('put', { ...key, value: btoa(value.bytes), revision }).catch((error) => {
+      const request = { ...key, value: btoa(value.bytes), revision, write_only };
+      await call('put', request).catch((error) => {
         current.reload();
         throw error;
       });
       draft = null;
-      location.hash = keyLink(name, v2);
+      if (write_only) setIsSaved(true);
+      else showKey();
     });
-  const permanent = html`<div class="notice warning" role="alert">
-    <p><strong>This value had a lease or TTL.</strong> The saved key will not expire.</p>
-  </div>`;
+  if (isSaved) {
+    return html`<${Dialog} key="saved" title="Saved" onClose=${showKey}>
+      <p>You have saved ${readable(name)}.</p>
+      <footer><button class="primary" onClick=${showKey}>Close</button></footer>
+    <//>`;
+  }
   return html`<${Dialog} title="Review the change" onClose=${onClose}>
     ${error?.kind !== 'conflict' && failedChange(error)}
-    ${whenLoaded(current, ({ found }) => {
+    ${whenLoaded(current, ({ found, isHidden }) => {
       const revision = found?.revision ?? '0';
-      const event =
-        base === '0'
-          ? 'This key exists already.'
-          : `Somebody has ${found ? 'changed' : 'deleted'} this key meanwhile.`;
+      const { warnings, action } = warningsOf({ found, isHidden }, value, base);
+      const lines = warnings.map(
+        ([title, text]) => html`<span><strong>${title}</strong> ${text}</span>`,
+      );
       const keeps = found?.lease
         ? ' keeps its lease'
         : typeof found?.ttl === 'number' && ' keeps its TTL';
       return html`
-        ${
-          revision !== base &&
-          html`<div class="notice warning" role="alert">
-          <p><strong>${event}</strong> Below is what you would change in the key as it is now.</p>
-        </div>`
-        }
-        ${value.expires && !expires(found) && permanent}
+        ${lines.length > 0 && html`<${Warning} key=${revision}>${lines}<//>`}
         <p>${readable(name)}${keeps}</p>
         <${Diff} before=${sideOf(found)} after=${value} />
         <footer>
           <button onClick=${onClose}>Back</button>
-          <button key=${revision} class="primary ${revision === base ? '' : 'danger'}"
+          <button key=${revision} class="primary ${action === 'Save' ? '' : 'danger'}"
             aria-disabled=${isBusy} onClick=${() => save(revision)}>
-            ${isBusy ? 'Saving…' : revision === base ? 'Save' : 'Overwrite'}
+            ${isBusy ? 'Saving…' : action}
           </button>
         </footer>`;
     })}
   <//>`;
+}
+
+/**
+ * A text area with colors. They are in a copy of the text below it, so editing stays native.
+ * @param {{area: {current: HTMLTextAreaElement | null}, input: string, onInput: () => void,
+ *   onBlur: () => void}} props
+ */
+function CodeArea({ area, input, onInput, onBlur }) {
+  const [text, setText] = useState(() => input.replace(/\r\n?/g, '\n'));
+  const colored = useMemo(() => highlight(text), [text]);
+  const copy = useRef(/** @type {HTMLElement | null} */ (null));
+  const follow = () => {
+    if (copy.current && area.current) copy.current.scrollTop = area.current.scrollTop;
+  };
+  useLayoutEffect(follow);
+  const update = () => {
+    setText(area.current?.value ?? '');
+    onInput();
+  };
+  return html`<div class="code">
+    ${colored && html`<pre ref=${copy} aria-hidden="true">${colored}${'\n'}</pre>`}
+    <textarea id="value" ref=${area} rows="16" autocapitalize="off" spellcheck=${false}
+      onInput=${update} onBlur=${onBlur} onScroll=${follow} defaultValue=${input} />
+  </div>`;
+}
+
+/** @param {string} name @param {boolean} v2 */
+function keyField(name, v2) {
+  /** @param {HTMLInputElement | null} field */
+  const check = (field) => {
+    const isRefused = session.rights && field?.value && !mayWrite(fromEscaped(field.value), v2);
+    field?.setCustomValidity(isRefused ? 'Your roles do not allow you to write this key.' : '');
+  };
+  return html`<label>Key
+    <input name="key" class="bytes" required autocapitalize="off" spellcheck=${false} ref=${check}
+      onInput=${(/** @type {{target: HTMLInputElement}} */ { target }) => check(target)}
+      defaultValue=${toEscaped(name)} />
+    <small>${withCode('Type other bytes as `\\x00`, `\\n` or `\\\\`.')}</small>
+  </label>`;
 }
 
 /**
@@ -141,18 +223,12 @@ export function Editor({ name, v2, found }) {
   </button>`;
   const back = base ? keyLink(name, v2) : prefixLink(directoryOf(name), v2);
   return html`<form class="card fields" onSubmit=${review}>
-      ${
-        !base &&
-        html`<label>Key
-        <input name="key" class="bytes" required autocapitalize="off" spellcheck=${false}
-          defaultValue=${toEscaped(name)} />
-        <small>${withCode('Type other bytes as `\\x00`, `\\n` or `\\\\`.')}</small>
-      </label>`
-      }
-      <label>${isHex ? 'Value in hexadecimal' : 'Value'}
-        <textarea key=${isHex} ref=${area} rows="16" autocapitalize="off" spellcheck=${false}
-          onInput=${keepDraft} onBlur=${clearProblem} defaultValue=${input} />
-      </label>
+      ${!base && keyField(name, v2)}
+      <div>
+        <label for="value">${isHex ? 'Value in hexadecimal' : 'Value'}</label>
+        <${CodeArea} key=${isHex} area=${area} input=${input} onInput=${keepDraft}
+          onBlur=${clearProblem} />
+      </div>
       <footer>
         ${!v2 && formatButton}
         <a class="button" href=${back} onClick=${() => (draft = null)}>Cancel</a>
@@ -172,9 +248,10 @@ export function Editor({ name, v2, found }) {
  * @param {string} name @param {boolean} v2 @param {Found | null} found
  */
 export function editorIfAllowed(name, v2, found) {
-  const option = session.settings?.in_member
-    ? 'the member with `--console-'
-    : '`pintle ctl console --';
+  if (found && session.rights && !mayWrite(name, v2)) {
+    return empty('You may not change this key', 'Your roles allow you only to read it.');
+  }
+  const option = session.settings?.in_member ? 'the member with `--console-' : '`pintle console --';
   return session.settings?.allows_writes
     ? html`<${Editor} name=${name} v2=${v2} found=${found} />`
     : empty('This console is read-only', `To change keys, start ${option}allow-writes\`.`);

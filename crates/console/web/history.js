@@ -4,6 +4,7 @@ import { CallError, call } from './api.js';
 import { Diff } from './diff.js';
 import { SaveDialog, sideOf } from './edit.js';
 import { useLoaded } from './hooks.js';
+import { mayWrite } from './rights.js';
 import { link } from './route.js';
 import { html, useState } from './vendor/libraries.js';
 import { badge, card, empty, ifWritable, whenLoaded } from './widgets.js';
@@ -35,6 +36,7 @@ function Change({ name, version: { revision, version, readable_at }, current }) 
       setRestored({ value: sideOf(value ?? null), base: current?.revision ?? '0' });
     const button =
       value &&
+      mayWrite(name) &&
       revision !== current?.revision &&
       html`<button onClick=${restore}>
       ${after ? 'Restore this version' : 'Restore the deleted value'}
@@ -86,13 +88,21 @@ export function History({ name, current, revision = '' }) {
   return whenLoaded(loaded, ({ versions, next, is_compacted, pages }) => {
     if (versions.length === 0) {
       return is_compacted
-        ? empty('No version since the compaction', '`pintle ctl history --from-backup` sees more.')
+        ? empty('No version since the compaction', '`pintle history --from-backup` sees more.')
         : empty('This key has never existed', 'Check its name.');
     }
-    const shown = versions.find((version) => version.revision === selected) ?? versions[0];
+    const shown = selected ? versions.find((it) => it.revision === selected) : versions[0];
+    const isCompacted =
+      is_compacted && wanted !== null && versions.every((it) => wanted < BigInt(it.revision));
+    const missing = isCompacted
+      ? empty(`Revision ${selected} is compacted`, '`pintle history --from-backup` may have it.')
+      : empty(`This key was not changed in revision ${selected}`, 'Choose one of its versions.');
+    const change = shown
+      ? html`<${Change} key=${shown.revision} name=${name} version=${shown} current=${current} />`
+      : html`<section class="card">${missing}</section>`;
     const items = versions.map(
       ({ revision, version }) => html`<li key=${revision}>
-      <button aria-current=${revision === shown.revision} onClick=${() => select(revision)}>
+      <button aria-current=${revision === shown?.revision} onClick=${() => select(revision)}>
         Revision ${revision}${versionBadge(version)}
       </button>
     </li>`,
@@ -104,9 +114,7 @@ export function History({ name, current, revision = '' }) {
         : html`<button onClick=${() => setPages(pages + 1)}>Look for earlier versions</button>`;
     return html`<div class="history">
       ${card('Versions', html`<ul class="versions">${items}</ul><footer>${footer}</footer>`)}
-      <div>
-        <${Change} key=${shown.revision} name=${name} version=${shown} current=${current} />
-      </div>
+      <div>${change}</div>
     </div>`;
   });
 }

@@ -1,7 +1,7 @@
 // The loading of data that stays current, and the state of an action.
 
 import { CallError, call } from './api.js';
-import { useEffect, useState } from './vendor/libraries.js';
+import { useEffect, useLayoutEffect, useState } from './vendor/libraries.js';
 
 /** @template T @typedef {{data?: T, error?: CallError, reload: () => void}} Loaded */
 
@@ -74,6 +74,13 @@ export function changeOf(keys) {
   return async ({ revision }, signal) => {
     await Promise.all([call('changes', { ...keys, revision }, signal), pause(REFRESH_MS)]);
   };
+}
+
+/** Returns a signal that is aborted when the component is removed. */
+export function useLifetime() {
+  const [controller] = useState(() => new AbortController());
+  useLayoutEffect(() => () => controller.abort(), []);
+  return controller.signal;
 }
 
 /** Runs an action of the user at most once at a time, and keeps its error. */

@@ -1,11 +1,13 @@
 // One key: its value in several formats, its history, and the editor.
 
-import { call } from './api.js';
+import { call, session } from './api.js';
 import { indentJson, toArray, toHexDump, toText } from './bytes.js';
 import { DeleteDialog } from './delete.js';
+import { highlight } from './documents.js';
 import { editorIfAllowed } from './edit.js';
 import { History } from './history.js';
 import { changeOf, useLoaded } from './hooks.js';
+import { mayWrite } from './rights.js';
 import { directoryOf, link, prefixLink } from './route.js';
 import { html, useMemo, useState } from './vendor/libraries.js';
 import {
@@ -16,6 +18,7 @@ import {
   formatSeconds,
   ifWritable,
   readable,
+  saveFile,
   tabs,
   whenLoaded,
 } from './widgets.js';
@@ -45,12 +48,7 @@ function formatsOf({ value, yaml, is_kubernetes }) {
 
 /** @param {string} name @param {Found} found */
 function download(name, { value }) {
-  const href = URL.createObjectURL(
-    new Blob([toArray(atob(value))], { type: 'application/octet-stream' }),
-  );
-  const file = toText(name.slice(directoryOf(name).length)) || 'value';
-  Object.assign(document.createElement('a'), { href, download: file }).click();
-  URL.revokeObjectURL(href);
+  saveFile(toText(name.slice(directoryOf(name).length)) || 'value', [toArray(atob(value))]);
 }
 
 /** @param {{name: string, found: Found, parameters: Route['parameters']}} props */
@@ -59,6 +57,7 @@ function Value({ name, found, parameters }) {
   const formats = useMemo(() => formatsOf(found), [found.value]);
   const format = formats.find((it) => it.name.toLowerCase() === parameters.format) ?? formats[0];
   const text = useMemo(() => format.show() ?? '', [format]);
+  const colored = useMemo(() => highlight(text) ?? text, [text]);
   const isCut = !showsAll && text.length > SHOWN_CHARACTERS;
   const links = formats.map(
     (it) =>
@@ -75,7 +74,7 @@ function Value({ name, found, parameters }) {
     ${
       text
         ? html`<pre class="value ${format.name.toLowerCase()}" role="region" aria-label="Value"
-            tabindex="0">${isCut ? text.slice(0, SHOWN_CHARACTERS) : text}</pre>`
+            tabindex="0">${isCut ? text.slice(0, SHOWN_CHARACTERS) : colored}</pre>`
         : empty('The value is empty', 'The key exists, with no bytes.')
     }
     ${
@@ -112,10 +111,16 @@ export function KeyPage({ parameters }) {
   );
   const [isDeleting, setIsDeleting] = useState(false);
   const found = loaded.data?.found;
+  const isWriteOnly =
+    loaded.error?.kind === 'denied' && session.rights?.permissions && mayWrite(name);
   /** @param {string} [view] */
   const viewLink = (view) => link('key', { v2: parameters.v2, key: name, view });
   const content = () => {
     if (view === 'edit') return editorIfAllowed(name, key.v2, found ?? null);
+    if (isWriteOnly) {
+      const text = empty('You may not read this key', 'Your roles allow you only to write it.');
+      return html`<section class="card">${text}</section>`;
+    }
     if (view === 'history' && !key.v2) {
       return html`<${History} name=${name} current=${found} revision=${parameters.revision} />`;
     }
@@ -129,7 +134,8 @@ export function KeyPage({ parameters }) {
     <div class="title">
       <h1>${readable(name.slice(directoryOf(name).length) || name)}</h1>
       ${ifWritable(
-        found &&
+        (found || isWriteOnly) &&
+          mayWrite(name, key.v2) &&
           view !== 'edit' &&
           html`<div class="actions">
         <button class="danger" onClick=${() => setIsDeleting(true)}>Delete</button>
@@ -144,6 +150,7 @@ export function KeyPage({ parameters }) {
       ${found && facts(found)}
       ${
         !key.v2 &&
+        !isWriteOnly &&
         tabs('View', [
           ['Value', viewLink(), !view],
           ['History', viewLink('history'), view === 'history'],
@@ -151,11 +158,11 @@ export function KeyPage({ parameters }) {
       }
     </div>`
     }
-    ${whenLoaded(loaded, content)}
+    ${isWriteOnly ? content() : whenLoaded(loaded, content)}
     ${
       isDeleting &&
-      html`<${DeleteDialog} name=${name} v2=${key.v2} revision=${found?.revision ?? '0'}
-      onClose=${() => setIsDeleting(false)} />`
+      html`<${DeleteDialog} name=${name} v2=${key.v2} current=${found ?? null}
+      isWriteOnly=${isWriteOnly} onClose=${() => setIsDeleting(false)} />`
     }
   `;
 }

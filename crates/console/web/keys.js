@@ -1,20 +1,26 @@
 // The keys below a prefix: as a tree, as a list, or those that a search finds.
 
 import { call, session } from './api.js';
-import { fromEscaped, toEscaped } from './bytes.js';
+import { fromEscaped, toEscaped, toText } from './bytes.js';
 import { DeleteDialog } from './delete.js';
-import { asCallError, changeOf, useLoaded } from './hooks.js';
+import { ExportDialog } from './export.js';
+import { asCallError, changeOf, pause, useLoaded } from './hooks.js';
+import { ImportDialog } from './import.js';
+import { coversSome, mayReadAndWrite, prefixSpan, prefixesWith } from './rights.js';
 import { directoryOf, keyLink, link, prefixLink } from './route.js';
-import { html, useEffect, useState } from './vendor/libraries.js';
+import { html, useEffect, useMemo, useState } from './vendor/libraries.js';
 import {
+  Countdown,
   breadcrumbs,
   counted,
   empty,
   failure,
+  formatBytes,
   formatNumber,
   ifWritable,
   onSubmit,
   pager,
+  prefixList,
   readable,
   tabs,
   whenLoaded,
@@ -27,6 +33,8 @@ import {
 
 /** A search pauses after this number of further matches. */
 const MATCHES = 100;
+/** A renewal changes no key, so times are read again at this interval. */
+const TTL_REFRESH_MS = 3000;
 
 /** Marks the first match of a text in bytes. @param {string} bytes @param {string} text */
 function marked(bytes, text) {
@@ -40,25 +48,59 @@ function marked(bytes, text) {
   return html`${part(before)}<mark>${part(match)}</mark>${part(after)}`;
 }
 
-/** @param {Entry[]} entries @param {Place} place */
-function entryList(entries, { prefix, v2, parameters }) {
+/** @param {Entry['preview']} preview */
+function valueStart(preview) {
+  if (!preview) return html`<em>not read</em>`;
+  const { size } = preview;
+  const start = atob(preview.start);
+  if (size === 0) return html`<em>empty</em>`;
+  if (toText(start) === null) return html`<em>binary, ${formatBytes(size)}</em>`;
+  const line = start.replace(/[\r\n][\r\n\t ]*/g, ' ');
+  return html`${readable(line, true)}${size > start.length && '…'}`;
+}
+
+/** Reads the remaining times of the entries' leases. @param {Entry[]} entries */
+function useTtls(entries) {
+  const ids = [...new Set(entries.flatMap(({ lease }) => lease ?? []))];
+  /** @param {AbortSignal} signal */
+  const load = async (signal) => {
+    const { ttls } = await call('ttls', { ids }, signal);
+    return { ttls, readAt: performance.now() };
+  };
+  const wait = ids.length > 0 ? () => pause(TTL_REFRESH_MS) : null;
+  return useLoaded(async (signal) => wait && load(signal), wait, [ids.join()]).data;
+}
+
+/** @param {{entries: Entry[], place: Place}} props */
+function EntryList({ entries, place: { prefix, v2, parameters } }) {
   const { search = '' } = parameters;
-  const items = entries.map(({ key: encoded, is_directory, count, excerpt }) => {
-    const key = atob(encoded);
+  const [leases, listedAt] = [useTtls(entries), useMemo(() => performance.now(), [entries])];
+  /** @param {Entry} entry */
+  const timeLeft = ({ lease, ttl }) => {
+    const [seconds, readAt] = lease ? [leases?.ttls[lease], leases?.readAt] : [ttl, listedAt];
+    return typeof seconds === 'number' && html`<${Countdown} ttl=${seconds} readAt=${readAt} />`;
+  };
+  const items = entries.map((entry) => {
+    const { is_directory, count, excerpt, preview } = entry;
+    const key = atob(entry.key);
     const name = search ? key : key.slice(directoryOf(prefix).length);
-    return html`<li key=${encoded}>
+    const value = excerpt ? marked(atob(excerpt), search) : valueStart(preview);
+    const details = html`<span class="preview">${value}</span>
+      <span class="expiry">${timeLeft(entry)}</span>`;
+    return html`<li key=${entry.key}>
       <a class=${is_directory ? 'directory' : 'key'}
         href=${(is_directory ? prefixLink : keyLink)(key, v2)}>
-        <span>
-          ${name ? marked(name, search) : html`<em>the key ${readable(key)} itself</em>`}
-          ${excerpt && html`<small>${marked(atob(excerpt), search)}</small>`}
-        </span>
+        <span>${name ? marked(name, search) : html`<em>the key ${readable(key)} itself</em>`}</span>
         ${count ? html`<span class="muted">${counted(count, 'key')}</span>` : null}
       </a>
+      ${!is_directory && details}
     </li>`;
   });
   return html`<ul class="entries">${items}</ul>`;
 }
+
+/** @param {Entry[]} entries @param {Place} place */
+const entryList = (entries, place) => html`<${EntryList} entries=${entries} place=${place} />`;
 
 /** @param {{place: Place}} props */
 function Listing({ place }) {
@@ -66,13 +108,22 @@ function Listing({ place }) {
   const [keys, flat] = [{ v2, key: btoa(prefix) }, parameters.view === 'list'];
   const loaded = useLoaded(
     (signal) => call('list', { ...keys, flat, from: btoa(parameters.from ?? '') }, signal),
-    changeOf({ ...keys, is_prefix: true }),
+    (page, signal) =>
+      page.entries.some(({ ttl }) => typeof ttl === 'number')
+        ? pause(TTL_REFRESH_MS)
+        : changeOf({ ...keys, is_prefix: true })(page, signal),
   );
+  const writes = v2 || coversSome('writes', prefixSpan(prefix));
+  if (loaded.error?.kind === 'denied' && session.rights?.permissions && writes) {
+    const prefixes = prefixesWith('writes').filter((it) => it.startsWith(prefix) && it !== prefix);
+    return html`<section class="card">
+      ${empty('You may not read the keys here', 'Your roles allow you only to write keys.')}
+      ${prefixList(prefixes, prefixLink)}
+    </section>`;
+  }
   /** @param {string} from */
   const pageLink = (from) => link('keys', { ...parameters, from });
-  const advice = session.settings?.allows_writes
-    ? 'Add one with “New key”.'
-    : 'New ones show here at once.';
+  const advice = ifWritable(writes) ? 'Add one with “New key”.' : 'New ones show here at once.';
   return whenLoaded(
     loaded,
     ({ entries, next, total }) => html`<section class="card">
@@ -159,24 +210,38 @@ function searchForm({ prefix, v2, parameters }) {
   </form>`;
 }
 
+/** The buttons that the user can use for a prefix. @param {{place: Place}} props */
+function Actions({ place: { prefix, v2, parameters } }) {
+  const [dialog, setDialog] = useState(/** @type {unknown} */ (null));
+  /** @param {string} text @param {unknown} component @param {string} [tone] */
+  const button = (text, component, tone) =>
+    html`<button class=${tone} onClick=${() => setDialog(() => component)}>${text}</button>`;
+  const span = prefixSpan(prefix);
+  const writes = ifWritable(v2 || coversSome('writes', span));
+  const exports = !v2 && !parameters.search && coversSome('reads', span);
+  const isTop = prefix === (v2 ? '/' : '');
+  const deletes = writes && !isTop && !parameters.search && (v2 || mayReadAndWrite(span));
+  const newKey = link('new', { v2: parameters.v2, key: prefix });
+  return html`<div class="actions">
+      ${deletes && button('Delete prefix', DeleteDialog, 'danger')}
+      ${exports && button('Export', ExportDialog)}
+      ${exports && writes && button('Import', ImportDialog)}
+      ${writes && html`<a class="button primary" href=${newKey}>New key</a>`}
+    </div>
+    ${dialog && html`<${dialog} name=${prefix} v2=${v2} onClose=${() => setDialog(null)} />`}`;
+}
+
 /** @param {{parameters: Route['parameters']}} props */
 export function KeysPage({ parameters }) {
   const v2 = Boolean(parameters.v2);
   const prefix = parameters.prefix ?? (v2 ? '/' : '');
   const place = { prefix, v2, parameters };
-  const [isDeleting, setIsDeleting] = useState(false);
   /** @param {string} text @param {string | undefined} view @returns {[string, string, boolean]} */
   const viewTab = (text, view) => [
     text,
     link('keys', { v2: parameters.v2, prefix: parameters.prefix, view }),
     !parameters.search && parameters.view === view,
   ];
-  const deletes = prefix !== (v2 ? '/' : '') && !parameters.search;
-  const [open, close] = [true, false].map((isOpen) => () => setIsDeleting(isOpen));
-  const actions = html`<div class="actions">
-    ${deletes && html`<button class="danger" onClick=${open}>Delete prefix</button>`}
-    <a class="button primary" href=${link('new', { v2: parameters.v2, key: prefix })}>New key</a>
-  </div>`;
   return html`
     <div class="title">
       <h1>Keys</h1>
@@ -187,13 +252,12 @@ export function KeysPage({ parameters }) {
           ['v2', prefixLink('', true), v2],
         ])
       }
-      ${ifWritable(actions)}
+      <${Actions} place=${place} />
     </div>
     ${breadcrumbs(prefix, v2)}
     <div class="toolbar">
       ${searchForm(place)}${tabs('View', [viewTab('Tree', undefined), viewTab('List', 'list')])}
     </div>
     <${parameters.search ? Search : Listing} place=${place} />
-    ${isDeleting && html`<${DeleteDialog} name=${prefix} v2=${v2} onClose=${close} />`}
   `;
 }

@@ -1,17 +1,22 @@
 // Leases with their countdown and keys, and the locks and elections that they take part in.
 
 import { call } from './api.js';
-import { pause, useLoaded } from './hooks.js';
+import { pause, useAction, useLoaded } from './hooks.js';
+import { mayWrite } from './rights.js';
 import { keyLink, link, prefixLink } from './route.js';
-import { html, useEffect, useState } from './vendor/libraries.js';
+import { html, useState } from './vendor/libraries.js';
 import {
+  Countdown,
+  Dialog,
+  andMore,
   badge,
   card,
   counted,
   empty,
-  formatNumber,
-  formatSeconds,
-  meter,
+  failedChange,
+  ifWritable,
+  keyList,
+  notice,
   onSubmit,
   pager,
   readable,
@@ -23,40 +28,60 @@ import {
 /** @import { Route } from './route.js' */
 
 const REFRESH_MS = 3000;
+const MAX_LOCKS = 200;
+/** The pause between two searches for locks is this many times as long as a search. */
+const LOCK_PAUSE_FACTOR = 20;
 
 /** @param {string} id */
 const leaseLink = (id) => html`<a class="bytes" href=${link('leases', { id })}>${id}</a>`;
 
-/** @param {number} count */
-const rest = (count) => count > 0 && html`<small>and ${formatNumber(count)} more</small>`;
-
-/** @param {{lease: Lease, readAt: number}} props */
-function Countdown({ lease, readAt }) {
-  const [, setTime] = useState(0);
-  useEffect(() => {
-    const timer = setInterval(() => setTime(performance.now()), 500);
-    return () => clearInterval(timer);
-  }, []);
-  const left = Math.max(lease.ttl - Math.floor((performance.now() - readAt) / 1000), 0);
-  return html`<span role="timer">${formatSeconds(left)}</span>${' '}
-    <span class="muted">of ${formatSeconds(lease.granted_ttl)}</span>
-    ${meter(left, lease.granted_ttl, 'Remaining time')}`;
+/** @param {{id: string, onClose: () => void}} props */
+function RevokeDialog({ id, onClose }) {
+  const loaded = useLoaded((signal) => call('leases', { id }, signal), null);
+  const { run, error, isBusy } = useAction();
+  const lease = loaded.data?.leases[0];
+  const revoke = () =>
+    run(() => call('revoke', { id, count: lease?.key_count }).then(onClose).finally(loaded.reload));
+  const question = () =>
+    lease
+      ? html`<p>
+          This ends the lease ${readable(id)}, and deletes ${counted(lease.key_count, 'key')}.
+          ${' '}Its owner loses its locks, but may still be at work. <b>This cannot be undone.</b>
+        </p>${keyList(
+          lease.keys.map((key) => ({ key })),
+          lease.key_count,
+        )}`
+      : html`<p>This lease has ended.</p>`;
+  const button = html`<button class="primary danger" aria-disabled=${isBusy} onClick=${revoke}>
+    Revoke
+  </button>`;
+  return html`<${Dialog} title="Revoke lease" onClose=${onClose}>
+    ${failedChange(error)}
+    ${whenLoaded(loaded, question)}
+    <footer><button onClick=${onClose}>Cancel</button>${lease && button}</footer>
+  <//>`;
 }
 
-/** @param {Lease[]} leases @param {number} readAt */
-function leaseTable(leases, readAt) {
+/** @param {Lease[]} leases @param {number} readAt @param {(id: string) => void} revoke */
+function leaseTable(leases, readAt, revoke) {
+  /** @param {Lease} lease */
+  const button = ({ id, keys }) =>
+    keys.every((key) => mayWrite(atob(key))) &&
+    html`<button key=${id} class="danger" onClick=${() => revoke(id)}>Revoke</button>`;
+  const hasButtons = ifWritable(leases.some(button));
   return table(
-    ['Lease', 'Time left', 'Keys'],
+    ['Lease', 'Time left', 'Keys', ...(hasButtons ? ['>Action'] : [])],
     leases.map((lease) => {
       const keys = lease.keys
         .map(atob)
         .map((key) => html`<div><a href=${keyLink(key)}>${readable(key)}</a></div>`);
       return [
         leaseLink(lease.id),
-        html`<${Countdown} lease=${lease} readAt=${readAt} />`,
+        html`<${Countdown} ttl=${lease.ttl} granted=${lease.granted_ttl} readAt=${readAt} />`,
         lease.key_count === 0
           ? html`<span class="muted">none</span>`
-          : html`${keys}${rest(lease.key_count - keys.length)}`,
+          : html`${keys}${andMore(lease.key_count - keys.length)}`,
+        ...(hasButtons ? [button(lease)] : []),
       ];
     }),
   );
@@ -72,10 +97,7 @@ const participant = ({ key, lease, value }) =>
 /** @param {Lock[]} locks */
 function lockTable(locks) {
   if (locks.length === 0) {
-    return empty(
-      'These leases hold no lock',
-      'Locks of `pintle ctl lock`, `elect` and etcd’s clients show here.',
-    );
+    return empty('No locks', 'Locks of `pintle lock`, `elect` and etcd’s clients show here.');
   }
   return table(
     ['Name', 'Holder', 'Waiters, in their order'],
@@ -84,9 +106,37 @@ function lockTable(locks) {
       participant(queue[0]),
       count === 1
         ? html`<span class="muted">none</span>`
-        : html`${queue.slice(1).map(participant)}${rest(count - queue.length)}`,
+        : html`${queue.slice(1).map(participant)}${andMore(count - queue.length)}`,
     ]),
   );
+}
+
+/** Looks for locks in all leases. @param {AbortSignal} signal */
+async function findLocks(signal) {
+  const started = performance.now();
+  /** @type {Map<string, Lock>} */
+  const found = new Map();
+  /** @type {import('./calls.js').Replies['locks']} */
+  let page = { next: '0', has_more: false, locks: [] };
+  const hasMore = () => page.has_more || found.size > MAX_LOCKS;
+  while (page.next !== null && !hasMore()) {
+    page = await call('locks', { from: page.next }, signal);
+    for (const lock of page.locks) found.set(atob(lock.name), lock);
+  }
+  const names = [...found.keys()].sort().slice(0, MAX_LOCKS);
+  const locks = names.flatMap((name) => found.get(name) ?? []);
+  return { locks, hasMore: hasMore(), ms: performance.now() - started };
+}
+
+/** @param {{revoked: string | null}} props the end of a revocation starts a new search */
+function AllLocks({ revoked }) {
+  const loaded = useLoaded(
+    findLocks,
+    ({ ms }) => pause(Math.max(REFRESH_MS, LOCK_PAUSE_FACTOR * ms)),
+    [revoked],
+  );
+  const more = notice('info', `There are more than ${MAX_LOCKS}. Open a lease to see its locks.`);
+  return whenLoaded(loaded, ({ locks, hasMore }) => html`${hasMore && more}${lockTable(locks)}`);
 }
 
 /** @param {{parameters: Route['parameters']}} props */
@@ -98,10 +148,15 @@ export function LeasesPage({ parameters: { id, from } }) {
     }),
     () => pause(REFRESH_MS),
   );
+  const [revoked, setRevoked] = useState(/** @type {string | null} */ (null));
+  const closeDialog = () => {
+    setRevoked(null);
+    loaded.reload();
+  };
   const find = onSubmit((fields) => (location.hash = link('leases', { id: fields.id.trim() })));
   const none = id
     ? empty('This lease does not exist', 'It has expired, or was revoked.')
-    : empty('There are no leases', '`pintle ctl lease grant 60` makes one.');
+    : empty('There are no leases', '`pintle lease grant 60` makes one.');
   const denied = html`<section class="card">${empty(
     `You may not see all keys of ${id ? 'this lease' : 'these leases'}`,
     id ? 'Log in as a user who may.' : 'Open a lease from one of your keys, or by its id.',
@@ -125,11 +180,14 @@ export function LeasesPage({ parameters: { id, from } }) {
             ({ leases, locks, total, next, readAt }) => html`
       ${
         leases.length > 0 &&
-        card(`Locks and elections${from || next ? ' of this page' : ''}`, lockTable(locks))
+        card(
+          'Locks and elections',
+          id ? lockTable(locks) : html`<${AllLocks} revoked=${revoked} />`,
+        )
       }
       ${card(
         id ? 'Lease' : 'Leases',
-        html`${leases.length > 0 ? leaseTable(leases, readAt) : none}
+        html`${leases.length > 0 ? leaseTable(leases, readAt, setRevoked) : none}
         ${
           !id &&
           total > 0 &&
@@ -142,5 +200,6 @@ export function LeasesPage({ parameters: { id, from } }) {
     `,
           )
     }
+    ${revoked && html`<${RevokeDialog} id=${revoked} onClose=${closeDialog} />`}
   `;
 }

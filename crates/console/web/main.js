@@ -1,6 +1,7 @@
 // The shell of the console: navigation, theme, login, and the choice of the page.
 
 import { call, logIn, logOut, session, storedLogin, takeSecretFromUrl } from './api.js';
+import { BackupsPage } from './backups.js';
 import { toEscaped } from './bytes.js';
 import { NewKeyPage } from './edit.js';
 import { useAction, useLoaded } from './hooks.js';
@@ -9,6 +10,7 @@ import { KeysPage } from './keys.js';
 import { LeasesPage } from './leases.js';
 import { OverviewPage } from './overview.js';
 import { currentRoute, link } from './route.js';
+import { SpacePage } from './space.js';
 import { UsersPage } from './users.js';
 import { html, render, useLayoutEffect, useRef, useState } from './vendor/libraries.js';
 import { Dialog, badge, empty, failure, navigationLink, onSubmit, whenLoaded } from './widgets.js';
@@ -16,11 +18,15 @@ import { Dialog, badge, empty, failure, navigationLink, onSubmit, whenLoaded } f
 /** @import { LoginRequest } from './api.js' */
 
 const THEME = 'pintle-theme';
+const SEVERAL_MEMBERS =
+  'A login is valid at one member. A load balancer must keep each browser at the same one.';
 /** The entries of the navigation, each with its pages. The first of them is its link. */
 const SECTIONS = Object.entries({
   Overview: { '': OverviewPage },
   Keys: { keys: KeysPage, key: KeyPage, new: NewKeyPage },
   Leases: { leases: LeasesPage },
+  Space: { space: SpacePage },
+  Backups: { backups: BackupsPage },
   Users: { users: UsersPage },
 }).map(([title, pages]) => ({ title, pages: new Map(Object.entries(pages)) }));
 
@@ -43,6 +49,7 @@ function LoginDialog({ request: { isV2, hasExpired, end } }) {
   return html`<${Dialog} title="Log in" onClose=${() => end(false)}>
     <form class="fields" onSubmit=${submit}>
       <p>${reasons[Number(hasExpired)]}</p>
+      ${hasExpired && !isV2 && html`<small>${SEVERAL_MEMBERS}</small>`}
       ${failure(error)}
       <label>
         User<input name="name" required autocomplete="username" autocapitalize="off" />
@@ -55,18 +62,27 @@ function LoginDialog({ request: { isV2, hasExpired, end } }) {
   <//>`;
 }
 
-/** @param {string | undefined} current the title of the section */
-function header(current) {
-  const { settings } = session;
+/**
+ * @param {string | undefined} current the title of the section
+ * @param {import('./calls.js').Replies['cluster']} [cluster]
+ */
+function header(current, cluster) {
+  const { settings, rights } = session;
   const login = storedLogin();
-  const name = login.name ?? settings?.certificate_name;
+  const name = login.name ?? (!settings?.has_own_user && settings?.certificate_name);
   const option = settings?.in_member ? '--console-allow-writes' : '--allow-writes';
-  const links = SECTIONS.map(({ title, pages }) => {
+  const sections = SECTIONS.filter(
+    ({ pages }) => !pages.has('backups') || rights?.is_root !== false,
+  );
+  const links = sections.map(({ title, pages }) => {
     const [page] = pages.keys();
     return navigationLink([title, link(page), title === current]);
   });
   return html`<header class="top">
     <a class="brand" href=${link('')}><img src="icon.svg" alt="" width="26" height="26" />pintle</a>
+    <p class="cluster" title=${cluster && `Cluster ${cluster.name}, with the id ${cluster.id}`}>
+      <b>${cluster?.name}</b><small class="bytes">${cluster?.id}</small>
+    </p>
     <nav aria-label="Main">${links}</nav>
     <div class="account">
       ${
@@ -87,6 +103,19 @@ function App() {
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const settings = useLoaded(async () => (session.settings = await call('settings')), null);
   const section = SECTIONS.find(({ pages }) => pages.has(route.page));
+  // A login needs the settings. Roles may change, so each section reads them again.
+  const inputs = [settings.data, storedLogin().token, section];
+  const rights = useLoaded(
+    async (signal) => settings.data && call('rights', {}, signal),
+    null,
+    inputs,
+  );
+  const cluster = useLoaded(
+    async (signal) => settings.data && call('cluster', {}, signal),
+    null,
+    inputs,
+  );
+  session.rights = rights.data;
   useLayoutEffect(() => {
     session.onChange = () => setTurn((turn) => turn + 1);
     addEventListener('hashchange', () => {
@@ -98,14 +127,16 @@ function App() {
     });
   }, []);
   const subject = toEscaped((route.parameters.key ?? route.parameters.prefix ?? '').slice(0, 200));
-  document.title = [subject, section?.title, 'pintle'].filter(Boolean).join(' · ');
+  document.title = [subject, section?.title, cluster.data?.name, 'pintle']
+    .filter(Boolean)
+    .join(' · ');
   const Page = section?.pages.get(route.page);
   const page = () =>
     Page
       ? html`<${Page} key=${link(route.page, route.parameters)} parameters=${route.parameters} />`
       : html`<h1>Not found</h1>${empty('There is no such page', 'Choose one above.')}`;
   return html`
-    ${header(section?.title)}
+    ${header(section?.title, cluster.data)}
     <main ref=${main} tabindex="-1">${whenLoaded(settings, page)}</main>
     ${session.loginRequest && html`<${LoginDialog} request=${session.loginRequest} />`}
   `;

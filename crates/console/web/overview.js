@@ -1,4 +1,4 @@
-// The overview: whether the cluster is well, its members, findings, load and space.
+// The overview: whether the cluster is well, its members, findings and load.
 
 import { call } from './api.js';
 import { addSample, charts } from './chart.js';
@@ -14,8 +14,9 @@ import {
   formatNumber,
   formatSeconds,
   meter,
-  sentence,
+  notice,
   table,
+  unlessRefused,
   whenLoaded,
   withCode,
 } from './widgets.js';
@@ -33,10 +34,11 @@ const statusesOf = (members) => members.flatMap(({ status }) => status ?? []);
 const isDown = ({ error }) => error?.kind === 'unavailable';
 
 /**
- * @param {Member[]} members @param {Loaded<Replies['findings']>} findings
+ * @param {Member[]} members @param {Loaded<Replies['findings']> | null} findings
  * @returns {[tone: string, text: string]}
  */
-function verdict(members, { data, error }) {
+function verdict(members, findings) {
+  const { data, error } = findings ?? {};
   const [statuses, down] = [statusesOf(members), members.filter(isDown).length];
   /** @param {string} severity */
   const has = (severity) => data?.findings.some((finding) => finding.severity === severity);
@@ -54,6 +56,7 @@ function verdict(members, { data, error }) {
     return ['error', 'The cluster has a problem'];
   }
   if (has('warning')) return ['warning', 'The cluster works, but needs attention'];
+  if (!findings) return ['info', 'The cluster has a leader'];
   if (error) return ['info', 'The cluster has a leader, but was not examined'];
   return data ? ['good', 'The cluster is healthy'] : ['info', 'Examining the cluster…'];
 }
@@ -72,12 +75,12 @@ function newestBackup(statuses) {
 function summary(members, [tone, text]) {
   const statuses = statusesOf(members);
   const leader = members.find(({ status }) => status?.is_leader);
-  const { keys, revision } = leader?.status ?? statuses[0] ?? {};
+  const { keys, revision, counters } = leader?.status ?? statuses[0] ?? {};
   const facts = {
     Leader: leader?.name ?? '–',
-    Keys: typeof keys === 'number' ? formatNumber(keys) : '–',
+    Keys: typeof keys === 'number' && formatNumber(keys),
     Revision: revision ?? '–',
-    'Newest backup': newestBackup(statuses),
+    'Newest backup': counters && newestBackup(statuses),
   };
   return html`<section class="card summary">
     <p class="verdict ${tone}" role="status">${text}</p>
@@ -109,6 +112,7 @@ function dataAge(seconds) {
 
 /** @param {Status} status */
 function space({ db_bytes, used_bytes, quota_bytes }) {
+  if (db_bytes === null || used_bytes === null) return '–';
   const quota = (quota_bytes ?? 0) > 0 ? quota_bytes : null;
   return html`${formatBytes(db_bytes)}${quota && ` of ${formatBytes(quota)}`}
     ${quota && meter(db_bytes, quota, 'Used quota', db_bytes > 0.8 * quota ? 'error' : '')}
@@ -143,7 +147,7 @@ function findingList(findings) {
   const notes = findings.filter((finding) => finding.severity === 'info');
   const problems = findings.filter((finding) => finding.severity !== 'info');
   const none = html`<p class="remark">
-    No problems found. <code>pintle ctl diagnose</code> also compares the data of the members.
+    No problems found. <code>pintle diagnose</code> also compares the data of the members.
   </p>`;
   const details = html`<details>
     <summary>${counted(notes.length, 'note')}</summary>
@@ -167,41 +171,6 @@ function loadTable(column, rows) {
   );
 }
 
-/** @param {Replies['usage']} reply */
-function usageTable({ directories }) {
-  if (directories.length === 0) return empty('No prefixes', 'Keys with a slash are counted here.');
-  return table(
-    ['Prefix', '>Keys', '>Size', '>History'],
-    directories.map((row) => [
-      html`<span class="bytes">${row.prefix}</span>`,
-      formatNumber(row.keys),
-      formatBytes(row.bytes),
-      formatBytes(row.history_bytes),
-    ]),
-  );
-}
-
-/** @param {Replies['quotas']} reply */
-function quotaTable({ quotas }) {
-  if (quotas.length === 0) return empty('No quotas', 'Members limit prefixes with --quota-file.');
-  return table(
-    ['Prefix', 'Used', '>Refused writes'],
-    quotas.map(({ prefix, percent, enforced, refused }) => [
-      html`<span class="bytes">${prefix || '(all other keys)'}</span>`,
-      html`${percent}% ${meter(percent, 100, 'Used quota', percent >= 80 ? 'error' : '')}`,
-      enforced ? formatNumber(refused) : 'not enforced',
-    ]),
-  );
-}
-
-/** @template T @param {Loaded<T>} loaded @param {(data: T) => unknown} show */
-function unlessRefused(loaded, show) {
-  const { kind = '', message = '' } = loaded.error ?? {};
-  if (kind === 'denied') return empty('Not allowed', 'This needs a user with the role root.');
-  if (kind === 'not_found' || kind === 'refused') return empty('Not available', sentence(message));
-  return whenLoaded(loaded, show);
-}
-
 /** @param {{members: Member[], isCurrent: boolean}} props */
 function Cluster({ members, isCurrent }) {
   const states = members.map(({ status }) => [status?.has_leader, status?.problems]).join(';');
@@ -214,14 +183,7 @@ function Cluster({ members, isCurrent }) {
     (signal) => call('top', {}, signal),
     () => pause(TOP_MS),
   );
-  const usage = useLoaded(
-    (signal) => call('usage', {}, signal),
-    () => pause(FINDINGS_MS),
-  );
-  const quotas = useLoaded(
-    (signal) => call('quotas', {}, signal),
-    () => pause(FINDINGS_MS),
-  );
+  const missing = top.data?.missing_members ?? 0;
   return html`
     ${summary(members, isCurrent ? verdict(members, findings) : OUTDATED)}
     ${card('Members', memberTable(members))}
@@ -242,22 +204,30 @@ function Cluster({ members, isCurrent }) {
           'Busiest prefixes',
           unlessRefused(top, (data) => loadTable('Prefix', data.prefixes)),
         )}
-        ${card('Largest prefixes', unlessRefused(usage, usageTable))}
-        ${card('Fullest quotas', unlessRefused(quotas, quotaTable))}
       </div>
+      ${missing > 0 && notice('info', `The load of ${counted(missing, 'member')} is missing.`)}
     `
     }
   `;
 }
 
+/** The overview without the role root. @param {{members: Member[], isCurrent: boolean}} props */
+const MembersOnly = ({ members, isCurrent }) => html`
+  ${summary(members, isCurrent ? verdict(members, null) : OUTDATED)}
+  ${card('Members', memberTable(members))}
+  ${notice('info', 'Findings, totals, load and backups need a user with the role root.')}
+`;
+
 export function OverviewPage() {
   /** @param {AbortSignal} signal */
   const load = async (signal) => {
-    const { members } = await call('members', {}, signal);
-    addSample(members);
-    return members;
+    const reply = await call('members', {}, signal);
+    addSample(reply.members);
+    return reply;
   };
   const loaded = useLoaded(load, () => pause(MEMBERS_MS));
-  const cluster = () => html`<${Cluster} members=${loaded.data} isCurrent=${!loaded.error} />`;
+  const View = loaded.data?.is_root ? Cluster : MembersOnly;
+  const cluster = () =>
+    html`<${View} members=${loaded.data?.members} isCurrent=${!loaded.error} />`;
   return html`<h1>Overview</h1>${whenLoaded(loaded, cluster)}`;
 }

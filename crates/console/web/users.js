@@ -3,31 +3,30 @@
 import { call } from './api.js';
 import { fromEscaped, fromText, toEscaped } from './bytes.js';
 import { useLoaded } from './hooks.js';
+import { prefixSpan, spanOf } from './rights.js';
 import { link } from './route.js';
 import { html } from './vendor/libraries.js';
-import { badge, card, empty, onSubmit, readable, table, whenLoaded, withCode } from './widgets.js';
+import { badge, card, empty, notice, onSubmit, readable, table, whenLoaded } from './widgets.js';
 
 /** @import { Permission, Users } from './calls.js' */
 /** @import { Route } from './route.js' */
 
 const AUTH_OFF =
-  'Authentication is off, so everybody may do everything. `pintle ctl auth enable` turns it on.';
+  'Authentication is off, so everybody may do everything. `pintle auth enable` turns it on.';
 
 /** @param {Permission} permission @param {string} key */
 function covers(permission, key) {
-  const [start, end] = [atob(permission.key), atob(permission.range_end)];
-  return end === '' ? key === start : key >= start && (end === '\0' || key < end);
+  const [start, end] = spanOf(permission);
+  return start <= key && key < end;
 }
 
 /** @param {Permission} permission */
 function describe({ reads, writes, key, range_end }) {
   const [start, end] = [atob(key), atob(range_end)];
-  const stem = start.replace(/\xff+$/, '');
-  const prefixEnd = stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
   let keys = html`from ${readable(start)} up to ${readable(end)}`;
   if (end === '') keys = html`the key ${readable(start)}`;
   else if (end === '\0') keys = start <= '\0' ? html`all keys` : html`from ${readable(start)} on`;
-  else if (end === prefixEnd) keys = html`the prefix ${readable(start)}`;
+  else if (end === prefixSpan(start)[1]) keys = html`the prefix ${readable(start)}`;
   const rights = [reads && 'read', writes && 'write'].filter(Boolean).join(' and ');
   return html`${badge(writes ? 'warning' : 'info', rights)} ${keys}`;
 }
@@ -91,10 +90,8 @@ function content(data, parameters) {
         ? permissions.map((it) => html`<div>${describe(it)}</div>`)
         : none,
   ]);
-  const noUsers = empty('There are no users', '`pintle ctl user add root` makes the first one.');
-  const noRoles = empty('There are no roles', '`pintle ctl role add NAME` makes one.');
-  /** @param {string} tone @param {string} text */
-  const notice = (tone, text) => html`<div class="notice ${tone}"><p>${withCode(text)}</p></div>`;
+  const noUsers = empty('There are no users', '`pintle user add root` makes the first one.');
+  const noRoles = empty('There are no roles', '`pintle role add NAME` makes one.');
   return html`
     ${is_enabled === false && notice('warning', AUTH_OFF)}
     ${!is_complete && notice('info', 'This is your own user. The others need the role root.')}

@@ -3,7 +3,7 @@
 import { session } from './api.js';
 import { toParts } from './bytes.js';
 import { prefixLink } from './route.js';
-import { html, useLayoutEffect, useRef } from './vendor/libraries.js';
+import { html, useEffect, useLayoutEffect, useRef, useState } from './vendor/libraries.js';
 
 /** @import { CallError } from './api.js' */
 /** @import { Loaded } from './hooks.js' */
@@ -11,16 +11,18 @@ import { html, useLayoutEffect, useRef } from './vendor/libraries.js';
 /** Longer keys are cut in lists and titles. */
 const MAX_SHOWN_BYTES = 500;
 const MAX_CRUMBS = 30;
+const MAX_LISTED_KEYS = 100;
 
 /** By the kind or the message of an error. @type {Record<string, string>} */
 const ADVICE = {
   offline: 'Check that it runs, or open the console of another member.',
-  unavailable: 'It may have lost its quorum, which logins need too: run `pintle ctl diagnose`.',
+  unavailable: 'It may have lost its quorum, which logins need too: run `pintle diagnose`.',
   denied: 'Log in as another user, or ask for a role that allows this.',
   login: 'Log in to continue.',
   login_v2: 'Log in as a user of the v2 API.',
-  compacted: 'With continuous backups, `pintle ctl history --from-backup` may have it.',
-  'request is too large': 'The limit is `--max-request-bytes`, by default 1.5 MiB.',
+  compacted: 'With continuous backups, `pintle history --from-backup` may have it.',
+  'request is too large':
+    'The limit is `--max-request-bytes`, by default 1.5 MiB, or that of a proxy.',
   'database space exceeded': 'The overview has the remedy.',
 };
 
@@ -49,7 +51,7 @@ export function formatSeconds(time) {
 
 /** Returns a message of the server as a sentence. @param {string} message */
 export function sentence(message) {
-  const text = message.replace(/^etcdserver: (mvcc: )?/, '');
+  const text = message.replace(/^etcdserver: (mvcc: )?|^pintle: /, '');
   // The first word may be the name of a member or an option.
   return `${text.replace(/^[a-z]+(?= )/, (word) => word[0].toUpperCase() + word.slice(1))}.`;
 }
@@ -94,6 +96,76 @@ export function factList(facts) {
 export const empty = (title, advice) =>
   html`<div class="empty"><strong>${title}</strong><p>${withCode(advice)}</p></div>`;
 
+/** @param {string} tone @param {string} text */
+export const notice = (tone, text) =>
+  html`<div class="notice ${tone}"><p>${withCode(text)}</p></div>`;
+
+/**
+ * A warning that takes the focus, so that a second Enter confirms nothing that was not read.
+ * @param {{children: unknown}} props
+ */
+export function Warning({ children }) {
+  const element = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => element.current?.focus(), []);
+  return html`<div ref=${element} class="notice warning" role="alert" tabindex="-1">
+    <p>${children}</p>
+  </div>`;
+}
+
+/** @param {number} count */
+export const andMore = (count) => count > 0 && html`<small>and ${formatNumber(count)} more</small>`;
+
+/**
+ * Returns the first keys of a list, which are in base64.
+ * @param {{key: string, reason?: string}[]} keys @param {number} count the number of all keys
+ */
+export function keyList(keys, count = keys.length) {
+  const items = keys.slice(0, MAX_LISTED_KEYS).map(
+    ({ key, reason }) => html`<li>
+    ${readable(atob(key))}${reason && html`<small>${sentence(reason)}</small>`}
+  </li>`,
+  );
+  return (
+    count > 0 &&
+    html`<div class="listed" role="region" aria-label="Affected keys" tabindex="0">
+    <ul>${items}</ul>${andMore(count - items.length)}
+  </div>`
+  );
+}
+
+/**
+ * Returns the result of an import or an Undo.
+ * @param {string} verb @param {import('./calls.js').Written} result
+ */
+export function writtenKeys(verb, { written, skipped }) {
+  const rest = skipped.length > 0 && html` <b>Left out ${counted(skipped.length, 'key')}:</b>`;
+  return html`<p role="status">${verb} ${counted(written, 'key')}.${rest}</p>${keyList(skipped)}`;
+}
+
+/**
+ * Counts the seconds of a lease down.
+ * @param {{ttl: number, readAt: number, granted?: number}} props
+ */
+export function Countdown({ ttl, readAt, granted }) {
+  const [, setTime] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => setTime(performance.now()), 500);
+    return () => clearInterval(timer);
+  }, []);
+  const left = Math.max(ttl - Math.floor((performance.now() - readAt) / 1000), 0);
+  const timer = html`<span role="timer">${formatSeconds(left)}</span>`;
+  if (granted === undefined) return html`${timer} left`;
+  return html`${timer} <span class="muted">of ${formatSeconds(granted)}</span>
+    ${meter(left, granted, 'Remaining time')}`;
+}
+
+/** @param {string} name @param {BlobPart[]} parts */
+export function saveFile(name, parts) {
+  const href = URL.createObjectURL(new Blob(parts, { type: 'application/octet-stream' }));
+  Object.assign(document.createElement('a'), { href, download: name }).click();
+  URL.revokeObjectURL(href);
+}
+
 /** @param {CallError | undefined} error @param {() => void} [retry] */
 export function failure(error, retry) {
   if (!error) return null;
@@ -108,6 +180,9 @@ export function failure(error, retry) {
 
 /** Like `failure`, for a change. @param {CallError | undefined} error */
 export function failedChange(error) {
+  if (error?.kind === 'conflict') {
+    return html`<${Warning}><strong>${sentence(error.message)}</strong><//>`;
+  }
   const isOpen = error?.kind === 'unavailable' || error?.kind === 'offline';
   const remark = html`<p><b>The change may still be made.</b> Check that before you repeat it.</p>`;
   return html`${failure(error)}${isOpen && remark}`;
@@ -117,6 +192,28 @@ export function failedChange(error) {
 export function whenLoaded({ data, error, reload }, show) {
   const waiting = !error && html`<p class="loading" role="status">Loading…</p>`;
   return html`${failure(error, reload)}${data === undefined ? waiting : show(data)}`;
+}
+
+/**
+ * Like `whenLoaded`, for a report that not each user or cluster has.
+ * @template T @param {Loaded<T>} loaded @param {(data: T) => unknown} show
+ */
+export function unlessRefused(loaded, show) {
+  const { kind = '', message = '' } = loaded.error ?? {};
+  if (kind === 'denied') return empty('Not allowed', 'This needs a user with the role root.');
+  if (kind === 'not_found' || kind === 'refused') return empty('Not available', sentence(message));
+  return whenLoaded(loaded, show);
+}
+
+/**
+ * Returns links to the prefixes that a user can use.
+ * @param {string[]} prefixes @param {(prefix: string) => string} linkTo
+ */
+export function prefixList(prefixes, linkTo) {
+  const links = prefixes.map(
+    (it) => html`<a class="directory" href=${linkTo(it)}>${readable(it)}</a>`,
+  );
+  return html`<ul class="entries">${links.map((link) => html`<li>${link}</li>`)}</ul>`;
 }
 
 /** @param {string} title @param {unknown} content @param {unknown} [tools] */
@@ -161,17 +258,21 @@ export const pager = (first, next) =>
     ${next && html`<a class="button" href=${next}>Next page</a>`}
   </nav>`;
 
-/** Returns the links to the directories of a prefix. @param {string} prefix @param {boolean} v2 */
-export function breadcrumbs(prefix, v2) {
+/**
+ * Returns the links to the directories of a prefix.
+ * @param {string} prefix @param {boolean} v2
+ * @param {(prefix: string, v2: boolean) => string} linkTo
+ */
+export function breadcrumbs(prefix, v2, linkTo = prefixLink) {
   const parts = Array.from(prefix.matchAll(/[^/]*\/|[^/]+/g))
     .slice(v2 ? 1 : 0)
     .slice(-MAX_CRUMBS);
   const links = parts.map(({ 0: name, index }) => {
-    const href = prefixLink(prefix.slice(0, index + name.length), v2);
+    const href = linkTo(prefix.slice(0, index + name.length), v2);
     return html`<a href=${href}>${readable(name)}</a>`;
   });
   return html`<nav class="breadcrumbs" aria-label="Directories">
-    <a href=${prefixLink('', v2)}>${v2 ? 'All v2 keys' : 'All keys'}</a>${links}
+    <a href=${linkTo('', v2)}>${v2 ? 'All v2 keys' : 'All keys'}</a>${links}
   </nav>`;
 }
 
@@ -196,7 +297,11 @@ export function Dialog({ title, onClose, children }) {
     dialog.current?.showModal();
     return () => queueMicrotask(() => opener?.focus());
   }, []);
-  return html`<dialog ref=${dialog} aria-label=${title} onClose=${onClose}>
+  // The button that had the focus may be gone.
+  useLayoutEffect(() => {
+    if (document.activeElement === document.body) dialog.current?.focus();
+  });
+  return html`<dialog ref=${dialog} tabindex="-1" aria-label=${title} onClose=${onClose}>
     <h2>${title}</h2>${children}
   </dialog>`;
 }

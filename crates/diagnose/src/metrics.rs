@@ -66,7 +66,7 @@ impl Metrics {
     }
 
     /// Returns the values of a metric, each with the value of a label.
-    pub(crate) fn values_by(&self, name: &str, label: &str) -> Vec<(&str, f64)> {
+    pub fn values_by(&self, name: &str, label: &str) -> Vec<(&str, f64)> {
         let samples = self.samples.iter().filter(|sample| sample.name == name);
         samples.filter_map(|it| Some((label_value(&it.labels, label)?, it.value))).collect()
     }

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 const DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+const DEFAULT_CLUSTER_TOKEN: &str = "etcd-cluster";
 
 /// Serves the console, if it is enabled. The thread ends when the services are dropped.
 pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Result<()> {
@@ -51,21 +52,27 @@ fn options(config: &MemberConfig) -> anyhow::Result<Options> {
         allows_writes: config.http.console_allows_writes,
         host_names: own_names.chain(config.http.host_whitelist.iter().cloned()).collect(),
         secret: None,
+        cluster_name: Some(config.bootstrap.token.clone()).filter(|it| it != DEFAULT_CLUSTER_TOKEN),
     })
 }
 
-/// Returns the way to the other members. It has no certificate, which would have rights of its own.
-/// It has no proxy either: one that is set for backups or discovery may not reach the client URLs.
+/// Returns the way to the other members. It has the certificate of this member if clients need one.
+/// It has no proxy: one that is set for backups or discovery may not reach the client URLs.
 fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
     let config::Tls { client, peer, client_auto, .. } = &config.tls;
     let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
     let trusted_ca_file = authorities.into_iter().find(|file| !file.is_empty());
+    let mut identity = TlsInfo::default();
+    if client.client_cert_auth || !client.trusted_ca_file.is_empty() {
+        let TlsInfo { cert_file, key_file, client_cert_file, client_key_file, .. } = client.clone();
+        identity = TlsInfo { cert_file, key_file, client_cert_file, client_key_file, ..identity };
+    }
     let tls = |verifies: bool, protocols| {
         let info = TlsInfo {
             trusted_ca_file: trusted_ca_file.cloned().unwrap_or_default(),
             // No client can verify a generated certificate.
             insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
-            ..TlsInfo::default()
+            ..identity.clone()
         };
         anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), ..Tls::default() })
     };

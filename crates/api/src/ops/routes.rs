@@ -61,7 +61,9 @@ static ROUTES: &[Route] = &[
     route(Subtree("/v3/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
     route(Prefix("/v3beta/"), ANY, CLIENT, JsonGateway).enabled_if(has_gateway),
     route(Raw("/v2/"), ANY, CLIENT, V2).enabled_if(has_v2),
-    route(Subtree("/console/"), ANY, CLIENT, Console).enabled_if(has_console),
+    // The console redirects by itself, to a location that keeps the path of a proxy.
+    route(Exact("/console"), ANY, CLIENT, Console).enabled_if(has_console),
+    route(Prefix("/console/"), ANY, CLIENT, Console).enabled_if(has_console),
     route(Exact("/version"), GET, CLIENT, Immediate(version)),
     route(Exact("/debug/vars"), GET, CLIENT, Immediate(variables)),
     route(Prefix("/debug/pprof/"), ANY, CLIENT, Immediate(profile)).enabled_if(has_pprof),

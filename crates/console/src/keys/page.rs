@@ -50,6 +50,12 @@ impl Listing {
         has_room
     }
 
+    /// Returns the keys that are no directories, with their positions.
+    pub(super) fn keys(&self) -> Vec<(usize, Bytes)> {
+        let keys = self.entries.iter().enumerate().filter(|(_, entry)| entry.count.is_none());
+        keys.map(|(at, entry)| (at, entry.key.clone())).collect()
+    }
+
     pub(super) fn to_json(&self, next: Option<&[u8]>, total: Option<i64>, revision: i64) -> Value {
         let entries = self.entries.iter().map(|Entry { key, count }| {
             json!({ "key": base64(key), "is_directory": count.is_some(), "count": count })
@@ -70,7 +76,8 @@ pub(super) struct Search {
     pub(super) in_values: bool,
     lowered: Vec<u8>,
     searched: u64,
-    matches: Vec<Value>,
+    /// Each key has an excerpt in base64 if its value matches.
+    matches: Vec<(Bytes, Option<String>)>,
 }
 
 impl Search {
@@ -88,9 +95,14 @@ impl Search {
         let in_value = if self.in_values { self.find(value) } else { None };
         if in_value.is_some() || self.find(key).is_some() {
             let excerpt = in_value.map(|at| base64(self.excerpt(value, at)));
-            self.matches.push(json!({ "key": base64(key), "excerpt": excerpt }));
+            self.matches.push((Bytes::copy_from_slice(key), excerpt));
         }
         true
+    }
+
+    /// Returns the keys that match, with their positions.
+    pub(super) fn keys(&self) -> Vec<(usize, Bytes)> {
+        self.matches.iter().map(|(key, _)| key.clone()).enumerate().collect()
     }
 
     pub(super) fn has_matches(&self) -> bool {
@@ -105,17 +117,22 @@ impl Search {
 
     /// Returns a match with the bytes around it, without cutting a character of UTF-8.
     fn excerpt<'a>(&self, value: &'a [u8], at: usize) -> &'a [u8] {
-        let boundary = |at: usize| {
-            let inside = value[at..].iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80);
-            at + inside.count()
-        };
+        let boundary = |at| character_boundary(value, at);
         let end = value.len().min(at + self.finder.needle().len() + CONTEXT_BYTES);
         &value[boundary(at.saturating_sub(CONTEXT_BYTES)).min(at)..boundary(end)]
     }
 
     pub(super) fn to_json(&self, next: Option<&[u8]>) -> Value {
-        json!({ "entries": self.matches, "next": next.map(base64), "searched": self.searched })
+        let entries = self.matches.iter();
+        let entries = entries.map(|(key, text)| json!({ "key": base64(key), "excerpt": text }));
+        let entries = Vec::from_iter(entries);
+        json!({ "entries": entries, "next": next.map(base64), "searched": self.searched })
     }
+}
+
+/// Returns the first position from `at` on that is not inside a character of UTF-8.
+pub(super) fn character_boundary(value: &[u8], at: usize) -> usize {
+    at + value[at..].iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count()
 }
 
 #[cfg(test)]

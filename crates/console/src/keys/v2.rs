@@ -5,8 +5,8 @@ use client::{V2Error, V2Node};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::describe_value;
 use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
+use super::{describe_value, previews};
 use crate::error::{Error, Kind, V2_KEY_NOT_FOUND};
 use crate::session::Session;
 
@@ -52,7 +52,7 @@ pub(super) async fn list(
     mut listing: Listing,
     from: Bytes,
 ) -> Result<Value, Error> {
-    let (nodes, index) = match listing.is_flat {
+    let (mut nodes, index) = match listing.is_flat {
         true => read_files(session, &listing.prefix).await?,
         false => {
             let (directory, index) = read(session, &listing.prefix, false).await?;
@@ -60,16 +60,30 @@ pub(super) async fn list(
         }
     };
     let total = listing.is_flat.then_some(nodes.len() as i64);
-    let entries = nodes.into_iter().map(|V2Node { key, dir, .. }| match dir {
+    nodes.sort_by(|a, b| a.key.cmp(&b.key));
+    let entries = nodes.iter().map(|V2Node { key, dir, .. }| match dir {
         // The number of its keys is not known.
         true => Entry { key: format!("{key}/").into(), count: Some(0) },
-        false => Entry { key: key.into(), count: None },
+        false => Entry { key: key.clone().into(), count: None },
     });
     listing.entries = entries.filter(|entry| entry.key >= from).collect();
     listing.entries.sort_by(|a, b| a.key.cmp(&b.key));
     let next = listing.entries.get(LISTED_ENTRIES).map(|entry| entry.key.clone());
     listing.entries.truncate(LISTED_ENTRIES);
-    Ok(listing.to_json(next.as_deref(), total, index))
+    let mut page = listing.to_json(next.as_deref(), total, index);
+    add_previews(&mut page, listing.keys(), &nodes);
+    Ok(page)
+}
+
+/// Adds previews and TTLs to the entries of a page. The nodes are in the order of their keys.
+fn add_previews(page: &mut Value, keys: Vec<(usize, Bytes)>, nodes: &[V2Node]) {
+    for (at, key) in keys {
+        if let Ok(found) = nodes.binary_search_by(|node| node.key.as_bytes().cmp(&key)) {
+            let value = nodes[found].value.as_deref().unwrap_or_default();
+            page["entries"][at]["preview"] = previews::describe(value.as_bytes());
+            page["entries"][at]["ttl"] = nodes[found].ttl.into();
+        }
+    }
 }
 
 pub(super) async fn search(
@@ -84,6 +98,7 @@ pub(super) async fn search(
     });
     let mut page = search.to_json(next.map(|file| file.key.as_bytes()));
     page["total"] = files.len().into();
+    add_previews(&mut page, search.keys(), &files);
     Ok(page)
 }
 

@@ -7,36 +7,78 @@ use client::{ClusterClient, Error as CallError, Watcher};
 use futures_util::future::select_all;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
-    WatchCreateRequest,
+    TxnResponse, WatchCreateRequest,
 };
 use proto::key_range::{self, NO_END};
+use proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::describe_value;
 use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
 use super::spans::Span;
-use crate::error::{Error, Kind};
+use super::{describe_value, previews};
+use crate::error::{Error, INVALID_ARGUMENT, Kind, RESOURCE_EXHAUSTED};
 use crate::json::lease_id;
 use crate::session::Session;
 use crate::users;
 
 /// The time after which a page ends, even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(200);
-/// A search reads at first this many keys at once, and then about this many bytes.
-const FIRST_SEARCH_KEYS: i64 = 16;
-const SEARCH_BYTES: usize = 512 << 10;
+/// A scan reads at first this many keys at once, and then about this many bytes.
+const FIRST_SCAN_KEYS: i64 = 16;
+const SCAN_BYTES: usize = 512 << 10;
 /// The most values in a read, which may be far larger than those before them.
-const MAX_SEARCH_VALUES: i64 = 2000;
-const RESOURCE_EXHAUSTED: u32 = 8;
+const MAX_SCAN_VALUES: i64 = 2000;
 
 /// The keys with a prefix that the user may read.
-struct Readable {
-    spans: Vec<Span>,
-    count: i64,
+pub(super) struct Readable {
+    pub(super) spans: Vec<Span>,
+    pub(super) count: i64,
+    pub(super) revision: i64,
+}
+
+/// Reads keys in their order, in replies of about [`SCAN_BYTES`].
+pub(super) struct Scan<'a> {
+    readable: &'a Readable,
+    /// The first span that is not read yet.
+    pub(super) next: Option<Span>,
+    limit: i64,
+    keys_only: bool,
+    /// 0 for the current one.
     revision: i64,
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn new(readable: &'a Readable, from: &Bytes, revision: i64) -> Self {
+        let next = readable.starting_at(from);
+        Self { readable, next, limit: FIRST_SCAN_KEYS, keys_only: false, revision }
+    }
+
+    /// Returns the next keys. There may be none although the scan has not ended.
+    pub(super) async fn read(&mut self, client: &ClusterClient) -> Result<Vec<KeyValue>, Error> {
+        let Self { limit, keys_only, revision, .. } = *self;
+        let Some(span) = &self.next else { return Ok(Vec::new()) };
+        // A member that is behind may not have the revision yet.
+        let serializable = revision == 0;
+        let range = RangeRequest { keys_only, limit, revision, serializable, ..request(span) };
+        let reply = match client.read(&range).await {
+            // The reply is too large.
+            Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) if limit > 1 => {
+                self.limit = 1;
+                return Ok(Vec::new());
+            }
+            reply => reply?,
+        };
+        self.next = self.readable.after_reply(span, &reply);
+        let bytes: usize = reply.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+        let fitting = (SCAN_BYTES * reply.kvs.len() / bytes.max(1)) as i64;
+        let most = if keys_only { i64::MAX } else { MAX_SCAN_VALUES };
+        self.limit = fitting.clamp(1, 8 * limit).min(most);
+        Ok(reply.kvs)
+    }
 }
 
 fn request(span: &Span) -> RangeRequest {
@@ -45,7 +87,7 @@ fn request(span: &Span) -> RangeRequest {
 }
 
 impl Readable {
-    async fn find(session: &Session<'_>, prefix: Bytes) -> Result<Self, Error> {
+    pub(super) async fn find(session: &Session<'_>, prefix: Bytes) -> Result<Self, Error> {
         let whole = Span::of_prefix(prefix);
         match Self::count(&session.client, vec![whole.clone()]).await {
             Err(denied @ Error { kind: Kind::Denied, .. }) => {
@@ -121,7 +163,9 @@ pub(super) async fn list(
         }
     }
     let next = next.as_ref().map(|span| &span.start[..]);
-    Ok(listing.to_json(next, Some(readable.count), readable.revision))
+    let mut page = listing.to_json(next, Some(readable.count), readable.revision);
+    previews::add(client, &mut page, listing.keys()).await;
+    Ok(page)
 }
 
 /// Searches in small reads with pauses, so that other clients hardly wait for it.
@@ -133,33 +177,21 @@ pub(super) async fn search(
 ) -> Result<Value, Error> {
     let readable = Readable::find(session, prefix).await?;
     let (started, keys_only) = (Instant::now(), !search.in_values);
-    let (mut next, mut limit) = (readable.starting_at(&from), FIRST_SEARCH_KEYS);
+    let mut scan = Scan { keys_only, ..Scan::new(&readable, &from, 0) };
     // Without a match, there is only the progress to show.
     let time_limit = |search: &Search| PAGE_TIME * if search.has_matches() { 1 } else { 3 };
-    while let Some(span) = next.take_if(|_| started.elapsed() < time_limit(&search)) {
-        let reply =
-            match session.client.read(&RangeRequest { keys_only, limit, ..request(&span) }).await {
-                // The reply is too large.
-                Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) if limit > 1 => {
-                    (next, limit) = (Some(span), 1);
-                    continue;
-                }
-                reply => reply?,
-            };
-        if let Some(rest) = reply.kvs.iter().find(|kv| !search.add(&kv.key, &kv.value)) {
-            next = readable.starting_at(&rest.key);
+    while scan.next.is_some() && started.elapsed() < time_limit(&search) {
+        let keys = scan.read(&session.client).await?;
+        if let Some(rest) = keys.iter().find(|kv| !search.add(&kv.key, &kv.value)) {
+            scan.next = readable.starting_at(&rest.key);
             break;
         }
-        next = readable.after_reply(&span, &reply);
-        let bytes: usize = reply.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-        let fitting = (SEARCH_BYTES * reply.kvs.len() / bytes.max(1)) as i64;
-        limit =
-            fitting.clamp(1, 8 * limit).min(if keys_only { i64::MAX } else { MAX_SEARCH_VALUES });
         // Until the next millisecond.
         sleep(Duration::ZERO).await;
     }
-    let mut page = search.to_json(next.as_ref().map(|span| &span.start[..]));
+    let mut page = search.to_json(scan.next.as_ref().map(|span| &span.start[..]));
     page["total"] = readable.count.into();
+    previews::add(&session.client, &mut page, search.keys()).await;
     Ok(page)
 }
 
@@ -208,26 +240,59 @@ pub(super) async fn put(
     value: Bytes,
     revision: i64,
 ) -> Result<(), Error> {
-    let put =
-        PutRequest { key: key.clone(), value, ignore_lease: revision > 0, ..Default::default() };
-    let guard = compare(key, Bytes::new(), CompareResult::Equal, revision);
+    let put = PutRequest { key, value, ignore_lease: revision > 0, ..Default::default() };
+    let guard = is_unchanged(put.key.clone(), revision);
     write_if(session, guard, Request::RequestPut(put)).await.map(drop)
 }
 
-/// Deletes keys, unless one was put after a revision. Returns the revision before the deletion.
+/// Puts a value, or deletes the key, for a user who may not read it and so can compare nothing.
+pub(super) async fn write_unread(
+    session: &Session<'_>,
+    key: Bytes,
+    value: Option<Bytes>,
+) -> Result<(), Error> {
+    match get(session, key.clone(), 0).await {
+        Err(Error { kind: Kind::Denied, .. }) => {}
+        Err(error) => return Err(error),
+        Ok(_) => return Err(Error::conflict()),
+    }
+    let client = &session.client;
+    let Some(value) = value else {
+        client.write(&DeleteRangeRequest { key, ..Default::default() }).await?;
+        return Ok(());
+    };
+    let put = PutRequest { key, value, ..Default::default() };
+    match client.write(&PutRequest { ignore_lease: true, ..put.clone() }).await {
+        // The key does not exist, so it has no lease to keep.
+        Err(CallError::Status { code: INVALID_ARGUMENT, .. }) => client.write(&put).await?,
+        reply => reply?,
+    };
+    Ok(())
+}
+
+/// Deletes keys, unless one was put after a revision. Returns the revision before the deletion;
+/// `None` if others have deleted all keys already.
 pub(super) async fn delete(
     session: &Session<'_>,
     key: Bytes,
     is_prefix: bool,
     revision: i64,
-) -> Result<i64, Error> {
+) -> Result<Option<i64>, Error> {
     let (range_end, result, revision) = match is_prefix {
         true => (key_range::prefix_end(&key), CompareResult::Less, revision + 1),
         false => (Bytes::new(), CompareResult::Equal, revision),
     };
     let guard = compare(key.clone(), range_end.clone(), result, revision);
     let delete = Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false });
-    Ok(write_if(session, guard, delete).await? - 1)
+    let reply = write_if(session, guard, delete).await?;
+    let response = reply.responses.into_iter().find_map(|op| op.response);
+    let has_deleted = matches!(response, Some(Response::ResponseDeleteRange(it)) if it.deleted > 0);
+    Ok(has_deleted.then(|| reply.header.unwrap_or_default().revision - 1))
+}
+
+/// Returns the condition that a key still has a revision; 0 is for a key that does not exist.
+pub(super) fn is_unchanged(key: Bytes, revision: i64) -> Compare {
+    compare(key, Bytes::new(), CompareResult::Equal, revision)
 }
 
 fn compare(key: Bytes, range_end: Bytes, result: CompareResult, revision: i64) -> Compare {
@@ -235,11 +300,14 @@ fn compare(key: Bytes, range_end: Bytes, result: CompareResult, revision: i64) -
     Compare { key, range_end, target, result: result.into(), target_union: Some(target_union) }
 }
 
-/// Makes a change if a comparison holds, and returns its revision.
-async fn write_if(session: &Session<'_>, guard: Compare, change: Request) -> Result<i64, Error> {
+/// Makes a change if a comparison holds.
+async fn write_if(
+    session: &Session<'_>,
+    guard: Compare,
+    change: Request,
+) -> Result<TxnResponse, Error> {
     let success = vec![RequestOp { request: Some(change) }];
     let txn = TxnRequest { compare: vec![guard], success, failure: Vec::new() };
     let reply = session.client.write(&txn).await?;
-    let revision = reply.header.unwrap_or_default().revision;
-    if reply.succeeded { Ok(revision) } else { Err(Error::conflict()) }
+    if reply.succeeded { Ok(reply) } else { Err(Error::conflict()) }
 }

@@ -15,7 +15,7 @@ pub(super) const COMMAND: Command = Command {
     usage: "console [options]",
     short: "Serves a web console for the cluster on this machine",
     long: "Serves a web console for the cluster on 127.0.0.1, and prints its URL.\n\
-           Whoever has that URL has the rights of --user or of the certificate.",
+           Whoever has that URL has the rights of --user, or else of the certificate.",
     group: MAINTENANCE,
     flags: &[
         flag("allow-writes", FlagKind::Bool, "", "let the console change and delete keys"),
@@ -41,6 +41,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         allows_writes: context.flags().bool("allow-writes"),
         host_names: Vec::new(),
         secret: Some(secret.clone()),
+        cluster_name: None,
     });
     let console = console.map_err(|error| Error::bad_connection(error.to_string()))?;
     let port = context.flags().uint("port") as u16;
