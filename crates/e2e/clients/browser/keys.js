@@ -179,6 +179,7 @@ async function changesOfOthersAreShownAndKept(page) {
   await click(page, 'Save');
   await see(page, 'Somebody has changed this key');
   assert.equal((await cluster.get('/live/key')).value.toString(), 'theirs');
+  await page.locator('.notice:focus').waitFor();
   await inspect(page, 'conflict');
   await click(page, 'Overwrite');
   await click(page, 'History');
@@ -211,6 +212,8 @@ async function changesOfOthersAreShownAndKept(page) {
   await click(page, 'History');
   await see(page, 'Earlier versions are compacted');
   await page.getByRole('heading', { name: `Revision ${revision}` }).waitFor();
+  await open(page, 'key?key=/live/key&view=history&revision=2');
+  await see(page, 'Revision 2 is compacted');
   await click(page, 'Delete');
   await click(page, 'Delete 1 key');
   await see(page, 'You have deleted');
@@ -254,6 +257,8 @@ async function v2KeysAreEdited(page) {
   await see(page, 'leader');
   await request('service/members/a%20%3Fb', { value: '<b>needle</b>' });
   await see(page, 'members/');
+  await see(page, 'db-1');
+  await page.getByRole('timer').waitFor();
   await inspect(page, 'v2');
   await click(page, 'leader');
   await click(page, 'Edit');
@@ -269,6 +274,9 @@ async function v2KeysAreEdited(page) {
   await click(page, 'All v2 keys');
   await search(page, 'needle', 'in keys and values');
   await entries(page).filter({ hasText: 'a ?b' }).click();
+  for (const name of ['Delete', 'Delete 1 key', 'Undo']) await click(page, name);
+  await see(page, 'Restored 1 key.');
+  await click(page, 'Close');
   await click(page, 'service/');
   await click(page, 'Delete prefix');
   await see(page, 'with hidden keys');

@@ -1,13 +1,25 @@
 'use strict';
 
-// Usage: main.js open|auth|etcd
+// Usage: main.js open|auth|etcd|proxy
 //
 // Goes through the pages of the console at $CONSOLE_URL with $CHROMIUM, for an empty cluster at
 // $ENDPOINT. $PIDS has the processes of its members, the first of which serves the console.
+// $PINTLE is the program.
 
 const assert = require('node:assert/strict');
+const daily = require('./daily.js');
 const keys = require('./keys.js');
-const { base64, click, cluster, inspect, open, see, setting, withPage } = require('./tools.js');
+const {
+  base64,
+  click,
+  cluster,
+  inspect,
+  logIn,
+  open,
+  see,
+  setting,
+  withPage,
+} = require('./tools.js');
 
 /** @typedef {import('playwright-core').Page} Page */
 
@@ -99,6 +111,7 @@ async function enableAuth() {
   }
   for (const [permType, key, end] of [
     ['READWRITE', '/teams/a/', '/teams/a0'],
+    ['WRITE', '/inbox/', '/inbox0'],
     ['READ', '/app/config', ''],
   ]) {
     const perm = { permType, key: base64(key), range_end: base64(end) };
@@ -106,14 +119,6 @@ async function enableAuth() {
   }
   await cluster.call('auth/enable');
   await cluster.logIn('root', 'secret');
-}
-
-/** Uses only the keyboard. @param {Page} page @param {string} name @param {string} password */
-async function logIn(page, name, password) {
-  await page.getByRole('dialog').getByLabel('User').fill(name);
-  await page.keyboard.press('Tab');
-  await page.keyboard.type(password);
-  await page.keyboard.press('Enter');
 }
 
 /** @param {Page} page */
@@ -169,7 +174,7 @@ async function aUserSeesOnlyItsKeys(page) {
   await click(page, 'Leases');
   await see(page, 'You may not see all keys');
   await click(page, 'Overview');
-  await see(page, 'This needs a user with the role root');
+  await see(page, 'need a user with the role root');
 }
 
 /** @param {Page} page */
@@ -215,7 +220,14 @@ const SCENARIOS = {
     aUserSeesOnlyItsKeys,
     anExpiredTokenLosesNoInput,
   ],
-  etcd: [theTokenOfCtlIsNeeded, overviewShowsTheMembers, ...keys.v3, keys.manyChildrenComeInPages],
+  etcd: [
+    theTokenOfCtlIsNeeded,
+    overviewShowsTheMembers,
+    ...keys.v3,
+    daily.undoKeepsTheWritesOfOthers,
+    keys.manyChildrenComeInPages,
+  ],
+  proxy: [...daily.withoutAuth, enableAuth, ...daily.asLimitedUser],
 };
 
 withPage(async (page) => {

@@ -47,7 +47,9 @@ const cluster = {
 
 /** Runs a test on a page, and fails if that had an error or a dialog of the browser. */
 async function withPage(/** @type {(page: Page) => Promise<void>} */ test) {
-  const browser = await chromium.launch({ executablePath: setting('CHROMIUM') });
+  // For localhost, a browser sends other headers than for the name of a proxy.
+  const args = ['--host-resolver-rules=MAP *.test 127.0.0.1', '--no-proxy-server'];
+  const browser = await chromium.launch({ executablePath: setting('CHROMIUM'), args });
   try {
     const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
     page.setDefaultTimeout(60_000);
@@ -90,6 +92,14 @@ function click(page, name) {
   return button.or(link).first().click();
 }
 
+/** Uses only the keyboard. @param {Page} page @param {string} name @param {string} password */
+async function logIn(page, name, password) {
+  await page.getByRole('dialog').getByLabel('User').fill(name);
+  await page.keyboard.press('Tab');
+  await page.keyboard.type(password);
+  await page.keyboard.press('Enter');
+}
+
 /**
  * Checks a view in both themes and widths: axe finds nothing serious, and nothing is too wide.
  * With $SCREENSHOTS, it saves pictures in that directory.
@@ -129,4 +139,4 @@ async function inspect(page, name) {
   }
 }
 
-module.exports = { base64, click, cluster, inspect, open, see, setting, withPage };
+module.exports = { base64, click, cluster, inspect, logIn, open, see, setting, withPage };
