@@ -19,7 +19,8 @@ use crate::rights::RootCache;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 /// The largest reply of the cluster that is read.
 const MAX_REPLY_BYTES: usize = 32 << 20;
-/// The number of searches that run at once. Others wait.
+const MAX_TOKEN_BYTES: usize = 8 << 10;
+/// The number of searches and exports that run at once. Others wait.
 const SEARCHES: usize = 2;
 /// The name of the member in which the console runs.
 const THIS_MEMBER: &str = "http://localhost:2379";
@@ -72,6 +73,9 @@ pub(crate) struct Password {
 pub(crate) struct LoginArguments {
     /// `None` for the user of `ctl`.
     user: Option<Password>,
+    /// Whether the browser gets the token itself, which all members accept, and no logout ends.
+    #[serde(default)]
+    shared: bool,
 }
 
 pub(crate) struct Session<'a> {
@@ -148,6 +152,9 @@ impl Cluster {
             }
         };
         let token = self.token_of(&login);
+        if token.as_ref().is_some_and(|token| token.len() > MAX_TOKEN_BYTES) {
+            return Err(Error::new(Kind::Login, "the token is too long"));
+        }
         let client = ClusterClient::new(channel.clone(), None, token.as_deref());
         let client = client.map_err(|_| Error::new(Kind::Login, "the token is not valid"))?;
         let certificate_name = certificate_name.unwrap_or_default();
@@ -217,11 +224,16 @@ impl Session<'_> {
             Err(client::Error::Status { code: FAILED_PRECONDITION, message })
                 if is_own_user && message == AUTH_NOT_ENABLED =>
             {
+                // Once auth is on, the certificate would count for a session without a token.
+                if !self.certificate_name.is_empty() {
+                    return Err(Error::new(Kind::Refused, "auth is off, so leave out --user"));
+                }
                 String::new()
             }
             reply => reply?.token,
         };
-        let id = self.cluster.logins().add(name.clone(), token)?;
+        let is_shared = arguments.shared && self.is_in_member();
+        let id = if is_shared { token } else { self.cluster.logins().add(name.clone(), token)? };
         Ok(json!({ "name": name, "token": id }))
     }
 

@@ -123,9 +123,9 @@ async function askForLogin(isV2) {
 }
 
 /** @param {Password | null} user null for the user of `ctl` @param {boolean} isV2 */
-export async function logIn(user, isV2) {
+export async function logIn(user, isV2, shared = false) {
   if (isV2) v2User = user;
-  else localStorage.setItem(LOGIN, JSON.stringify(await send('login', { user })));
+  else localStorage.setItem(LOGIN, JSON.stringify(await send('login', { user, shared })));
   session.onChange();
 }
 

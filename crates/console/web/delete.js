@@ -33,7 +33,7 @@ function DeletedDialog({ keys, revision, value, subject, onClose }) {
       setResult(all);
     }
   };
-  const isUndone = result && !isBusy && !error;
+  const isUndone = result?.skipped.length === 0 && !isBusy && !error;
   const target = keys.is_prefix ? '--prefix PREFIX' : 'KEY';
   const command = html`<code>pintle undelete ${target} --rev ${revision}</code>`;
   const later = html`<small>Until the next compaction, ${command} undoes it too.</small>`;

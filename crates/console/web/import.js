@@ -140,7 +140,8 @@ function WriteStep({ plan: { created, differing, equal, leased }, onClose }) {
     }
   };
   if (result) {
-    const title = isBusy ? 'Importing…' : error ? 'The import is incomplete' : 'Import finished';
+    const isWhole = !error && result.skipped.length === 0;
+    const title = isBusy ? 'Importing…' : isWhole ? 'Import finished' : 'The import is incomplete';
     return html`<${Dialog} title=${title} onClose=${onClose}>
       ${failure(error, () => run(write))}
       ${writtenKeys(error ? 'Imported at least' : 'Imported', result)}

@@ -55,10 +55,15 @@ function parseLine(text) {
   const [names, version] = [Object.keys(line), line.pintle_export];
   if (line.end === true && names.length === 1) return { isEnd: true };
   if (version !== undefined && version !== VERSION) {
-    throw new Error(`the export has format ${version}: use a newer pintle`);
+    const advice = version > VERSION ? ': use a newer pintle' : '';
+    throw new Error(`the export has format ${JSON.stringify(version)}${advice}`);
   }
   const unknown = names.find((name) => !(version ? HEADER_FIELDS : KEY_FIELDS).includes(name));
   if (unknown !== undefined) throw new Error(`the field "${unknown}" is unknown`);
+  const structure = text.replace(/\\./g, '').replace(/"[^"]*"/g, '');
+  if (structure.split(':').length > names.length + 1) {
+    throw new Error('a field is repeated, or has an object as its value');
+  }
   if (version) return { prefix: bytesOf(line, 'prefix') };
   const lease = line.lease ?? '0';
   if (!/^[0-9a-f]{1,16}$/i.test(lease)) throw new Error('the lease is not a hexadecimal id');

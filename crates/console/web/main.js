@@ -18,8 +18,6 @@ import { Dialog, badge, empty, failure, navigationLink, onSubmit, whenLoaded } f
 /** @import { LoginRequest } from './api.js' */
 
 const THEME = 'pintle-theme';
-const SEVERAL_MEMBERS =
-  'A login is valid at one member. A load balancer must keep each browser at the same one.';
 /** The entries of the navigation, each with its pages. The first of them is its link. */
 const SECTIONS = Object.entries({
   Overview: { '': OverviewPage },
@@ -40,16 +38,19 @@ function toggleTheme() {
 /** @param {{request: LoginRequest}} props */
 function LoginDialog({ request: { isV2, hasExpired, end } }) {
   const { run, error, isBusy } = useAction();
-  const submit = onSubmit(({ name, password }) =>
-    run(() => logIn({ name, password }, isV2).then(() => end(true))),
+  const submit = onSubmit(({ name, password, shared }) =>
+    run(() => logIn({ name, password }, isV2, Boolean(shared)).then(() => end(true))),
   );
   const reasons = isV2
     ? ['The v2 API has users of its own.', 'The password is wrong, or that user may not do this.']
     : ['This cluster asks for a user. You get the rights of that user.', 'Your login has expired.'];
+  const sharing = html`<label class="check">
+    <input type="checkbox" name="shared" />
+    Valid at all members, for a load balancer. A logout then only makes this browser forget it.
+  </label>`;
   return html`<${Dialog} title="Log in" onClose=${() => end(false)}>
     <form class="fields" onSubmit=${submit}>
       <p>${reasons[Number(hasExpired)]}</p>
-      ${hasExpired && !isV2 && html`<small>${SEVERAL_MEMBERS}</small>`}
       ${failure(error)}
       <label>
         User<input name="name" required autocomplete="username" autocapitalize="off" />
@@ -57,6 +58,7 @@ function LoginDialog({ request: { isV2, hasExpired, end } }) {
       <label>
         Password<input name="password" type="password" autocomplete="current-password" />
       </label>
+      ${hasExpired && !isV2 && session.settings?.in_member && sharing}
       <footer><button class="primary" aria-disabled=${isBusy}>Log in</button></footer>
     </form>
   <//>`;

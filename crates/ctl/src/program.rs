@@ -50,7 +50,11 @@ pub fn run_with(
 /// Prints an error after the problems with connections. Port and TLS are not blamed if a member
 /// says that it waits for its cluster.
 fn report(context: &mut Context, error: &Error, problems: &ConnectionProblems) {
-    let waiting = if problems.has_any() { waiting_members::ask(context) } else { Vec::new() };
+    let waiting = if error.is_lost || problems.has_any() {
+        waiting_members::ask(context)
+    } else {
+        Vec::new()
+    };
     let advice =
         |text: &str| if waiting.is_empty() { format!("; check {text}") } else { String::new() };
     let source = advice(context.address_source());

@@ -109,11 +109,9 @@ fn lost_log(cluster: &Cluster, state: &EndpointState) -> Option<Finding> {
     let text = format!("{} has lost a part of its log, and does not vote", cluster.title(state));
     let remedy = match remedies::remove_command(cluster, id) {
         Some(remove) => format!("{remove}, then add it again with another data directory"),
-        None => {
-            "remove no member until `pintle diagnose` finds that the others work and have the \
+        None => "remove no member until `pintle diagnose` finds that the others work and have the \
                  same keys"
-                .to_owned()
-        }
+            .to_owned(),
     };
     Some(Finding::error(text, format!("{remedy}. A restart only hides the loss")))
 }

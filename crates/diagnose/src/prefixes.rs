@@ -102,9 +102,7 @@ fn nearly_full(quota: &PrefixQuota) -> Option<Finding> {
         true => {
             "its history is freed only by a compaction: set or shorten --auto-compaction-retention"
         }
-        false => {
-            "see `pintle quota status`, then delete keys or raise the limit in --quota-file"
-        }
+        false => "see `pintle quota status`, then delete keys or raise the limit in --quota-file",
     };
     let note = if quota.enforced { "" } else { ", which is not enforced" };
     let text =

@@ -118,7 +118,7 @@ fn mistakes_and_ambiguous_calls_are_refused_with_advice() {
     for (line, advice) in [
         ("gte color", "Did you mean \"pintle get\"?"),
         ("--endpoints a:1 membr list", "Did you mean \"pintle member\"?"),
-        ("backup restor", "Did you mean \"pintle backup restore\"?"),
+        ("backup restoxe", "Did you mean \"pintle backup restore\"?"),
         ("help snapshots", "Did you mean \"pintle snapshot\"?"),
         ("serve", "pintle --data-dir DIR"),
         ("get a --prefx", "Did you mean --prefix?\nSee \"pintle help get\"."),

@@ -46,12 +46,13 @@ struct Imported {
 
 /// Returns the next keys of a scan, and the key with which the next page begins.
 async fn read_page(
-    client: &ClusterClient,
+    session: &Session<'_>,
     mut scan: Scan<'_>,
 ) -> Result<(Vec<KeyValue>, Option<String>), Error> {
+    let _turn = session.cluster.searches.acquire().await;
     let (mut keys, mut bytes) = (Vec::new(), 0);
     while scan.next.is_some() && keys.len() < PAGE_KEYS && bytes < PAGE_BYTES {
-        let read = scan.read(client).await?;
+        let read = scan.read(&session.client).await?;
         bytes += read.iter().map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
         keys.extend(read);
     }
@@ -63,7 +64,7 @@ pub(crate) async fn export(session: &Session<'_>, arguments: Arguments) -> Resul
     let Arguments { key: Base64(prefix), from, revision: Revision(revision), .. } = arguments;
     let readable = Readable::find(session, prefix.clone()).await?;
     let revision = if revision == 0 { readable.revision } else { revision };
-    let (keys, next) = read_page(&session.client, Scan::new(&readable, &from.0, revision)).await?;
+    let (keys, next) = read_page(session, Scan::new(&readable, &from.0, revision)).await?;
     let keys = keys.iter().map(|kv| {
         json!({ "key": base64(&kv.key), "value": base64(&kv.value), "lease": lease_id(kv.lease) })
     });
@@ -102,7 +103,7 @@ pub(crate) async fn undelete(session: &Session<'_>, arguments: Arguments) -> Res
     let client = &session.client;
     let (keys, next) = if is_prefix {
         let whole = Readable { spans: vec![Span::of_prefix(key)], count: 0, revision };
-        read_page(client, Scan::new(&whole, &from.0, revision)).await?
+        read_page(session, Scan::new(&whole, &from.0, revision)).await?
     } else {
         (client.read(&RangeRequest { revision, ..read_request(key) }).await?.kvs, None)
     };
@@ -137,6 +138,10 @@ async fn put_if_unchanged(
     put: &PutRequest,
     revision: i64,
 ) -> Result<Option<String>, Error> {
+    // Its owner may have unlocked meanwhile, and a waiter may have become the holder.
+    if put.lease != 0 && put.key.ends_with(format!("/{:x}", put.lease).as_bytes()) {
+        return Ok(Some("it is a lock, which only its owner can take again".to_owned()));
+    }
     let branch = |request| vec![RequestOp { request: Some(request) }];
     let txn = TxnRequest {
         compare: vec![is_unchanged(put.key.clone(), revision)],

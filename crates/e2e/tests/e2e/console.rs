@@ -323,3 +323,28 @@ fn the_user_of_ctl_counts_and_not_its_certificate() {
         assert_eq!((call("logout", &login).0, call("get", &login).0), (200, 401));
     }
 }
+
+#[test]
+fn a_shared_login_is_valid_at_another_console() {
+    let cluster = SecureCluster::start(false);
+    let (_ctl, other) = cluster.start_ctl("alice", "--allow-writes");
+    for (shared, status) in [(false, 401), (true, 200)] {
+        let user = json!({ "user": { "name": "root", "password": "secret" }, "shared": shared });
+        let (_, login) = cluster.call("alice", &cluster.url, "login", &user);
+        let read = json!({ "key": "YQ==", "login": login });
+        assert_eq!(cluster.call("alice", &other, "get", &read).0, status);
+    }
+}
+
+#[test]
+fn undo_brings_back_no_lock() {
+    let dir = TempDir::new("console");
+    let member = Member::start(&Server::pintle(), &dir.join("member"), &WRITABLE).unwrap();
+    let mut lock = Command::new(Server::pintle().path);
+    lock.args(["lock", "a", "true", "--endpoints", &member.endpoint()]);
+    assert_eq!(e2e::run(&mut lock, "", dir.path()).unwrap().code, 0);
+    let url = format!("http://{}/console/", member.endpoint());
+    let undo = json!({ "key": "YQ==", "is_prefix": true, "revision": "2" });
+    let (_, text) = call(&dir, &url, "undelete", &undo, &[]);
+    assert!(text.contains("it is a lock"), "{text}");
+}

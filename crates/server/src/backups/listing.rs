@@ -40,7 +40,7 @@ fn list(store: &Store) -> Result<BackupListResponse, backup::Error> {
     let mut catalog = Catalog::read(store)?;
     let broken = catalog.forget_broken_bases(store)?;
     let routes = Routes::find(store, &catalog)?;
-    let ranges = routes.ranges()?;
+    let mut ranges = routes.ranges()?;
     let mut problems: Vec<_> = broken.iter().map(ToString::to_string).collect();
     problems.extend(catalog.runs.iter().find_map(|run| routes.unread_reason(run.id)));
     // A run without a base may still be uploading its first one.
@@ -56,6 +56,7 @@ fn list(store: &Store) -> Result<BackupListResponse, backup::Error> {
     let names = catalog.runs.iter().filter_map(|run| {
         Some(NamedBackup { name: run.label.clone()?, point: time(run.bases.first()?.position) })
     });
+    ranges.dedup_by_key(|it| (it.start, it.end));
     Ok(BackupListResponse {
         header: None,
         ranges: ranges.iter().map(|it| range((it.start, it.end))).collect(),

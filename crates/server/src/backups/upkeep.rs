@@ -82,8 +82,7 @@ fn prune(Target { store, options, node, logger, url, .. }: &Target) -> Result<()
 fn rehearse(target: &Target, program: Option<&Path>, (run, db_bytes): (RunId, u64)) {
     let Target { logger, metrics, node, url, .. } = target;
     let dir = target.scratch_dir.join("rehearsal");
-    let program =
-        program.ok_or("an embedded member cannot start `pintle backup verify`".into());
+    let program = program.ok_or("an embedded member cannot start `pintle backup verify`".into());
     let program = match program.and_then(|program| check_room(&dir, db_bytes).map(|()| program)) {
         Ok(program) => program,
         Err(reason) => {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use backup::{Position, Range, Routes, RunId};
+use backup::{Position, Range, Routes, RunId, find_gaps};
 use print::backup::{Listing, NamedBackup, Report};
 use print::finding::{Finding, Findings};
 use print::progress::{Progress, Unit};
@@ -92,16 +92,6 @@ pub(crate) fn verify(
         ("entries", entries.to_string()),
     ];
     Ok(Report { fields, findings: Findings::new(findings.collect()) })
-}
-
-/// Returns the points around each time that no range has.
-fn find_gaps(ranges: &[Range]) -> Vec<(Position, Position)> {
-    let (mut gaps, mut reached) = (Vec::new(), None::<Position>);
-    for Range { start, end, .. } in ranges {
-        gaps.extend(reached.filter(|it| it.time < start.time).map(|it| (it, *start)));
-        reached = reached.into_iter().chain([*end]).max_by_key(|it| it.time);
-    }
-    gaps
 }
 
 fn describe_gap(from: Position, to: Position) -> Finding {
