@@ -181,7 +181,12 @@ impl Routes<'_> {
                 Err(error) if error.bad_object().is_some() => None,
                 known => known?,
             };
-            let is_later = |it: &Position| it.index > end.index && it.time >= route.base.run.start;
+            // A member that takes over may be a little behind the one that has uploaded before.
+            let is_predecessor =
+                run.origins(self.run(route.base.run)).is_some_and(|(it, own)| it < own);
+            let start = route.base.run.start;
+            let earliest = if is_predecessor { start.minus(MAX_CLOCK_LEAD) } else { start };
+            let is_later = |it: &Position| it.index > end.index && it.time >= earliest;
             let Some(known) = known.filter(is_later) else { continue };
             if self.is_witness(run, route, known.index)? {
                 end = if known.index <= reach.index { known } else { reach };

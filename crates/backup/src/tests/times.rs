@@ -46,6 +46,20 @@ fn a_time_has_the_entries_of_any_member_although_another_one_was_behind() {
 }
 
 #[test]
+fn a_time_has_the_last_entries_of_the_member_before_one_that_was_behind() {
+    let mut place = Place::new();
+    let mut first = place.start(1, 1);
+    first.put(5);
+    place.clock.monotonic.advance(SECOND);
+    let mut behind = place.start(1, 1);
+    first.ship(Duration::ZERO);
+    place.clock.monotonic.advance(10 * SECOND);
+    behind.put(6);
+    behind.ship(SECOND);
+    assert_eq!(place.find(Point::Time(UnixMillis(8000)), None), Ok((7, 1)));
+}
+
+#[test]
 fn a_member_that_was_ahead_counts_also_if_the_logs_have_no_request_in_common() {
     let mut place = Place::new();
     let (mut current, mut behind) = (place.start(1, 1), place.start(1, 1));
