@@ -57,6 +57,12 @@ impl Tls {
         self
     }
 
+    /// Returns the options with which one of these endpoints is reached like all of them together.
+    pub fn for_one_of(self, endpoints: &[String]) -> Tls {
+        let all = Endpoint::parse_all(endpoints, Endpoint::parse).unwrap_or_default();
+        self.with_first_endpoint(all.first())
+    }
+
     pub(crate) fn dialer(&self) -> Dialer {
         let Self { client: tls, proxies, remote_address, .. } = self.clone();
         Dialer { tls, local_address: None, proxies, remote_address }

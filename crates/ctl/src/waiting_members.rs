@@ -28,9 +28,10 @@ pub(crate) fn ask(context: &mut Context) -> Vec<String> {
 
 async fn ask_all(context: &mut Context) -> Option<Vec<String>> {
     let settings = context.settings_in_use()?;
+    let tls = settings.http_tls(true).ok()?.for_one_of(&settings.endpoints);
     let mut questions = JoinSet::new();
     for endpoint in settings.endpoints.clone() {
-        let options = V2Options { tls: settings.http_tls(true).ok()?, ..V2Options::default() };
+        let options = V2Options { tls: tls.clone(), ..V2Options::default() };
         questions.spawn(async move {
             let client = V2Client::new(vec![endpoint.clone()], options).ok()?;
             let answer = timeout(TIME_LIMIT, client.send(Method::GET, "/version", &[])).await;
