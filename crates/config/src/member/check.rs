@@ -388,7 +388,7 @@ fn unknown_audit_method(settings: &Settings) -> Option<String> {
 fn short_retention(settings: &Settings) -> Option<Warning> {
     let retention = settings.duration("backup-retention");
     (1..3600 * 1000).contains(&retention.to_std().as_millis()).then(|| Warning {
-        message: "backups are kept for less than an hour; the unit m means minutes, and d days",
+        message: "--backup-retention is less than an hour (m means minutes, not months)",
         field: Some(("backup-retention", retention.to_string())),
     })
 }

@@ -74,10 +74,10 @@ fn a_member_starts_after_the_remedy_of_check() {
 
         // The last command in the first line.
         let remedy = damaged.stdout.lines().next().and_then(|line| line.rsplit('`').nth(1));
-        let program = pintle.path.display().to_string();
+        let program = format!("{} ", pintle.path.display());
         let new_dir = temp_dir.join("new");
         let to = format!("{} {}", new_dir.join("data").display(), e2e::member_flags().join(" "));
-        let remedy = remedy.expect("there is a command").replacen("pintle", &program, 1);
+        let remedy = remedy.expect("there is a command").replace("pintle ", &program);
         let remedy = remedy.replace("NEW_DIR", &to);
         let mut shell = Command::new("sh");
         let output = e2e::run(shell.args(["-c", &remedy]), "", temp_dir.path()).unwrap();

@@ -657,7 +657,7 @@ fn a_cluster_is_formed_only_with_members_that_form_the_same_one() {
     assert_says(&act(|_| {}), "Start(New", "");
     assert_says(&act(restored), "Wait", "m3 was restored");
     assert_says(&act(|case| case.set_status(1, |it| it.cluster_id = Some(1))), "Wait", "another");
-    assert_says(&act(|case| case.policy.initial_members = None), "Wait", "utl recover");
+    assert_says(&act(|case| case.policy.initial_members = None), "Wait", "pintle recover");
     assert_says(&act(|case| drop(case.at_urls.remove(1))), "Wait", "no answer from m2,");
     let etcd = |case: &mut Case| {
         (case.at_urls[1].status, case.at_urls[1].list) = (None, Some(case.list.clone()));
@@ -670,7 +670,7 @@ fn the_second_of_two_voters_starts_without_a_quorum_only_if_it_has_never_served(
     let mut case = Case::new();
     case.list.members.pop();
     case.at_urls[1].list = Some(case.list.clone());
-    assert_says(&case.act_without_quorum(), "Wait", "utl recover");
+    assert_says(&case.act_without_quorum(), "Wait", "pintle recover");
     case.list.members[0].client_urls.clear();
     case.at_urls[1].list = Some(case.list.clone());
     assert_says(&case.act_without_quorum(), "Start(Join", "");
