@@ -36,7 +36,9 @@ function DeletedDialog({ keys, revision, value, subject, onClose }) {
   const isUndone = result?.skipped.length === 0 && !isBusy && !error;
   const target = keys.is_prefix ? '--prefix PREFIX' : 'KEY';
   const command = html`<code>pintle undelete ${target} --rev ${revision}</code>`;
-  const later = html`<small>Until the next compaction, ${command} undoes it too.</small>`;
+  const later = html`<small>
+    Until the next compaction, ${command} undoes it too. Do not use it for locks.
+  </small>`;
   const button = html`<button aria-disabled=${isBusy} onClick=${() => run(undo)}>
     ${isBusy ? 'Restoring…' : 'Undo'}
   </button>`;

@@ -18,6 +18,7 @@ import { Dialog, badge, empty, failure, navigationLink, onSubmit, whenLoaded } f
 /** @import { LoginRequest } from './api.js' */
 
 const THEME = 'pintle-theme';
+const SHARED_LOGIN = 'pintle-shared-login';
 /** The entries of the navigation, each with its pages. The first of them is its link. */
 const SECTIONS = Object.entries({
   Overview: { '': OverviewPage },
@@ -38,15 +39,18 @@ function toggleTheme() {
 /** @param {{request: LoginRequest}} props */
 function LoginDialog({ request: { isV2, hasExpired, end } }) {
   const { run, error, isBusy } = useAction();
-  const submit = onSubmit(({ name, password, shared }) =>
-    run(() => logIn({ name, password }, isV2, Boolean(shared)).then(() => end(true))),
-  );
+  const submit = onSubmit(({ name, password, shared }) => {
+    if (!isV2) localStorage.setItem(SHARED_LOGIN, shared ?? '');
+    return run(() => logIn({ name, password }, isV2, Boolean(shared)).then(() => end(true)));
+  });
+  const wasShared = Boolean(localStorage.getItem(SHARED_LOGIN));
   const reasons = isV2
     ? ['The v2 API has users of its own.', 'The password is wrong, or that user may not do this.']
     : ['This cluster asks for a user. You get the rights of that user.', 'Your login has expired.'];
   const sharing = html`<label class="check">
-    <input type="checkbox" name="shared" />
-    Valid at all members, for a load balancer. A logout then only makes this browser forget it.
+    <input type="checkbox" name="shared" defaultChecked=${wasShared} />
+    Log in at all members. Choose this if a load balancer makes this dialog return at once.
+    Logging out will then not revoke the token.
   </label>`;
   return html`<${Dialog} title="Log in" onClose=${() => end(false)}>
     <form class="fields" onSubmit=${submit}>
@@ -58,7 +62,7 @@ function LoginDialog({ request: { isV2, hasExpired, end } }) {
       <label>
         Password<input name="password" type="password" autocomplete="current-password" />
       </label>
-      ${hasExpired && !isV2 && session.settings?.in_member && sharing}
+      ${(hasExpired || wasShared) && !isV2 && session.settings?.in_member && sharing}
       <footer><button class="primary" aria-disabled=${isBusy}>Log in</button></footer>
     </form>
   <//>`;

@@ -138,9 +138,9 @@ async fn put_if_unchanged(
     put: &PutRequest,
     revision: i64,
 ) -> Result<Option<String>, Error> {
-    // Its owner may have unlocked meanwhile, and a waiter may have become the holder.
+    // The owner of a lock may have unlocked meanwhile, and a waiter may have become the holder.
     if put.lease != 0 && put.key.ends_with(format!("/{:x}", put.lease).as_bytes()) {
-        return Ok(Some("it is a lock, which only its owner can take again".to_owned()));
+        return Ok(Some("it is named like a lock, which only its owner may take".to_owned()));
     }
     let branch = |request| vec![RequestOp { request: Some(request) }];
     let txn = TxnRequest {

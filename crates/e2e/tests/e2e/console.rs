@@ -346,5 +346,5 @@ fn undo_brings_back_no_lock() {
     let url = format!("http://{}/console/", member.endpoint());
     let undo = json!({ "key": "YQ==", "is_prefix": true, "revision": "2" });
     let (_, text) = call(&dir, &url, "undelete", &undo, &[]);
-    assert!(text.contains("it is a lock"), "{text}");
+    assert!(text.contains("like a lock"), "{text}");
 }

@@ -56,7 +56,12 @@ fn list(store: &Store) -> Result<BackupListResponse, backup::Error> {
     let names = catalog.runs.iter().filter_map(|run| {
         Some(NamedBackup { name: run.label.clone()?, point: time(run.bases.first()?.position) })
     });
-    ranges.dedup_by_key(|it| (it.start, it.end));
+    // Members that share a directory all upload, so one range often contains the next.
+    ranges.dedup_by(|it, earlier| {
+        it.end.time <= earlier.end.time
+            && it.start.revision >= earlier.start.revision
+            && it.end.revision <= earlier.end.revision
+    });
     Ok(BackupListResponse {
         header: None,
         ranges: ranges.iter().map(|it| range((it.start, it.end))).collect(),
