@@ -3,10 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Returns the number of bytes of memory that this process may use: the smallest limit of its
-/// control groups, or the memory of the machine. `None` if neither is known.
+use rustix::process::{Resource, getrlimit};
+
+/// The files of a group with a limit of memory. Above `memory.high`, the kernel does not kill a
+/// process, but slows it down until it is of no use. The last file is that of version 1.
+const MEMORY_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+
+/// Returns the number of bytes of memory that this process may use: the smallest of the limits of
+/// its control groups, its resource limits, and the memory of the machine. `None` if none is known.
 pub fn memory_limit() -> Option<u64> {
-    read_memory_limit(Path::new("/"))
+    let resource_limits = [Resource::Data, Resource::As].map(|kind| getrlimit(kind).current);
+    resource_limits.into_iter().flatten().chain(read_memory_limit(Path::new("/"))).min()
 }
 
 /// Returns whether a control group limits the CPU time of this process.
@@ -15,13 +22,17 @@ pub fn has_cpu_quota() -> bool {
 }
 
 fn read_memory_limit(root: &Path) -> Option<u64> {
-    let groups = control_groups(root, "memory");
-    let files = groups.iter().flat_map(|group| {
-        ["memory.max", "memory.limit_in_bytes"].map(|file| fs::read_to_string(group.join(file)))
-    });
-    // A group without a limit has the word "max" or a very large number.
-    let limits = files.flatten().filter_map(|limit| limit.trim().parse().ok());
-    limits.chain(machine_memory(root)).min()
+    let mut limits = Vec::from_iter(machine_memory(root));
+    for group in control_groups(root, "memory") {
+        let read = |file| fs::read_to_string(group.join(file)).unwrap_or_default();
+        // A group without a limit has the word "max" or a very large number.
+        let parse = |text: &str| text.trim().parse::<u64>().ok();
+        limits.extend(MEMORY_FILES.into_iter().filter_map(|file| parse(&read(file))));
+        // Version 1 also tells the limit of the parents that a container cannot see.
+        let parse_inherited = |line: &str| parse(line.strip_prefix("hierarchical_memory_limit ")?);
+        limits.extend(read("memory.stat").lines().find_map(parse_inherited));
+    }
+    limits.into_iter().min()
 }
 
 fn machine_memory(root: &Path) -> Option<u64> {
@@ -48,17 +59,46 @@ fn control_groups(root: &Path, controller: &str) -> Vec<PathBuf> {
         // `0::/path` in version 2, `4:cpu,cpuacct:/path` in version 1.
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
-        let mounted = match controllers {
-            "" => root.join("sys/fs/cgroup"),
-            _ if controllers.split(',').any(|name| name == controller) => {
-                root.join("sys/fs/cgroup").join(controller)
-            }
+        let controller = match controllers {
+            "" => None,
+            _ if controllers.split(',').any(|name| name == controller) => Some(controller),
             _ => continue,
         };
-        let path = Path::new(path.trim_start_matches('/'));
-        directories.extend(path.ancestors().map(|group| mounted.join(group)));
+        for Mount { top_group, directory } in mounts(root, controller) {
+            let Ok(path) = Path::new(path).strip_prefix(top_group) else { continue };
+            directories.extend(path.ancestors().map(|group| directory.join(group)));
+        }
     }
     directories
+}
+
+/// A directory that shows a group and those below it.
+struct Mount {
+    top_group: PathBuf,
+    directory: PathBuf,
+}
+
+/// Returns the usual place and the listed mounts of a controller of version 1, or with `None` those
+/// of version 2.
+fn mounts(root: &Path, controller: Option<&str>) -> Vec<Mount> {
+    // `36 25 0:31 /docker/1 /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory`
+    let parse = |line: &str| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let is_wanted = match controller {
+            None => file_system.starts_with("cgroup2 "),
+            Some(name) => {
+                file_system.starts_with("cgroup ") && file_system.split(',').any(|it| it == name)
+            }
+        };
+        let mut fields = mount.split(' ').skip(3);
+        let top_group = fields.next()?.into();
+        let directory = root.join(fields.next()?.trim_start_matches('/'));
+        is_wanted.then_some(Mount { top_group, directory })
+    };
+    let listed = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
+    let directory = root.join("sys/fs/cgroup").join(controller.unwrap_or_default());
+    let usual = Mount { top_group: "/".into(), directory };
+    String::from_utf8_lossy(&listed).lines().filter_map(parse).chain([usual]).collect()
 }
 
 #[cfg(test)]
@@ -102,6 +142,22 @@ mod tests {
         ]);
         assert_eq!(read_memory_limit(root.path()), Some(1_000_000));
         assert!(!read_cpu_quota(root.path()));
+    }
+
+    #[test]
+    fn throttling_limits_hidden_parents_and_unusual_mounts_count() {
+        let mounts = "1 0 0:1 /pod /cgroup/mem rw shared:9 - cgroup cgroup rw,blkio,memory\n\
+                      2 0 0:2 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
+        for limit in [
+            ("sys/fs/cgroup/unit/memory.high", "5000\n"),
+            ("sys/fs/cgroup/unified/unit/memory.max", "5000\n"),
+            ("cgroup/mem/unit/memory.limit_in_bytes", "5000\n"),
+            ("cgroup/mem/memory.stat", "rss 1\nhierarchical_memory_limit 5000\n"),
+        ] {
+            let groups = ("proc/self/cgroup", "4:blkio,memory:/pod/unit\n0::/unit\n");
+            let root = machine(&[groups, ("proc/self/mountinfo", mounts), limit]);
+            assert_eq!(read_memory_limit(root.path()), Some(5000), "{}", limit.0);
+        }
     }
 
     #[test]
