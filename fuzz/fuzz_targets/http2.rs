@@ -18,6 +18,7 @@ fuzz_target!(|data: &[u8]| {
     let mut session = Session {
         connection: Connection::new(Config {
             stream_window_bytes: 1 << (limits & 0xf),
+            narrow_window_bytes: None,
             connection_window_bytes: 1 << (limits >> 4),
             max_concurrent_streams: 8,
             max_header_list_bytes: 2000,

@@ -1,12 +1,12 @@
 //! The byte budget of large reads and writes in progress, and the turns that clients take.
 //!
-//! Guarantee: the large calls of one client do not keep other clients waiting, and no call waits
-//! for a client to send or to read.
+//! Guarantee: the large calls of one client do not keep other clients waiting, no call waits for a
+//! client to read, and a client that stops sending holds up others only for a moment.
 //!
-//! So a call has a [`Share`] only while the member works on it: from before its rows are read until
-//! its reply can be sent, or while its write is in raft. A request that is being received and a
-//! reply that is being sent have none; they keep little memory instead. A call has one share at a
-//! time, so there is no deadlock. Small calls take none.
+//! So a call has a [`Share`] only while the member works on it: while its request arrives quickly
+//! and is handled, while its write is in raft, and from before its rows are read until its reply
+//! can be sent. A reply that is being sent has none; it keeps little memory instead. Shares are
+//! taken in this order, so there is no deadlock. Small calls take none.
 //!
 //! Short replies and long replies each have a quarter of the budget, so long ones delay no short
 //! ones. A read also holds its share while its reply is compressed. Only puts, deletes and
@@ -25,10 +25,12 @@
 //! A reply keeps rows that are overwritten while it is sent. Over gRPC without gzip, all watchers
 //! of a value above 4 KiB share it.
 //!
-//! Files in reading order: `fair_queue`, `lane`, `share`, `write_window`, `write_turn`.
+//! Files in reading order: `fair_queue`, `lane`, `share`, `request_turn`, `write_window`,
+//! `write_turn`.
 
 mod fair_queue;
 mod lane;
+mod request_turn;
 mod share;
 mod write_turn;
 mod write_window;
@@ -38,12 +40,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus::Registry;
+use tokio::sync::Semaphore;
 
 use crate::limits::ClientLimits;
 use crate::metrics::register_counter;
 use lane::{Lane, LaneMetrics};
 use write_turn::Writes;
 
+pub(crate) use request_turn::RequestTurn;
 pub use share::Account;
 pub(crate) use share::Share;
 pub(crate) use write_turn::WriteTurn;
@@ -57,6 +61,9 @@ pub(crate) const READ_BYTES: usize = 4 << 20;
 const SHORT_REPLY_BYTES: usize = 8 << 20;
 /// The largest window of writes if there is no budget.
 const MAX_WINDOW_BYTES: usize = 128 << 20;
+/// The bytes of requests that one connection typically has on their way. The budget has room for
+/// those of one connection at least.
+const CONNECTION_REQUEST_BYTES: usize = 4 << 20;
 
 /// A part of the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,9 +72,11 @@ pub(crate) enum Stage {
     LongReplies,
     /// Writes that are in raft.
     Writes,
+    /// Large requests, from the first bytes until the reply.
+    Requests,
 }
 
-const STAGES: usize = 3;
+const STAGES: usize = 4;
 
 impl Stage {
     /// Returns the stage of a reply of this size.
@@ -82,6 +91,8 @@ pub(crate) struct Budget {
     /// By [`Stage`]; `None` if it has no limit.
     lanes: [Option<Lane>; STAGES],
     writes: Writes,
+    /// The places for connections that may send large requests before their turns.
+    eager_connections: Arc<Semaphore>,
     is_fair: bool,
     hasher: RandomState,
     next_connection: AtomicU64,
@@ -97,10 +108,14 @@ impl Budget {
         let metrics = LaneMetrics::new(registry);
         let part = |kind| memory_bytes.map(|all| Lane::new(kind, all / 4, &metrics));
         let writes = Writes::new(memory_bytes.unwrap_or(MAX_WINDOW_BYTES));
+        let request_bytes = memory_bytes.map(|all| all.max(CONNECTION_REQUEST_BYTES));
+        let eager_connections =
+            Arc::new(Semaphore::new(request_bytes.unwrap_or(0) / CONNECTION_REQUEST_BYTES));
         let lanes = [
             part("short_replies"),
             part("long_replies"),
             is_fair.then(|| Lane::new("writes", writes.window_bytes(), &metrics)),
+            request_bytes.map(|bytes| Lane::new("requests", bytes, &metrics)),
         ];
         // For dashboards and alerts that ask for it.
         register_counter(
@@ -109,7 +124,7 @@ impl Budget {
             "Always 0: no connection is closed for its memory.",
         );
         let (hasher, next_connection) = (RandomState::new(), AtomicU64::new(0));
-        Some(Arc::new(Self { lanes, writes, is_fair, hasher, next_connection }))
+        Some(Arc::new(Self { lanes, writes, eager_connections, is_fair, hasher, next_connection }))
     }
 
     /// Returns the account of a new connection.

@@ -22,6 +22,9 @@ use crate::http_body::{BodyAborted, Request, Upgraded};
 
 /// Time limit for the first bytes of a connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
+/// The most that hyper reads at a time. It doubles its buffer whenever a read fills it, so each
+/// connection that has sent one large request would otherwise keep 400 kB.
+const MAX_HTTP1_READ_BYTES: usize = (32 << 10) - 1;
 
 /// Serves a connection until the client closes it, or until `stop` is set and its calls have ended.
 pub(crate) async fn serve<IO, H: Host>(
@@ -222,7 +225,14 @@ impl<IO: AsyncRead + Unpin> AsyncRead for SharedStream<IO> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.inner()).poll_read(cx, buf)
+        if buf.remaining() <= MAX_HTTP1_READ_BYTES {
+            return Pin::new(&mut *self.inner()).poll_read(cx, buf);
+        }
+        let mut part = ReadBuf::new(buf.initialize_unfilled_to(MAX_HTTP1_READ_BYTES));
+        let polled = Pin::new(&mut *self.inner()).poll_read(cx, &mut part);
+        let count = part.filled().len();
+        buf.advance(count);
+        polled
     }
 }
 

@@ -30,6 +30,10 @@ const DRAIN_PING: [u8; 8] = *b"draining";
 pub struct Config {
     /// The initial flow-control window of each stream, in bytes.
     pub stream_window_bytes: u32,
+    /// A smaller window with which streams begin instead, until [`Connection::widen_window`] or
+    /// [`Connection::set_narrow_windows`] is called. It is announced but not enforced, because the
+    /// peer learns of a change only later.
+    pub narrow_window_bytes: Option<u32>,
     /// The flow-control window of the connection, in bytes.
     pub connection_window_bytes: u32,
     /// The maximum number of open streams. Further ones are refused.
@@ -39,10 +43,17 @@ pub struct Config {
     pub max_header_list_bytes: u32,
 }
 
+impl Config {
+    pub(crate) fn narrow_window(&self) -> u32 {
+        self.narrow_window_bytes.unwrap_or(u32::MAX).min(self.stream_window_bytes)
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
             stream_window_bytes: 1 << 20,
+            narrow_window_bytes: None,
             connection_window_bytes: 8 << 20,
             max_concurrent_streams: u32::MAX,
             max_header_list_bytes: 64 << 10,
@@ -404,6 +415,7 @@ impl Connection {
             id,
             receive_window: i64::from(self.config.stream_window_bytes),
             window_to_return: 0,
+            added_window: 0,
             remote_closed: end,
             content_left,
             send_window: self.initial_send_window,
@@ -605,13 +617,19 @@ enum Step<'a> {
     Incomplete,
 }
 
-// This function is here because it uses the names of the settings.
+// These functions are here because they use the names of the settings.
 impl Connection {
+    /// Tells the peer whether open and new streams have the narrow window or the full one.
+    pub fn set_narrow_windows(&mut self, is_narrow: bool) {
+        let bytes =
+            if is_narrow { self.config.narrow_window() } else { self.config.stream_window_bytes };
+        self.send_settings(&[(setting::INITIAL_WINDOW_SIZE, bytes)]);
+    }
+
     fn send_preface(&mut self) {
-        let Config { stream_window_bytes, max_concurrent_streams, max_header_list_bytes, .. } =
-            self.config;
+        let Config { max_concurrent_streams, max_header_list_bytes, .. } = self.config;
         let mut settings = vec![
-            (setting::INITIAL_WINDOW_SIZE, stream_window_bytes),
+            (setting::INITIAL_WINDOW_SIZE, self.config.narrow_window()),
             (setting::MAX_FRAME_SIZE, frame::MAX_PAYLOAD_BYTES as u32),
             (setting::MAX_HEADER_LIST_SIZE, max_header_list_bytes),
         ];

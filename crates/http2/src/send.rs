@@ -138,8 +138,8 @@ impl Connection {
     /// Returns received bytes to the flow-control window of a stream.
     pub fn release(&mut self, key: StreamKey, bytes: usize) {
         let Some(stream) = self.streams.get_mut(key) else { return };
-        let full_window = i64::from(self.config.stream_window_bytes);
-        let half = full_window / 2;
+        let full_window = i64::from(self.config.stream_window_bytes) + stream.added_window;
+        let half = (i64::from(self.config.narrow_window()) + stream.added_window) / 2;
         stream.window_to_return += bytes as i64;
         // Return no more than the peer has sent.
         let taken = full_window - stream.receive_window;
@@ -150,6 +150,18 @@ impl Connection {
         stream.window_to_return = 0;
         stream.receive_window += back;
         self.send_window_update(key.id, back);
+    }
+
+    /// Gives a stream at least the full window, whether or not the others have the narrow one.
+    pub fn widen_window(&mut self, key: StreamKey) {
+        let Some(stream) = self.streams.get_mut(key) else { return };
+        let more = i64::from(self.config.stream_window_bytes - self.config.narrow_window());
+        if stream.remote_closed || stream.added_window == more {
+            return;
+        }
+        stream.added_window = more;
+        stream.receive_window += more;
+        self.send_window_update(key.id, more);
     }
 
     /// Returns the number of queued bytes of a stream that wait for a flow-control window.

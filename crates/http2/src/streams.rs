@@ -42,6 +42,8 @@ pub(crate) struct Stream {
     pub(crate) receive_window: i64,
     /// The number of received bytes that were released but not yet returned to the peer's window.
     pub(crate) window_to_return: i64,
+    /// The number of bytes by which the window was widened.
+    pub(crate) added_window: i64,
     /// Whether the peer has ended the request.
     pub(crate) remote_closed: bool,
     /// The number of body bytes still to come according to `content-length`.

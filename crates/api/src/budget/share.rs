@@ -5,6 +5,8 @@ use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use tokio::sync::OwnedSemaphorePermit;
+
 use super::fair_queue::{Origin, Ticket};
 use super::lane::Lane;
 use super::{Budget, Stage};
@@ -26,6 +28,12 @@ impl Account {
         self.budget.lane(stage).is_some()
     }
 
+    /// Returns the permission to send large requests before their turns, if one is free.
+    pub(crate) fn try_become_eager(&self) -> Option<OwnedSemaphorePermit> {
+        let has_queue = self.budget.lane(Stage::Requests)?.waiting_calls() > 0;
+        Arc::clone(&self.budget.eager_connections).try_acquire_owned().ok().filter(|_| !has_queue)
+    }
+
     /// Queues a call of a client. Returns `None` if the stage has no limit.
     pub(crate) fn request(&self, stage: Stage, client: &impl Hash, bytes: usize) -> Option<Share> {
         let lane = self.budget.lane(stage)?;
@@ -41,7 +49,7 @@ impl Account {
 }
 
 /// Bytes of the budget that a call holds or waits for, until this is dropped. Its owner must not
-/// wait for a client meanwhile.
+/// wait for a slow client meanwhile.
 #[derive(Debug)]
 pub(crate) struct Share {
     budget: Arc<Budget>,

@@ -2,9 +2,11 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::Response;
+use http::header::CONTENT_LENGTH;
 use proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +16,7 @@ use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
 use super::{headers, large_reply, reply};
+use crate::budget::RequestTurn;
 use crate::error;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::{Caller, Kind, Rpc, Unary};
@@ -42,7 +45,15 @@ pub(super) async fn answer<H: GatewayHost>(
     let mut values = JsonValues::new(request.body, route.request, host.message_bytes());
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
-            let message = single_message(&mut values, request.is_endless).await?;
+            let length = request.parts.headers.get(CONTENT_LENGTH);
+            let bytes = match length.and_then(|length| length.to_str().ok()?.parse::<usize>().ok())
+            {
+                _ if request.is_endless => 0,
+                Some(bytes) => bytes.min(host.message_bytes()),
+                None => poll_fn(|cx| values.poll_size(cx)).await?,
+            };
+            let mut turn = RequestTurn::request(&rpc, &caller, bytes);
+            let message = single_message(&mut values, request.is_endless, &mut turn).await?;
             let client_gone = async {
                 match request.client_gone {
                     Some(client_gone) => client_gone.await,
@@ -58,7 +69,7 @@ pub(super) async fn answer<H: GatewayHost>(
             return Ok(reply::success(body));
         }
         Kind::ServerStream(handler) => {
-            let message = single_message(&mut values, request.is_endless).await?;
+            let message = single_message(&mut values, request.is_endless, &mut None).await?;
             (handler, RequestSource::Single(Some(message)))
         }
         Kind::Bidi(handler) => (handler, RequestSource::Body(values)),
@@ -70,15 +81,30 @@ pub(super) async fn answer<H: GatewayHost>(
 }
 
 /// Returns the first message of a body, and discards the rest of the body.
-async fn single_message(values: &mut JsonValues, endless: bool) -> Result<Bytes, Status> {
-    let message = poll_fn(|cx| values.poll_next(cx)).await.transpose();
+async fn single_message(
+    values: &mut JsonValues,
+    endless: bool,
+    turn: &mut Option<RequestTurn>,
+) -> Result<Bytes, Status> {
+    let mut poll_turn = |cx: &mut Context<'_>, values: &JsonValues| {
+        turn.as_mut().map_or(Poll::Ready(()), |turn| turn.poll_receive(cx, values.received_bytes()))
+    };
+    let next = poll_fn(|cx| {
+        ready!(poll_turn(cx, values));
+        values.poll_next(cx)
+    });
+    let message = next.await.transpose();
     if !endless {
         // Many clients read the error response only after they have sent their whole request.
         let mut max_bytes = match &message {
             Err(status) if status.code == Code::InvalidArgument => DRAIN_LIMIT_BYTES,
             _ => usize::MAX,
         };
-        let rest = poll_fn(|cx| values.drain(&mut max_bytes, cx)).await;
+        let rest = poll_fn(|cx| {
+            ready!(poll_turn(cx, values));
+            values.drain(&mut max_bytes, cx)
+        })
+        .await;
         if message.is_ok() {
             rest?;
         }

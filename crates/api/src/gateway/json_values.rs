@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::body::Body as _;
 use proto::json::{Scanner, Schema, json_to_wire};
 
+use crate::budget::SMALL_BYTES;
 use crate::http_body::RequestBody;
 use crate::status::{Code, Status};
 
@@ -57,6 +58,20 @@ impl JsonValues {
         Poll::Ready(Some(Ok(Bytes::from(wire))))
     }
 
+    /// Returns how much of the next value has arrived.
+    pub(super) fn received_bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    /// Returns the size of a body without a `Content-Length` if it is small, and otherwise that of
+    /// the largest message.
+    pub(super) fn poll_size(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Status>> {
+        while !self.ended && self.text.len() <= SMALL_BYTES {
+            ready!(self.poll_text(cx))?;
+        }
+        Poll::Ready(Ok(if self.ended { self.text.len() } else { self.max_message_bytes }))
+    }
+
     /// Discards the rest of the body, at most `max_bytes` more.
     pub(super) fn drain(
         &mut self,
@@ -98,16 +113,18 @@ impl JsonValues {
             if self.text.len() > self.max_message_bytes.saturating_mul(TEXT_FACTOR) {
                 return Poll::Ready(Err(self.too_large(self.text.len())));
             }
-            match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
-                Some(Ok(frame)) => {
-                    if let Ok(data) = frame.into_data() {
-                        self.text.extend_from_slice(&data);
-                    }
-                }
-                Some(Err(_)) => return Poll::Ready(Err(invalid("unexpected EOF"))),
-                None => self.ended = true,
-            }
+            ready!(self.poll_text(cx))?;
         }
+    }
+
+    /// Adds the next part of the body to the text.
+    fn poll_text(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+            Some(Ok(frame)) => self.text.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            Some(Err(_)) => return Poll::Ready(Err(invalid("unexpected EOF"))),
+            None => self.ended = true,
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn too_large(&self, bytes: usize) -> Status {

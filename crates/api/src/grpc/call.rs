@@ -8,6 +8,7 @@ use http::Response;
 use http2::Head;
 use tokio::time::Instant;
 
+use crate::budget::RequestTurn;
 use crate::connection_info::ListenerKind;
 use crate::error;
 use crate::grpc::compression;
@@ -35,7 +36,7 @@ pub(super) struct Call<H> {
 /// The progress of a call.
 pub(super) enum CallState {
     /// The request of a unary call is incomplete.
-    Reading(Caller),
+    Reading { caller: Caller, turn: Option<Box<RequestTurn>>, unreleased_bytes: usize },
     /// The handler of a unary call is running.
     Unary(BoxFuture<Result<UnaryReply, Status>>),
     /// Another thread compresses the large reply of a unary call.

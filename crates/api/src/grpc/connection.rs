@@ -2,6 +2,7 @@
 //! write all output. The calls themselves are in `call_lifecycle`.
 
 mod call_lifecycle;
+mod large_requests;
 pub(super) mod moving;
 mod time_slice;
 
@@ -18,7 +19,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use http2::{Config, Connection, ErrorCode, Event};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
@@ -119,6 +120,8 @@ struct ConnectionLoop<IO, H> {
     host: Arc<H>,
     info: ConnectionInfo,
     http2: Connection,
+    /// Set while the client may send large requests before their turns.
+    eager_permit: Option<OwnedSemaphorePermit>,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
     unparsed: Vec<u8>,
     /// Whether the time slice ended before the input was processed.
@@ -162,7 +165,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             0 => u32::MAX,
             limit => limit,
         };
-        let config = Config { max_concurrent_streams: concurrent_streams, ..Config::default() };
+        let config = Config {
+            max_concurrent_streams: concurrent_streams,
+            narrow_window_bytes: large_requests::narrow_window_bytes(&start.info),
+            ..Config::default()
+        };
         let poller = SlotPoller::new(&woken, TIMER_SLOT);
         let stop: BoxFuture<()> = Box::pin(async move {
             // A dropped sender also means that the server stops.
@@ -177,6 +184,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             host,
             info: start.info,
             http2: Connection::new(config),
+            eager_permit: None,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,
             time_slice: TimeSlice::default(),

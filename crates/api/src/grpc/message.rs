@@ -97,6 +97,16 @@ impl MessageReader {
         self.prefix[0] == 1
     }
 
+    /// Returns the size of the incomplete message; 0 if that is not known yet.
+    pub(crate) fn announced_bytes(&self) -> usize {
+        if self.prefix_len == PREFIX_BYTES { self.message_len().unwrap_or(0) } else { 0 }
+    }
+
+    /// Returns how much of the incomplete message has arrived.
+    pub(crate) fn received_bytes(&self) -> usize {
+        self.message.len()
+    }
+
     /// Returns whether the body may end here.
     pub(crate) fn is_between_messages(&self) -> bool {
         self.prefix_len == 0

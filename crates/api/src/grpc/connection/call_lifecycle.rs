@@ -65,7 +65,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let body = MessageReader::new(self.host.message_bytes(), gzip);
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let state = match rpc.kind {
-            Kind::Unary(_) => CallState::Reading(caller),
+            Kind::Unary(_) => CallState::Reading { caller, turn: None, unreleased_bytes: 0 },
             Kind::ServerStream(handler) | Kind::Bidi(handler) => {
                 if let Err(status) = self.host.admit(&caller, &rpc, None) {
                     rpc.metrics.handled(status.code);
@@ -80,6 +80,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let is_stream = matches!(state, CallState::Stream { .. });
         self.calls.insert(key, Call { rpc: Some(rpc), deadline, body, state });
         if is_stream {
+            self.http2.widen_window(key);
             self.http2.headers(key, call::head(gzip), false);
             if self.is_stopping {
                 self.finish_stream(key, Err(error::STOPPED));
@@ -109,8 +110,8 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             return self.http2.release(key, data.len());
         };
         match &mut call.state {
-            CallState::Reading(_) => {
-                self.http2.release(key, data.len());
+            CallState::Reading { unreleased_bytes, .. } => {
+                *unreleased_bytes += data.len();
                 self.feed_unary(key, data, end);
             }
             CallState::Stream { buffer, unreleased_bytes, .. } => {
@@ -143,7 +144,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let Some((call, _)) = self.calls.get(key) else { return };
         let message = match call.body.next(&mut data) {
             Ok(Some(message)) => message,
-            Ok(None) if !end => return,
+            Ok(None) if !end => return self.continue_request(key),
             Ok(None) => {
                 let between = call.body.is_between_messages();
                 let text = if between { "EOF" } else { "unexpected EOF" };
@@ -153,13 +154,23 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         };
         let Some(rpc) = &call.rpc else { return };
         rpc.metrics.received(message.len());
-        let CallState::Reading(caller) = &mut call.state else { return };
-        let caller = std::mem::take(caller);
+        let CallState::Reading { caller, turn, unreleased_bytes } = &mut call.state else { return };
+        self.http2.release(key, *unreleased_bytes);
+        let (caller, turn) = (std::mem::take(caller), turn.take());
         if let Err(status) = self.host.admit(&caller, rpc, Some(&message)) {
             return self.end_call(key, status);
         }
         if let Kind::Unary(handler) = rpc.kind {
-            call.state = CallState::Unary(handler(Arc::clone(&self.host), caller, message));
+            let handler = handler(Arc::clone(&self.host), caller, message);
+            if let Some(turn) = turn {
+                call.state = CallState::Unary(Box::pin(async move {
+                    let _turn = turn;
+                    handler.await
+                }));
+                self.expect_large_requests();
+            } else {
+                call.state = CallState::Unary(handler);
+            }
             self.poll_call(key);
         }
     }
@@ -168,7 +179,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
     pub(super) fn poll_call(&mut self, key: StreamKey) {
         let Some((call, poller)) = self.calls.get(key) else { return };
         match &mut call.state {
-            CallState::Reading(_) => {}
+            CallState::Reading { .. } => self.continue_request(key),
             CallState::Unary(handler) => {
                 if let Poll::Ready(outcome) = poller.poll(handler) {
                     self.finish_unary(key, outcome);
@@ -420,6 +431,7 @@ fn send_stream_reply(
 fn release_upload(http2: &mut http2::Connection, key: StreamKey, upload: &mut UploadWindow) {
     let bytes = upload.take_consumed_bytes();
     if bytes > 0 {
+        http2.widen_window(key);
         http2.release(key, bytes);
     }
 }

@@ -1,0 +1,60 @@
+//! Flow control for large requests, which wait for their turns at the client.
+//!
+//! A stream begins with a window for a small request, and gets the full one with its turn. That
+//! would cost each large request a round trip. So a few connections that have sent one become
+//! *eager*: their streams begin with the full window, until one of them has to wait.
+
+use std::future::poll_fn;
+
+use http2::StreamKey;
+
+use super::ConnectionLoop;
+use crate::budget::{RequestTurn, SMALL_BYTES, Stage};
+use crate::connection_info::ConnectionInfo;
+use crate::grpc::call::{Call, CallState};
+use crate::grpc::message::PREFIX_BYTES;
+use crate::host::Host;
+
+/// Returns the window with which the streams of a connection begin; `None` for the full one.
+pub(super) fn narrow_window_bytes(info: &ConnectionInfo) -> Option<u32> {
+    let is_limited = info.account.as_ref()?.is_limited(Stage::Requests);
+    is_limited.then_some((PREFIX_BYTES + SMALL_BYTES) as u32)
+}
+
+impl<IO, H: Host> ConnectionLoop<IO, H> {
+    /// Lets the client send the rest of an incomplete request, unless that must wait for its turn.
+    pub(super) fn continue_request(&mut self, key: StreamKey) {
+        let Some((call, poller)) = self.calls.get(key) else { return };
+        let Call { rpc: Some(rpc), body, state, .. } = call else { return };
+        let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
+        let len = body.announced_bytes();
+        if turn.is_none() {
+            *turn = RequestTurn::request(rpc, caller, len).map(Box::new);
+        }
+        let must_wait = turn.as_mut().is_some_and(|turn| {
+            poller
+                .poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes())))
+                .is_pending()
+        });
+        if must_wait {
+            if self.eager_permit.take().is_some() {
+                self.http2.set_narrow_windows(true);
+            }
+            return;
+        }
+        if len > SMALL_BYTES {
+            self.http2.widen_window(key);
+        }
+        self.http2.release(key, std::mem::take(unreleased_bytes));
+    }
+
+    /// Spares the next large requests of this connection a round trip, if the budget allows it.
+    pub(super) fn expect_large_requests(&mut self) {
+        if let (None, Some(account)) = (&self.eager_permit, &self.info.account)
+            && let Some(permit) = account.try_become_eager()
+        {
+            self.eager_permit = Some(permit);
+            self.http2.set_narrow_windows(false);
+        }
+    }
+}
