@@ -20,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
     let mut decoder = Decoder::from_bytes(names.zip(segments));
     let Ok(recovered) = read_from(&mut decoder, from) else { return };
     let mut next = from.index + 1;
-    for entry in &recovered.entries {
+    for entry in recovered.load().expect("the entries can be read again").entries {
         assert_eq!(entry.index(), next, "the entries follow the snapshot without a gap");
         next += 1;
     }

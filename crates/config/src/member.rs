@@ -9,6 +9,7 @@ mod backups;
 pub mod check;
 mod healing;
 mod listeners;
+mod memory;
 mod protections;
 mod tls;
 
@@ -26,6 +27,7 @@ use crate::options::{Finding, Settings, Source};
 pub use auto_compaction::AutoCompaction;
 pub use backups::{Backups, loggable_backup_urls};
 pub use healing::Healing;
+pub use memory::MemoryBudget;
 pub use tls::{DiscoveryTls, Tls};
 
 /// Default of `--quota-backend-bytes`.
@@ -71,6 +73,7 @@ pub struct MemberConfig {
     pub extensions: Extensions,
     pub protections: node::Protections,
     pub client_limits: api::ClientLimits,
+    pub memory: MemoryBudget,
 }
 
 /// Options of distributed tracing.
@@ -105,9 +108,6 @@ pub struct Extensions {
     pub go_metrics: bool,
     /// Zero disables the log.
     pub slow_request_log_duration: Duration,
-    pub value_memory_bytes: u64,
-    pub page_cache_bytes: u64,
-    pub recent_events_bytes: u64,
     /// `None` if it follows from the size of the data.
     pub catch_up_log_bytes: Option<u64>,
     /// `None` for `auto`.
@@ -339,6 +339,8 @@ impl MemberConfig {
         let name = settings.text("name");
         let wal_dir = settings.path("wal-dir");
         let (listen, advertise) = (listen(settings), advertise(settings, host));
+        let backups = backups::backups(settings).map_err(Finding::new)?;
+        let memory = MemoryBudget::new(settings, env::memory_limit(), backups.urls.len());
         Ok(MemberConfig {
             data_dir: data_dir(settings),
             wal_dir: (!wal_dir.is_empty()).then(|| wal_dir.into()),
@@ -347,7 +349,7 @@ impl MemberConfig {
             bootstrap: bootstrap(settings, &name, &advertise.peer),
             advertise,
             healing: healing::healing(settings),
-            backups: backups::backups(settings).map_err(Finding::new)?,
+            backups,
             raft: raft(settings),
             storage: storage(settings),
             limits: limits(settings),
@@ -370,7 +372,8 @@ impl MemberConfig {
             feature_gates: settings.gates("feature-gates"),
             extensions: extensions(settings).map_err(Finding::new)?,
             protections: protections::of_member(settings),
-            client_limits: protections::client_limits(settings, env::memory_limit()),
+            client_limits: protections::client_limits(settings, &memory),
+            memory,
             name,
         })
     }
@@ -643,9 +646,6 @@ fn extensions(settings: &Settings) -> Result<Extensions, String> {
         alarm_auto_disarm: settings.flag("alarm-auto-disarm"),
         go_metrics: settings.flag("go-metrics"),
         slow_request_log_duration: settings.duration("slow-request-log-duration").to_std(),
-        value_memory_bytes: value_memory_bytes(settings, env::memory_limit()),
-        page_cache_bytes: settings.uint("page-cache-bytes"),
-        recent_events_bytes: settings.uint("recent-events-bytes"),
         catch_up_log_bytes: settings.int("catch-up-log-bytes").try_into().ok(),
         compaction_scan: compaction_scan(settings)?,
         v2_history: settings.uint("v2-history"),
@@ -660,17 +660,6 @@ fn compaction_scan(settings: &Settings) -> Result<Option<bool>, String> {
         "always" => Ok(Some(true)),
         "never" => Ok(Some(false)),
         other => Err(format!("--compaction-scan is {other:?}: set it to auto, always or never")),
-    }
-}
-
-/// Returns the limit of the newest values in memory. By default that is at most a quarter of the
-/// memory that this process may use.
-fn value_memory_bytes(settings: &Settings, memory_limit: Option<u64>) -> u64 {
-    const NAME: &str = "value-memory-bytes";
-    let bytes = settings.uint(NAME);
-    match settings.source(NAME) {
-        Source::Default => bytes.min(memory_limit.map_or(u64::MAX, |limit| limit / 4)),
-        _ => bytes,
     }
 }
 

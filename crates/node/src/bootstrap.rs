@@ -1,6 +1,7 @@
 //! Starts a member from its data directory, or creates a new one there.
 
 mod force_new_cluster;
+mod log_tail;
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use proto::Message as _;
 use proto::etcdserverpb::Metadata;
 use raft::{ConfState, EntryId, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
 use state::{Member, ReplayedState, State};
-use wal::{RecoveredLog, SnapshotId, Wal};
+use wal::{LoadedLog, RecoveredLog, SnapshotId, Wal};
 
 use crate::context::lessor::SharedLessor;
 use crate::context::member_status::MemberStatus;
@@ -20,6 +21,7 @@ use crate::context::request_ids::RequestIds;
 use crate::context::tokens::SimpleTokens;
 use crate::context::v2_members::V2Members;
 use crate::context::{Context, Limits, StartTime};
+use crate::log_memory::LogMemory;
 use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::log_writer::LogWriter;
@@ -34,10 +36,6 @@ use crate::supervisor::{Settings, Supervisor};
 use crate::transport::{Peer, PeersHandle};
 use crate::wire::{self, Payload};
 use crate::{Bootstrap, Environment, Fatal, Options};
-
-/// Limit on the bytes of requests that a leader accepts before they are committed. Without it, its
-/// memory would grow while no quorum answers.
-const MAX_UNCOMMITTED_BYTES: Option<NonZeroU64> = NonZeroU64::new(256 << 20);
 
 /// A member whose raft loop is ready to run.
 pub(crate) struct Bootstrapped {
@@ -382,6 +380,8 @@ impl Bootstrapper<'_> {
                 self.create_raft_group(local.id.0, members)?
             }
             _ => {
+                let (previous, recovered) =
+                    log_tail::load(recovered, snapshot, state, self.options)?;
                 let recovered = match force_new {
                     true => force_new_cluster::make_sole_member(
                         recovered,
@@ -392,7 +392,7 @@ impl Bootstrapper<'_> {
                     false => recovered,
                 };
                 let applied = LogIndex(state.applied().index);
-                self.restore_raft(snapshot, recovered, conf_state, applied, node_id(member_id)?)?
+                self.restore_raft(previous, recovered, conf_state, applied, node_id(member_id)?)?
             }
         };
         let snapshot_index = snapshot.index;
@@ -432,9 +432,8 @@ impl Bootstrapper<'_> {
             ));
         };
         let (applied, now) = (state.applied().index, self.environment.v2_time());
-        let count = recovered.entries.partition_point(|entry| entry.index() <= applied);
         replayed.replay_all(
-            &recovered.entries[..count],
+            recovered.entries.up_to(applied).read().map(|entry| entry.map_err(Fatal::from)),
             &stored,
             self.options.max_learners,
             now,
@@ -475,8 +474,8 @@ impl Bootstrapper<'_> {
 
     fn restore_raft(
         &self,
-        snapshot: SnapshotId,
-        recovered: RecoveredLog,
+        previous: EntryId,
+        recovered: LoadedLog,
         conf_state: ConfState,
         applied: LogIndex,
         id: NodeId,
@@ -484,10 +483,7 @@ impl Bootstrapper<'_> {
         let mut hard_state = wire::hard_state_from_pb(&recovered.hard_state);
         // The stored commit index may be behind: the log is not synced for it alone.
         hard_state.commit = hard_state.commit.max(applied);
-        let mut storage = MemStorage::after_snapshot(SnapshotMeta {
-            id: EntryId::new(snapshot.term, snapshot.index),
-            conf_state,
-        });
+        let mut storage = MemStorage::after_snapshot(SnapshotMeta { id: previous, conf_state });
         let entries: Result<Vec<_>, _> =
             recovered.entries.into_iter().map(wire::entry_from_pb).collect();
         storage.append(entries?)?;
@@ -497,6 +493,8 @@ impl Bootstrapper<'_> {
     }
 
     fn raft_config(&self, id: NodeId) -> raft::Config {
+        let defaults = raft::Config::new(id);
+        let inflight_bytes = NonZeroU64::new(LogMemory::new(self.options).kept_bytes);
         raft::Config {
             election_tick: self.options.election_ticks,
             pre_vote: self.options.pre_vote,
@@ -505,9 +503,9 @@ impl Bootstrapper<'_> {
             request_overlap: self.options.protections.history_check,
             driver_has_old_entries: self.options.catch_up_log_bytes != Some(0),
             reads_ask_only_voters: true,
-            max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
+            max_inflight_bytes: inflight_bytes.max(defaults.max_size_per_msg),
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,
-            ..raft::Config::new(id)
+            ..defaults
         }
     }
 
@@ -606,6 +604,9 @@ fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
         checkpoint_leases: options.is_feature_enabled("LeaseCheckpoint"),
         catchup_entries: options.catchup_entries,
         catch_up_log_bytes: options.catch_up_log_bytes,
+        log_memory: LogMemory::new(options),
+        write_buffer_bytes: options.write_buffer_bytes,
+        prioritizes_revokes: options.is_feature_enabled("PriorityRequest"),
         keys_per_step: options.keys_per_step,
         segment_bytes,
         busy_entries: options.busy_entries,
@@ -621,7 +622,7 @@ fn check_db_matches_log(
     state: &State,
 ) -> Result<(), Fatal> {
     let applied = state.applied().index;
-    let last = recovered.entries.last().map_or(snapshot.index, raftpb_index);
+    let last = recovered.entries.last().map_or(snapshot.index, |(index, _)| index);
     if applied > last {
         return Err(Fatal::LogBehindDb { last, applied });
     }
@@ -633,12 +634,7 @@ fn term_of(index: u64, snapshot: SnapshotId, recovered: &RecoveredLog) -> u64 {
     if index == snapshot.index {
         return snapshot.term;
     }
-    let found = recovered.entries.binary_search_by_key(&index, raftpb_index);
-    found.ok().and_then(|at| recovered.entries.get(at)).map_or(0, proto::raftpb::Entry::term)
-}
-
-fn raftpb_index(entry: &proto::raftpb::Entry) -> u64 {
-    entry.index()
+    recovered.entries.term(index).unwrap_or(0)
 }
 
 fn ids(members: &[Member]) -> impl Iterator<Item = state::MemberId> {

@@ -40,6 +40,7 @@ mod context;
 mod driver;
 mod error;
 mod leases;
+mod log_memory;
 mod maintenance;
 mod membership;
 mod monitor;

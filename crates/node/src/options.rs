@@ -86,6 +86,13 @@ pub struct Options {
     pub value_budget_bytes: usize,
     /// Bytes of memory for pages of the db file.
     pub page_cache_bytes: usize,
+    /// Bytes of memory for log entries: those that are not applied yet, and those that are kept
+    /// for members that are behind.
+    pub log_memory_bytes: u64,
+    /// Bytes of memory for applied changes that are not in the db file yet.
+    pub write_buffer_bytes: usize,
+    /// Bytes of memory for events that wait for slow watchers.
+    pub watch_memory_bytes: usize,
     /// `--auth-token-ttl`; `None` if `--auth-token` is not `simple`.
     pub simple_token_ttl: Option<Duration>,
     /// Bytes of memory for recent events, which serve watchers that are a little behind.
@@ -208,6 +215,12 @@ impl Options {
     pub const KEYS_PER_STEP: usize = 256;
     /// The value of [`Options::busy_entries`] in a server.
     pub const BUSY_ENTRIES: u64 = 32;
+    /// The value of [`Options::log_memory_bytes`] in a server with plenty of memory.
+    pub const MAX_LOG_MEMORY_BYTES: u64 = 512 << 20;
+    /// The value of [`Options::write_buffer_bytes`] in a server with plenty of memory.
+    pub const MAX_WRITE_BUFFER_BYTES: usize = 256 << 20;
+    /// The value of [`Options::watch_memory_bytes`] in a server with plenty of memory.
+    pub const MAX_WATCH_MEMORY_BYTES: usize = 128 << 20;
 
     /// Returns the defaults of etcd's flags, without client URLs and without a cluster.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
@@ -250,6 +263,9 @@ impl Options {
             no_fsync: false,
             value_budget_bytes: 512 << 20,
             page_cache_bytes: 12 << 20,
+            log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
+            write_buffer_bytes: Self::MAX_WRITE_BUFFER_BYTES,
+            watch_memory_bytes: Self::MAX_WATCH_MEMORY_BYTES,
             simple_token_ttl: Some(Duration::from_secs(300)),
             recent_events_bytes: 2 << 20,
             enable_v2: false,

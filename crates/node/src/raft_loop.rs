@@ -4,11 +4,12 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
-//! `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`, `unrenewed_file`,
-//! `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`, `v2`,
-//! `serving_learner`.
+//! `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`,
+//! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`,
+//! `v2`, `serving_learner`.
 
 mod apply;
+mod backlog;
 pub(crate) mod batch;
 mod catch_up;
 mod failover;
@@ -43,6 +44,7 @@ use state::{Reply, State};
 
 use crate::Fatal;
 use crate::context::Context;
+use crate::log_memory::LogMemory;
 use crate::observability::slow_request_log::RequestTimings;
 use crate::raft_loop::log_writer::{LogJob, LogWriter};
 use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
@@ -52,6 +54,7 @@ use crate::transport::Peer;
 use crate::wire::{self, Payload};
 use apply::PendingApplies;
 pub use apply::Tap;
+use backlog::Backlog;
 use batch::Batch;
 use catch_up::CatchUp;
 use failover::FastCampaign;
@@ -91,6 +94,10 @@ pub(crate) struct RaftLoopOptions {
     /// See [`Options`](crate::Options).
     pub(crate) catch_up_log_bytes: Option<u64>,
     pub(crate) keys_per_step: usize,
+    pub(crate) write_buffer_bytes: usize,
+    pub(crate) log_memory: LogMemory,
+    /// The feature gate `PriorityRequest`.
+    pub(crate) prioritizes_revokes: bool,
     /// The size of a segment of the log.
     pub(crate) segment_bytes: u64,
     /// `--history-check`.
@@ -177,7 +184,7 @@ pub(crate) struct RaftLoop {
     batch: Batch,
     catch_up: CatchUp,
     age_check: AgeCheck,
-    /// Requests that wait for a leader, or for this member to catch up.
+    /// Requests that wait for a leader, for this member to catch up, or for its backlog.
     held_proposals: Vec<Proposal>,
     /// Changes of the members that wait for a leader.
     held_changes: Vec<MemberChangeProposal>,
@@ -189,6 +196,7 @@ pub(crate) struct RaftLoop {
     pending_reads: PendingReads,
     pending_appends: PendingAppends,
     pending_applies: PendingApplies,
+    backlog: Backlog,
     old_entries: OldEntries,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
@@ -245,6 +253,7 @@ impl RaftLoop {
         context.member_status.set_applied(parts.state.applied().index);
         let raft_loop = Self {
             seals: parts.state.views().backend.commits(),
+            old_entries: OldEntries::new(parts.snapshots.last_index),
             context,
             parts,
             options,
@@ -264,7 +273,7 @@ impl RaftLoop {
             pending_reads: PendingReads::default(),
             pending_appends: PendingAppends::default(),
             pending_applies: PendingApplies::default(),
-            old_entries: OldEntries::default(),
+            backlog: Backlog::default(),
             sync_inline: true,
             fast_campaign: None,
             election_grace_until: now,
@@ -350,6 +359,10 @@ impl RaftLoop {
         if self.propose_held() | self.supervise() {
             self.process_ready_states()?;
         }
+        // A sole member may have applied the requests by now, which makes room for the next ones.
+        while self.propose_held() {
+            self.process_ready_states()?;
+        }
         let role = self.parts.raft.status().soft_state.role;
         if self.is_sole_voter() && self.leader().is_none() && role == StateRole::Follower {
             // The only voter need not wait for an election timeout. Raft refuses this while
@@ -383,7 +396,8 @@ impl RaftLoop {
             }
         }
         self.discard_ignored_snapshot();
-        Ok(())
+        self.measure_backlog();
+        self.limit_log_memory()
     }
 
     fn process_ready(&mut self) -> Result<(), Fatal> {
@@ -570,7 +584,8 @@ impl RaftLoop {
 
     /// Returns the time of the next step that is due without input.
     pub(crate) fn wake_at(&self) -> Duration {
-        if self.pending_applies.can_continue() {
+        let can_apply = self.pending_applies.can_continue() && !self.are_write_buffers_full();
+        if can_apply {
             return self.now;
         }
         let also = [self.campaign_at(), self.give_up_at, self.stop_at, self.batch.due_at()];
@@ -613,6 +628,7 @@ impl RaftLoop {
         if now >= self.next_tick {
             self.serve_lessor(true);
             self.track_lags();
+            self.drop_abandoned_requests();
             self.context.member_status.ticked.notify_waiters();
             if !self.pause_election() && !self.is_muted() {
                 self.parts.raft.tick();

@@ -106,7 +106,10 @@ impl Backups {
                 ),
                 url: url.clone(),
                 store,
-                buffer: Buffer::new(Arc::new(RealClock::new()), config.backups.buffer_bytes),
+                buffer: Buffer::new(
+                    Arc::new(RealClock::new()),
+                    crate::part_options::to_usize(config.memory.backup_buffer),
+                ),
                 options: config.backups.clone(),
                 node: node.clone(),
                 metrics: families.of_target(url),

@@ -78,10 +78,13 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         warning_apply_duration: config.warning_apply_duration,
         features: features(config),
         no_fsync: config.storage.unsafe_no_fsync,
-        value_budget_bytes: to_usize(config.extensions.value_memory_bytes),
+        value_budget_bytes: to_usize(config.memory.values),
         // Only history is read through this cache: the newest values have their own memory.
-        page_cache_bytes: to_usize(config.extensions.page_cache_bytes),
-        recent_events_bytes: to_usize(config.extensions.recent_events_bytes),
+        page_cache_bytes: to_usize(config.memory.page_cache),
+        recent_events_bytes: to_usize(config.memory.recent_events),
+        log_memory_bytes: config.memory.log_entries,
+        write_buffer_bytes: to_usize(config.memory.write_buffers),
+        watch_memory_bytes: to_usize(config.memory.watches),
         enable_v2: config.http.v2,
         v2_history_len: to_usize(config.extensions.v2_history),
         disarm_when_space: config.extensions.alarm_auto_disarm,
@@ -120,6 +123,6 @@ fn auto_compaction(setting: config::AutoCompaction) -> node::AutoCompaction {
     }
 }
 
-fn to_usize(number: u64) -> usize {
+pub(crate) fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }

@@ -79,7 +79,9 @@ fn prepare(settings: &Settings) -> Result<MemberConfig, Error> {
         data_dir::DataDirKind::Empty => "Initialize and start etcd server",
     };
     tracing::info!("data-dir" = shown, "dir-type" = kind.as_str(), "{message}");
-    config.map_err(as_kind(Error::Config)).inspect_err(log_start_failure)
+    let config = config.map_err(as_kind(Error::Config)).inspect_err(log_start_failure)?;
+    startup_log::log_memory_budget(&config.memory);
+    Ok(config)
 }
 
 fn check_storage(config: &MemberConfig) -> Result<(), Error> {

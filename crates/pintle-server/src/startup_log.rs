@@ -1,11 +1,27 @@
-//! The log line `starting an etcd server` with all settings.
+//! The log line `starting an etcd server` with all settings, and that of the memory budget.
 
 use std::time::Duration;
 
-use config::MemberConfig;
+use config::{MemberConfig, MemoryBudget};
 
 use crate::bootstrap::ClusterSpec;
 use crate::version;
+
+/// Logs how the member divides its memory.
+pub(crate) fn log_memory_budget(memory: &MemoryBudget) {
+    tracing::info!(
+        "memory-limit-bytes" = memory.limit,
+        "value-memory-bytes" = memory.values,
+        "page-cache-bytes" = memory.page_cache,
+        "log-entries-bytes" = memory.log_entries,
+        "write-buffer-bytes" = memory.write_buffers,
+        "request-memory-bytes" = memory.requests,
+        "recent-events-bytes" = memory.recent_events,
+        "watch-memory-bytes" = memory.watches,
+        "backup-buffer-bytes" = memory.backup_buffer,
+        "set the memory budget"
+    );
+}
 
 /// Logs `starting an etcd server` with every setting, under etcd's keys and in etcd's order.
 ///

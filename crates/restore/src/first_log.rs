@@ -16,20 +16,19 @@ use crate::Error;
 use crate::new_cluster::NewCluster;
 
 /// The content of the log of a new member.
-#[derive(Debug)]
-pub struct FirstLog {
+pub struct FirstLog<'a> {
     pub metadata: Metadata,
-    pub entries: Vec<Entry>,
+    pub entries: Box<dyn Iterator<Item = Result<Entry, wal::Error>> + 'a>,
     pub hard_state: HardState,
     pub snapshot: Option<Snapshot>,
 }
 
-impl FirstLog {
+impl<'a> FirstLog<'a> {
     /// Returns a log with one entry for each member, and a snapshot at the last entry.
-    pub(crate) fn of(cluster: &NewCluster, snapshot_data: Vec<u8>) -> Self {
+    pub(crate) fn of(cluster: &'a NewCluster, snapshot_data: Vec<u8>) -> Self {
         let last = cluster.last_entry();
         let (index, term) = (Some(last.index), Some(last.term));
-        let entries = (1..).zip(&cluster.members).map(|(index, member)| {
+        let entries = (1..).zip(&cluster.members).map(move |(index, member)| {
             let change = ConfChange {
                 r#type: Some(ConfChangeType::ConfChangeAddNode.into()),
                 node_id: Some(member.id.0),
@@ -43,7 +42,7 @@ impl FirstLog {
         let metadata = SnapshotMetadata { conf_state: Some(cluster.conf_state()), index, term };
         Self {
             metadata: Metadata { node_id: Some(cluster.local_id.0), cluster_id: Some(cluster.id) },
-            entries: entries.collect(),
+            entries: Box::new(entries.map(Ok)),
             hard_state: HardState { term, vote, commit: index },
             snapshot: Some(Snapshot { data: Some(snapshot_data.into()), metadata: Some(metadata) }),
         }
@@ -60,9 +59,11 @@ impl FirstLog {
         let options = wal::Options { segment_bytes, ..wal::Options::default() };
         let metadata = self.metadata.encode_to_vec();
         let mut wal = Wal::create_with(Arc::clone(disk), wal_dir, &metadata, options)?;
-        let entries: Vec<_> = self.entries.iter().map(EntryRef::from).collect();
-        // The sync follows in any case.
-        let _ = wal.append(&entries, Some(self.hard_state))?;
+        for entry in self.entries {
+            // The sync follows in any case.
+            let _ = wal.append(&[EntryRef::from(&entry?)], None)?;
+        }
+        let _ = wal.append(&[], Some(self.hard_state))?;
         wal.sync()?;
         if let Some(snapshot) = self.snapshot {
             wal::snap::save(&**disk, snap_dir, &snapshot)?;

@@ -68,7 +68,7 @@ pub(crate) fn dump_logs(
 ) -> Result<(), Error> {
     let after = print_start(disk, options, out)?;
     let mut log = Log::read(disk, &options.wal_dir(), after)?;
-    log.entries.retain(|entry| entry.index() < options.end_index);
+    log.entries.truncate(options.end_index.saturating_sub(1));
     let (metadata, state) = (&log.metadata, &log.hard_state);
     writeln!(
         out,
@@ -79,9 +79,9 @@ pub(crate) fn dump_logs(
         state.commit(),
         state.vote()
     )?;
-    writeln!(out, "WAL entries: {}", log.entries.len())?;
-    if let Some(last) = log.entries.last() {
-        writeln!(out, "lastIndex={}", last.index())?;
+    writeln!(out, "WAL entries: {}", log.entries.count())?;
+    if let Some((index, _)) = log.entries.last() {
+        writeln!(out, "lastIndex={index}")?;
     }
     print_entries(&log, options, out)?;
     log.damage.map_or(Ok(()), |damage| Err(damage.into()))
@@ -136,8 +136,9 @@ fn print_entries(log: &Log, options: &DumpLogsOptions, out: &mut dyn Write) -> R
     let decoded = if decoder.is_some() { "\tdecoder_status\tdecoded_data" } else { "" };
     writeln!(out, "term\t     index\ttype\tdata{decoded}")?;
     let mut count = 0;
-    for entry in &log.entries {
-        let Some(content) = Content::read(entry).filter(|content| filter.passes(content)) else {
+    for entry in log.entries.read() {
+        let entry = entry?;
+        let Some(content) = Content::read(&entry).filter(|content| filter.passes(content)) else {
             continue;
         };
         count += 1;

@@ -96,18 +96,16 @@ fn version_for_log(disk: &dyn Disk, wal_dir: &Path) -> Result<Option<Version>, E
     let snapshots = Wal::valid_snapshots(disk, wal_dir)?;
     let from = snapshots.last().map(SnapshotId::from).unwrap_or_default();
     let log = wal::read(disk, wal_dir, from)?;
-    let versions = log.entries.iter().filter_map(|entry| {
-        let Ok(EntryRequest::Request(request)) = EntryRequest::read(entry.data.as_ref()?) else {
-            return None;
-        };
-        let test = request.downgrade_version_test?;
-        Some(
-            test.ver
-                .parse()
-                .map_or(FIRST_WITH_NEW_ENTRIES, |it: Version| it.max(FIRST_WITH_NEW_ENTRIES)),
-        )
-    });
-    Ok(versions.max())
+    let mut needed = None;
+    for entry in log.entries.read() {
+        let data = entry?.data.unwrap_or_default();
+        if let Ok(EntryRequest::Request(request)) = EntryRequest::read(&data)
+            && let Some(test) = request.downgrade_version_test
+        {
+            needed = needed.max(test.ver.parse().ok()).max(Some(FIRST_WITH_NEW_ENTRIES));
+        }
+    }
+    Ok(needed)
 }
 
 /// Returns the version without its patch number.

@@ -139,10 +139,8 @@ impl Survey {
         let disk = &*self.opener.disk;
         let mut log = self.sources[choice.db].log(disk)?;
         if choice.log != choice.db {
-            let is_common = |entry: &proto::raftpb::Entry| entry.index() <= choice.common_index;
             let later = self.sources[choice.log].log(disk)?.entries;
-            log.entries.retain(is_common);
-            log.entries.extend(later.into_iter().filter(|entry| !is_common(entry)));
+            log.entries.continue_with(&later, choice.common_index);
         }
         Ok(log)
     }

@@ -76,8 +76,9 @@ fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver
     // The db file may have these changes or not.
     let mut recently_changed = Vec::new();
     // Acknowledged entries may follow the stored commit index.
-    for entry in &log.entries {
-        replayed.replay(entry, &stored, UnixTime(0))?;
+    for entry in log.entries.read() {
+        let entry = entry?;
+        replayed.replay(&entry, &stored, UnixTime(0))?;
         if entry.index() > applied && entry.r#type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.clone().unwrap_or_default());
             recently_changed.extend(change.map(|change| MemberId(change.node_id())));

@@ -61,9 +61,9 @@ pub fn back_up_v2(opener: &DbOpener, options: &V2Backup) -> Result<Option<String
     // Locked before the log is read, so that the db file cannot get ahead of it.
     let _image = options.with_v3.then(|| opener.open_verified_image(&source.db())).transpose()?;
     let (snapshot, mut log) = read(disk, &source.snap_dir(), &source_wal)?;
-    if let Some(last) = log.entries.last() {
-        log.hard_state.commit = last.index;
-        log.hard_state.term = log.hard_state.term.max(last.term);
+    if let Some((index, term)) = log.entries.last() {
+        log.hard_state.commit = Some(index);
+        log.hard_state.term = log.hard_state.term.max(Some(term));
     }
     let new_wal = options.backup_wal_dir.as_deref();
     let warning = chown_advice(disk, member.path(), new_wal);
@@ -129,14 +129,11 @@ fn write_log(
     let mut random = Random::from_os();
     let metadata =
         Metadata { node_id: Some(random.next_u64()), cluster_id: Some(random.next_u64()) };
-    let entries: Vec<_> = log
-        .entries
-        .into_iter()
-        .map(|entry| match is_kept(&entry, options.with_v3) {
-            true => entry,
-            false => Entry { data: None, r#type: Some(EntryType::EntryNormal.into()), ..entry },
-        })
-        .collect();
+    let filter = |entry| match is_kept(&entry, options.with_v3) {
+        true => entry,
+        false => Entry { data: None, r#type: Some(EntryType::EntryNormal.into()), ..entry },
+    };
+    let entries = Box::new(log.entries.read().map(|entry| entry.map(filter)));
     let hard_state = HardState { vote: Some(0), ..log.hard_state };
     let wal_dir = prepared.wal_dir(options.backup_wal_dir.as_deref());
     let segment_bytes = wal::Options::default().segment_bytes;
@@ -178,6 +175,6 @@ mod tests {
         let copy = read(&fixture.disk.crash(), &member.snap_dir(), &member.wal_dir(None));
         let (_, log) = copy.expect("the copy is complete");
         assert_eq!((log.hard_state.commit, log.hard_state.term), (put.index, put.term));
-        assert_eq!(log.entries, [put]);
+        assert_eq!(log.entries.read().flatten().collect::<Vec<_>>(), [put]);
     }
 }

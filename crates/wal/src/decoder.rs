@@ -28,7 +28,7 @@ pub struct Record {
 }
 
 /// Reads the records of consecutive segments as one sequence.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Decoder {
     /// The segments left to read. The first is the current one; the last one stays after its end.
     segments: VecDeque<Segment>,
@@ -37,22 +37,52 @@ pub struct Decoder {
     /// The length of the longest record read from the current segment, in bytes.
     longest_record: u64,
     crc: u32,
+    /// The offset of the last valid record, and the running crc before it.
+    last_start: (u64, u32),
 }
 
-#[derive(Debug)]
+/// The start of a record, from which its segment can be read again.
+#[derive(Debug, Clone)]
+pub(crate) struct RecordPosition {
+    segment: Segment,
+    /// The number of segments from this one on.
+    segments_left: usize,
+    pub(crate) offset: u64,
+    crc: u32,
+}
+
+impl RecordPosition {
+    pub(crate) fn is_in_current_segment(&self, decoder: &Decoder) -> bool {
+        self.segments_left == decoder.segments.len()
+    }
+
+    /// Returns a decoder of the records from here up to an offset. The file may have been
+    /// truncated behind them.
+    pub(crate) fn decoder(&self, end: u64) -> Decoder {
+        let mut decoder = Decoder::new([Segment { len: end, ..self.segment.clone() }].into());
+        decoder.continue_at(self.offset, self.crc);
+        decoder
+    }
+}
+
+#[derive(Debug, Clone)]
 struct Segment {
     name: String,
     len: u64,
     source: Source,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Source {
     Bytes(Bytes),
     File { file: Arc<dyn File>, window: Vec<u8>, start: u64 },
 }
 
 impl Decoder {
+    fn new(segments: VecDeque<Segment>) -> Self {
+        Self { segments, offset: 0, longest_record: 0, crc: 0, last_start: (0, 0) }
+    }
+
     /// Opens the newest segments of a directory that have no gap between them. It takes no locks,
     /// so the log may be in use.
     pub fn open(disk: &dyn Disk, dir: &Path) -> Result<Self, Error> {
@@ -66,7 +96,7 @@ impl Decoder {
             len: bytes.len() as u64,
             source: Source::Bytes(bytes),
         });
-        Self { segments: segments.collect(), offset: 0, longest_record: 0, crc: 0 }
+        Self::new(segments.collect())
     }
 
     pub(crate) fn open_segments(
@@ -83,7 +113,8 @@ impl Decoder {
         Self::from_files(dir, files)
     }
 
-    pub(crate) fn from_files(
+    /// Reads open segments. The directory and the names appear in errors only.
+    pub fn from_files(
         dir: &Path,
         files: impl IntoIterator<Item = (String, Arc<dyn File>)>,
     ) -> Result<Self, Error> {
@@ -93,7 +124,7 @@ impl Decoder {
             let source = Source::File { file, window: Vec::new(), start: 0 };
             segments.push_back(Segment { name, len, source });
         }
-        Ok(Self { segments, offset: 0, longest_record: 0, crc: 0 })
+        Ok(Self::new(segments))
     }
 
     /// Returns the offset in the current segment at which the last valid record ends.
@@ -111,6 +142,20 @@ impl Decoder {
         (self.offset, self.crc) = (offset, crc);
     }
 
+    /// Returns the position of the record that [`Decoder::next`] has just returned.
+    pub(crate) fn last_record(&self) -> Option<RecordPosition> {
+        let Segment { name, len, source } = self.segments.front()?;
+        let source = match source {
+            Source::Bytes(bytes) => Source::Bytes(bytes.clone()),
+            Source::File { file, .. } => {
+                Source::File { file: Arc::clone(file), window: Vec::new(), start: 0 }
+            }
+        };
+        let segment = Segment { name: name.clone(), len: *len, source };
+        let (offset, crc) = self.last_start;
+        Some(RecordPosition { segment, segments_left: self.segments.len(), offset, crc })
+    }
+
     /// Returns the running crc.
     pub fn crc(&self) -> u32 {
         self.crc
@@ -125,6 +170,7 @@ impl Decoder {
     #[expect(clippy::should_implement_trait, reason = "after an error there is no next record")]
     pub fn next(&mut self) -> Result<Option<Record>, Error> {
         let Some((body_len, padding)) = self.next_frame()? else { return Ok(None) };
+        self.last_start = (self.offset, self.crc);
         let frame_len = (body_len + padding) as usize;
         let frame = self.read(self.offset + FRAME_HEADER_BYTES as u64, frame_len)?;
         let body = frame.slice(..(body_len as usize).min(frame.len()));
@@ -227,7 +273,7 @@ impl Decoder {
         (self.segment().to_owned(), self.offset)
     }
 
-    fn unexpected_eof(&self) -> Error {
+    pub(crate) fn unexpected_eof(&self) -> Error {
         let (segment, offset) = self.position();
         Error::UnexpectedEof { segment, offset }
     }

@@ -17,13 +17,14 @@
 //! * A torn record (one that was only partly written) at the end of the log is truncated. A record
 //!   whose bytes changed later is an error.
 //! * After a failed write or sync the log accepts no more records.
+//! * The memory for reading a log hardly depends on its size.
 //! * No file content causes a panic.
 //!
 //! The crate does not interpret terms or entries, and knows neither the leader nor the time.
 //!
 //! Files in reading order: `record` (encoding), `decoder` (decoding), `replay` (the state that the
-//! records add up to), `segment`, `repair`, `wal` (create, open, append, cut), `next_segment`,
-//! `committed`, `snap`.
+//! records add up to), `stored_entries`, `segment`, `repair`, `wal` (create, open, append, cut),
+//! `next_segment`, `committed`, `snap`.
 
 mod committed;
 mod decoder;
@@ -34,6 +35,7 @@ mod repair;
 mod replay;
 mod segment;
 pub mod snap;
+mod stored_entries;
 mod wal;
 
 pub use committed::{Bookmark, CommittedEntries, CommittedRead, count_segments_from};
@@ -42,6 +44,7 @@ pub use error::Error;
 pub use next_segment::NextSegmentJob;
 pub use record::{EntryRef, RecordType};
 pub use repair::RepairedSegment;
-pub use replay::{RecoveredLog, SnapshotId, read, read_from, read_until_damage};
+pub use replay::{LoadedLog, RecoveredLog, SnapshotId, read, read_from, read_until_damage};
 pub use segment::purge;
+pub use stored_entries::StoredEntries;
 pub use wal::{MustSync, Options, Wal};

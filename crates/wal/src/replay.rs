@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::record::RecordType;
 use crate::repair::RepairedSegment;
 use crate::segment;
+use crate::stored_entries::StoredEntries;
 
 /// The index and term of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,15 +31,27 @@ impl From<&walpb::Snapshot> for SnapshotId {
 
 /// The content of a log after a snapshot.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct RecoveredLog {
+pub struct RecoveredLog<Entries = StoredEntries> {
     /// An encoded `etcdserverpb.Metadata` with the member and cluster ID.
     pub metadata: Bytes,
     /// The last hard state; all fields are unset if the log has none.
     pub hard_state: HardState,
     /// The entries after the snapshot, without gaps. The last ones may be uncommitted.
-    pub entries: Vec<Entry>,
+    pub entries: Entries,
     /// The segment that was repaired to make the log readable, if any.
     pub repaired: Option<RepairedSegment>,
+}
+
+/// A [`RecoveredLog`] whose entries are in memory.
+pub type LoadedLog = RecoveredLog<Vec<Entry>>;
+
+impl RecoveredLog {
+    /// Reads all entries into memory. A whole log can have many gigabytes.
+    pub fn load(self) -> Result<LoadedLog, Error> {
+        let Self { metadata, hard_state, entries, repaired } = self;
+        let entries = entries.read().collect::<Result<_, _>>()?;
+        Ok(RecoveredLog { metadata, hard_state, entries, repaired })
+    }
 }
 
 /// Builds a [`RecoveredLog`] from records.
@@ -47,7 +60,7 @@ pub(crate) struct Replay {
     from: SnapshotId,
     metadata: Option<Bytes>,
     hard_state: HardState,
-    entries: Vec<Entry>,
+    entries: StoredEntries,
     /// The index of the last entry record.
     pub(crate) last_index: u64,
     /// The highest index of all snapshot records.
@@ -68,7 +81,7 @@ impl Replay {
             from,
             metadata: None,
             hard_state: HardState::default(),
-            entries: Vec::new(),
+            entries: StoredEntries::default(),
             last_index: 0,
             snapshot_index: 0,
             snapshot_found: false,
@@ -89,7 +102,8 @@ impl Replay {
         match record.kind {
             RecordType::Entry => {
                 let entry = Entry::decode(record.data);
-                self.add_entry(entry.map_err(|error| decoder.decode_error("an entry", error))?)?;
+                let entry = entry.map_err(|error| decoder.decode_error("an entry", error))?;
+                self.add_entry(&entry, decoder)?;
             }
             RecordType::State => {
                 self.hard_state = HardState::decode(record.data)
@@ -113,7 +127,7 @@ impl Replay {
         Ok(())
     }
 
-    fn add_entry(&mut self, entry: Entry) -> Result<(), Error> {
+    fn add_entry(&mut self, entry: &Entry, decoder: &Decoder) -> Result<(), Error> {
         let index = entry.index.unwrap_or_default();
         self.last_index = index;
         let term = entry.term.unwrap_or_default();
@@ -124,22 +138,20 @@ impl Replay {
             self.term_at_snapshot = (index == self.from.index).then_some(term);
             return Ok(());
         };
-        match usize::try_from(position) {
-            Ok(at) if at <= self.entries.len() => {
-                // A new leader overwrites the entries that it does not have.
-                self.entries.truncate(at);
-                self.entries.push(entry);
-                self.entries_replaced = false;
-                Ok(())
-            }
-            _ => Err(Error::EntriesMissing {
+        let len = self.entries.last().map_or(0, |(last, _)| last - self.from.index);
+        if position > len {
+            return Err(Error::EntriesMissing {
                 snapshot_index: self.from.index,
                 snapshot_term: self.from.term,
                 index,
                 term,
-                len: self.entries.len(),
-            }),
+                len: len as usize,
+            });
         }
+        // A new leader overwrites the entries that it does not have.
+        self.entries.push(entry, decoder);
+        self.entries_replaced = false;
+        Ok(())
     }
 
     fn add_snapshot(&mut self, snapshot_id: SnapshotId) -> Result<(), Error> {
@@ -169,7 +181,7 @@ impl Replay {
         Ok(RecoveredLog {
             metadata: self.metadata.unwrap_or_default(),
             hard_state: self.hard_state,
-            entries: if self.entries_replaced { Vec::new() } else { self.entries },
+            entries: if self.entries_replaced { StoredEntries::default() } else { self.entries },
             repaired: None,
         })
     }

@@ -26,6 +26,8 @@ static ZEROS: [u8; ZERO_AHEAD_BYTES] = [0; ZERO_AHEAD_BYTES];
 /// record may be longer. A higher limit lets a disk with slow syncs take more, and makes each start
 /// write more.
 const MAX_UNSYNCED_BYTES: u64 = 16 << 20;
+/// The size at which a buffer of records is written, although more records follow.
+const WRITE_BYTES: usize = 1 << 20;
 
 /// Options of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -198,7 +200,7 @@ impl Wal {
     }
 
     /// Opens the log at a snapshot from [`Wal::valid_snapshots`] (or at index 0), locks its
-    /// segments and reads the entries after the snapshot. All of them are durable afterwards.
+    /// segments and checks the entries after the snapshot. All of them are durable afterwards.
     ///
     /// A torn record at the end of the log is truncated.
     pub fn open(
@@ -281,9 +283,12 @@ impl Wal {
         let len = file.len().map_err(Error::io("read the length of", path))?;
         file.set_len(*offset).map_err(Error::io("truncate", path))?;
         let rewritten = (*offset).min(MAX_UNSYNCED_BYTES + longest_record);
-        let mut end = vec![0; rewritten as usize];
-        file.read_exact_at(&mut end, offset - rewritten).map_err(Error::io("read", path))?;
-        file.write_all_at(&end, offset - rewritten).map_err(Error::io("write", path))?;
+        let mut chunk = Vec::new();
+        for start in (offset - rewritten..*offset).step_by(WRITE_BYTES) {
+            chunk.resize(WRITE_BYTES.min((offset - start) as usize), 0);
+            file.read_exact_at(&mut chunk, start).map_err(Error::io("read", path))?;
+            file.write_all_at(&chunk, start).map_err(Error::io("write", path))?;
+        }
         match file.allocate(len.max(self.options.segment_bytes)) {
             // The log uses the space that there is.
             Err(error) if is_disk_full(&error) => {}
@@ -303,8 +308,8 @@ impl Wal {
         newest_snapshot(disk, dir)
     }
 
-    /// Appends entries, then the hard state, in one write and without a sync. It does sync when
-    /// more than 16 MiB would be unsynced, and when the segment is full and a new one begins.
+    /// Appends entries, then the hard state, in one write per megabyte. It syncs only when more
+    /// than 16 MiB would be unsynced, and when the segment is full and a new one begins.
     pub fn append(
         &mut self,
         entries: &[EntryRef<'_>],
@@ -321,6 +326,9 @@ impl Wal {
         }
         for entry in entries {
             self.limit_unsynced(entry.data.len())?;
+            if self.encoder.bytes().len() >= WRITE_BYTES {
+                self.write()?;
+            }
             self.encoder.encode_entry(entry);
             self.last_index = entry.index;
         }

@@ -209,7 +209,8 @@ impl Run {
         let complete_log =
             log_with_purged_segments(&self.disk, Path::new(WAL), &self.removed_segments);
         let complete_log = complete_log.map_err(|error| unreadable(error.to_string()))?;
-        let read = wal::read(&complete_log, Path::new(WAL), SnapshotId::default());
+        let read = wal::read(&complete_log, Path::new(WAL), SnapshotId::default())
+            .and_then(wal::RecoveredLog::load);
         Ok(read.map_err(|error| unreadable(error.to_string()))?.entries)
     }
 

@@ -34,8 +34,6 @@ pub struct Backups {
     pub keep_daily: usize,
     /// Empty if nothing is encrypted.
     pub key_file: PathBuf,
-    /// The memory for entries that wait for a target.
-    pub buffer_bytes: usize,
     /// The interval of rehearsals; `None` for none.
     pub verify_interval: Option<Duration>,
 }
@@ -51,7 +49,6 @@ pub(super) fn backups(settings: &Settings) -> Result<Backups, String> {
         retention,
         keep_daily: size("backup-keep-daily"),
         key_file: settings.path("backup-key-file").into(),
-        buffer_bytes: size("backup-buffer-bytes"),
         verify_interval: Some(verify_interval).filter(|interval| !interval.is_zero()),
     })
 }

@@ -2,6 +2,7 @@ use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use super::MemoryBudget;
 use super::check::{ADVERTISE_MISSING, CheckResult, check};
 use super::{AutoCompaction, ClusterState, MemberConfig, SrvConfig, V2DiscoveryConfig};
 use crate::log_options;
@@ -29,30 +30,44 @@ fn config(line: &[&str]) -> MemberConfig {
 }
 
 #[test]
-fn by_default_values_use_at_most_a_quarter_of_the_memory() {
-    let bytes = |line: &[&str], limit| super::value_memory_bytes(&settings(line), limit);
-    assert_eq!(bytes(&[], Some(400 << 20)), 100 << 20);
-    assert_eq!(bytes(&[], Some(64 << 30)), 512 << 20);
-    assert_eq!(bytes(&[], None), 512 << 20);
-    let given = ["--value-memory-bytes=300000000"];
-    assert_eq!(bytes(&given, Some(400 << 20)), 300_000_000);
+fn by_default_caches_and_buffers_leave_a_quarter_of_the_memory() {
+    let total = |limit, targets: u64| {
+        let it = MemoryBudget::new(&settings(&[]), limit, targets as usize);
+        let caches = it.values + it.page_cache + it.recent_events;
+        let buffers = it.log_entries + it.write_buffers + it.requests + it.watches;
+        caches + buffers + it.backup_buffer * targets
+    };
+    for limit in [32 << 20, 128 << 20, 2 << 30] {
+        for targets in [0, 1, 5] {
+            assert!(
+                total(Some(limit), targets) < limit / 4 * 3,
+                "{limit} bytes, {targets} targets"
+            );
+        }
+    }
+    assert_eq!(total(Some(1 << 40), 1), total(None, 1));
 }
 
 #[test]
-fn by_default_requests_use_at_most_an_eighth_of_the_memory() {
-    let bytes = |line: &[&str], limit| {
-        super::protections::client_limits(&settings(line), limit).memory_bytes
-    };
-    assert_eq!(bytes(&[], Some(400 << 20)), Some(50 << 20));
-    assert_eq!(bytes(&["--request-memory-bytes=300000000"], Some(400 << 20)), Some(300_000_000));
-    assert_eq!(bytes(&["--request-memory-bytes=0"], Some(400 << 20)), None);
+fn sizes_that_the_user_has_set_win_over_the_memory_limit() {
+    let settings = settings(&[
+        "--value-memory-bytes=512MiB",
+        "--page-cache-bytes=512MiB",
+        "--recent-events-bytes=512MiB",
+        "--backup-buffer-bytes=512MiB",
+        "--request-memory-bytes=0",
+    ]);
+    let it = MemoryBudget::new(&settings, Some(128 << 20), 2);
+    assert_eq!([it.values, it.page_cache, it.recent_events, it.backup_buffer], [512 << 20; 4]);
+    assert_eq!(super::protections::client_limits(&settings, &it).memory_bytes, None);
 }
 
 #[test]
 fn the_default_protections_are_those_of_the_libraries() {
     let settings = settings(&[]);
     assert_eq!(super::protections::of_member(&settings), node::Protections::default());
-    assert_eq!(super::protections::client_limits(&settings, None), api::ClientLimits::default());
+    let memory = MemoryBudget::new(&settings, None, 0);
+    assert_eq!(super::protections::client_limits(&settings, &memory), api::ClientLimits::default());
 }
 
 #[test]

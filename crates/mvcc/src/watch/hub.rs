@@ -14,6 +14,9 @@ use crate::{Event, EventPrevKv};
 
 /// The publisher reads previous values only for transactions with at most this many events.
 const MAX_LOADED_EVENTS: usize = 8;
+/// The most parts into which `backlog_bytes` is divided. With more streams, most are idle or have
+/// the same events, which are in memory only once.
+const MAX_BACKLOG_SHARES: u64 = 128;
 
 /// Limits of the watch hub. Small values make watchers slower, but no events are lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +28,8 @@ pub struct WatchOptions {
     pub backlog_events: u64,
     /// The maximum size of the events in the inbox of a stream.
     pub inbox_bytes: usize,
+    /// The size of the events in all inboxes together. It is divided among the streams.
+    pub backlog_bytes: usize,
     /// The maximum size of the events in the inboxes of all unsynced watchers together. It is
     /// divided among them. A new event may have to wait until this much has been sent.
     pub unsynced_bytes: usize,
@@ -46,12 +51,28 @@ impl Default for WatchOptions {
             inbox_responses: 1024,
             backlog_events: 256 << 10,
             inbox_bytes: 1 << 20,
+            backlog_bytes: 128 << 20,
             unsynced_bytes: 4 << 20,
             ring_revisions: 4096,
             ring_bytes: 8 << 20,
             batch_revisions: 1000,
             batch_bytes: 256 << 10,
             history_cache_bytes: 4 << 20,
+        }
+    }
+}
+
+impl WatchOptions {
+    /// Returns the default options, lowered so that waiting events take about this much memory.
+    pub fn with_memory(bytes: usize) -> Self {
+        let defaults = Self::default();
+        Self {
+            backlog_bytes: bytes,
+            // A queued response takes less than 128 bytes beside its events.
+            backlog_events: defaults.backlog_events.min(bytes as u64 / 4 / 128),
+            unsynced_bytes: defaults.unsynced_bytes.min(bytes / 4),
+            history_cache_bytes: defaults.history_cache_bytes.min(bytes / 4),
+            ..defaults
         }
     }
 }
@@ -147,13 +168,14 @@ impl Shared {
 
     pub(super) fn limits(&self) -> InboxLimits {
         let is_backlog_large = self.counters.pending_events.read() > self.options.backlog_events;
+        let shares = self.counters.streams.read().clamp(1, MAX_BACKLOG_SHARES) as usize;
         InboxLimits {
             items: if is_backlog_large {
                 self.responses_share()
             } else {
                 self.options.inbox_responses
             },
-            bytes: self.options.inbox_bytes,
+            bytes: self.options.inbox_bytes.min(self.options.backlog_bytes / shares),
             unsynced_bytes: self.catch_up_share(),
         }
     }

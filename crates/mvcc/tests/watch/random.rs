@@ -104,6 +104,7 @@ fn options() -> impl Strategy<Value = WatchOptions> {
         inbox_responses: numbers.0,
         backlog_events: numbers.3,
         inbox_bytes: sizes.0,
+        backlog_bytes: sizes.0.saturating_mul(2),
         unsynced_bytes: sizes.2,
         ring_revisions: numbers.1,
         ring_bytes: sizes.1,

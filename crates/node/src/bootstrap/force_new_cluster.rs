@@ -12,7 +12,7 @@ use proto::Message as _;
 use proto::raftpb::{self, EntryType};
 use raft::EntryBody;
 use state::{EntryRequest, Member, MemberChange, MemberId, Membership, State};
-use wal::{EntryRef, RecoveredLog, Wal};
+use wal::{EntryRef, LoadedLog, Wal};
 
 use crate::observability::lifecycle_log::MemberLog;
 use crate::wire::member_change;
@@ -23,13 +23,14 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// Peer URL of such a member until another one with the default URL is removed.
 const TEMPORARY_PEER_URL: &str = "http://localhost:0";
 
-/// Makes this member the only one, in the log on disk and in the returned copy.
+/// Makes this member the only one, in the log on disk and in the returned copy. `log` has
+/// at least the last applied entry, if the files have it, and all later ones.
 pub(crate) fn make_sole_member(
-    mut log: RecoveredLog,
+    mut log: LoadedLog,
     state: &State,
     member_log: MemberLog,
     wal: &mut Wal,
-) -> Result<RecoveredLog, Fatal> {
+) -> Result<LoadedLog, Fatal> {
     let local_id = MemberId(member_log.member_id);
     let stored = log.hard_state;
     let (membership, first_changed) = check_unapplied(&mut log, state, local_id)?;
@@ -76,7 +77,7 @@ pub(crate) fn make_sole_member(
 /// Returns the members after the last entry, and the position of the first emptied entry, or else
 /// the number of entries.
 fn check_unapplied(
-    log: &mut RecoveredLog,
+    log: &mut LoadedLog,
     state: &State,
     local_id: MemberId,
 ) -> Result<(Membership, usize), Fatal> {

@@ -8,6 +8,7 @@ mod batches;
 mod catch_up;
 pub(super) mod cluster;
 mod large;
+mod memory;
 
 use std::cell::{RefCell, RefMut};
 use std::path::Path;

@@ -47,6 +47,9 @@ pub(super) struct PendingApplies {
     touched_keys: usize,
     /// The entries of this step, each with its size and [`BYTES_PER_ENTRY`].
     applied_bytes: u64,
+    /// The size of the entries that were applied since the write buffer was last sealed. A start
+    /// would have to load them, also if they have changed nothing.
+    pub(super) unsealed_bytes: usize,
     /// A new tap and a received snapshot wait too.
     make_tap: Option<MakeTap>,
     pub(super) snapshot: Option<ReceivedSnapshot>,
@@ -96,14 +99,15 @@ impl RaftLoop {
 
     /// Applies the waiting entries, up to one that is left to another thread.
     fn apply_pending(&mut self) -> Result<(), Fatal> {
-        while !self.parts.state.is_applying()
-            && let Some(batch) = self.pending_applies.batches.front_mut()
-        {
+        while !self.parts.state.is_applying() && !self.pending_applies.is_empty() {
             if let (Some(tap), Some(previous)) = (&mut self.tap, self.pending_applies.tapped.take())
             {
                 tap(previous, &self.parts.state);
             }
-            if self.pending_applies.applied_bytes > BYTES_PER_STEP {
+            let must_pause = self.pending_applies.applied_bytes > BYTES_PER_STEP
+                || self.are_write_buffers_full();
+            let batch = self.pending_applies.batches.front_mut().expect("there is a batch");
+            if must_pause && batch.rest.len() > 0 {
                 break;
             }
             let Some(entry) = batch.rest.next() else {
@@ -113,6 +117,7 @@ impl RaftLoop {
             let (index, applied) = (entry.id.index.0, self.parts.state.applied().index);
             assert!(index <= applied.saturating_add(1), "no gap from entry {applied} to {index}");
             self.pending_applies.applied_bytes += entry.size() + BYTES_PER_ENTRY;
+            self.pending_applies.unsealed_bytes += entry.size() as usize;
             let is_tapped = self.tap.is_some() && index > applied;
             self.pending_applies.tapped = is_tapped.then(|| stored_form(&entry));
             self.apply_entry(entry)?;

@@ -88,6 +88,7 @@ impl RaftLoop {
         self.parts.raft.storage_mut().apply_snapshot(snapshot)?;
         self.parts.log.wal().release_lock_to(index);
         self.parts.snapshots.last_index = index;
+        self.old_entries.recent_after = index;
         self.sealed = None;
         self.cancel_outgoing_snapshots();
         self.auto_compaction = None;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 
 use super::RaftLoop;
+use crate::log_memory::{SMALL_LOG_BYTES, last_entry_to_drop, memory_after};
 use crate::observability::lifecycle_log;
 use crate::raft_loop::log_writer::{LogJob, StoredEntry};
 use crate::storage::snapshot::WrittenSnapshot;
@@ -20,14 +21,6 @@ const SEAL_BYTES: usize = 4 << 20;
 const MAX_DURABLE_TIMES: usize = 256;
 /// Applied entries that are kept in memory if there is no other member to send them to.
 const KEPT_ENTRIES_WITHOUT_PEERS: u64 = 64;
-/// The size of the log in bytes from which on none are kept in that case.
-const MAX_KEPT_BYTES_WITHOUT_PEERS: u64 = 128 << 10;
-/// Limit in bytes of the applied entries that are kept in memory for members that are behind. Those
-/// that are further behind get entries from the disk, or a snapshot.
-const MAX_KEPT_BYTES: u64 = 128 << 20;
-/// The same limit while a snapshot is being sent. The receiver needs the entries since then, and
-/// the disk may have no space to keep them.
-const MAX_KEPT_BYTES_DURING_SNAPSHOT: u64 = 512 << 20;
 
 /// A part of the log that is queued or written, but not known to be durable yet.
 #[derive(Debug)]
@@ -195,7 +188,7 @@ impl RaftLoop {
         let alone = progress.len() <= 1;
         let applied = self.parts.state.applied();
         let kept = match alone {
-            true if self.parts.raft.storage().bytes() > MAX_KEPT_BYTES_WITHOUT_PEERS => 0,
+            true if self.parts.raft.storage().bytes() > SMALL_LOG_BYTES => 0,
             true => KEPT_ENTRIES_WITHOUT_PEERS,
             false => self.options.catchup_entries,
         };
@@ -204,21 +197,28 @@ impl RaftLoop {
             let member = others.find(|(other, _)| *other == id);
             member.is_some_and(|(_, member)| member.matched().0 + kept < applied.index)
         });
-        let storage = self.parts.raft.storage();
-        let first = storage.first_index().0;
-        let limit = if sending { MAX_KEPT_BYTES_DURING_SNAPSHOT } else { MAX_KEPT_BYTES };
-        let keep_from = if storage.bytes() > limit {
-            // Drops half of them, so that this is not due again soon.
-            first + applied.index.saturating_sub(first) / 2
-        } else if sending || self.awaits_first_acknowledgement() {
-            return Ok(());
-        } else {
-            applied.index.saturating_sub(kept)
-        };
-        if keep_from <= first + KEPT_ENTRIES_WITHOUT_PEERS.min(kept) || keep_from > applied.index {
-            return Ok(());
+        let keep_from = applied.index.saturating_sub(kept);
+        let first = self.parts.raft.storage().first_index().0;
+        let has_too_many = keep_from > first + KEPT_ENTRIES_WITHOUT_PEERS.min(kept);
+        if has_too_many && !sending && !self.awaits_first_acknowledgement() {
+            self.compact_log_to(LogIndex(keep_from))?;
         }
-        self.compact_log_to(LogIndex(keep_from))
+        Ok(())
+    }
+
+    /// Drops the applied entries for which there is no memory. Members get them from the disk.
+    ///
+    /// More are kept while a snapshot is being sent: the receiver needs the entries since then, and
+    /// the disk may have no space to keep them.
+    pub(super) fn limit_log_memory(&mut self) -> Result<(), Fatal> {
+        let (storage, limits) = (self.parts.raft.storage(), self.options.log_memory);
+        let applied = self.parts.raft.status().applied;
+        let max_bytes = match self.outgoing_snapshots.keeps_log(self.now, |_| true) {
+            true => limits.total_bytes,
+            false => limits.total_bytes.min(limits.kept_bytes + memory_after(storage, applied)),
+        };
+        let Some(index) = last_entry_to_drop(storage, applied, max_bytes) else { return Ok(()) };
+        self.drop_entries_to(index)
     }
 
     /// Returns whether this leader is about to learn how far the log of a member reaches. A new
@@ -232,6 +232,11 @@ impl RaftLoop {
     }
 
     pub(super) fn compact_log_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
+        self.old_entries.recent_after = index.0;
+        self.drop_entries_to(index)
+    }
+
+    fn drop_entries_to(&mut self, index: LogIndex) -> Result<(), Fatal> {
         self.create_raft_snapshot()?;
         Ok(self.parts.raft.storage_mut().compact(index)?)
     }
@@ -256,10 +261,11 @@ impl RaftLoop {
     pub(super) fn seal_if_due(&mut self) -> Result<(), Fatal> {
         let now = self.now;
         let pending = self.parts.state.views().backend.pending();
+        let unsealed_bytes = pending.bytes.max(self.pending_applies.unsealed_bytes);
         let due = now >= self.next_seal
             || pending.blocks_compaction
             || pending.ops >= self.options.batch_limit
-            || pending.bytes >= SEAL_BYTES
+            || unsealed_bytes >= SEAL_BYTES.min(self.options.write_buffer_bytes / 2)
             || self.outgoing_snapshots.needs_commit();
         if due && self.unwritten_hard_state.is_some() {
             self.queue_append(&[]);
@@ -282,6 +288,7 @@ impl RaftLoop {
         let sealed = self.parts.state.seal();
         if sealed {
             self.seals += 1;
+            self.pending_applies.unsealed_bytes = 0;
             self.sealed = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
             self.prepare_outgoing_snapshots();
         } else if self.outgoing_snapshots.needs_commit()

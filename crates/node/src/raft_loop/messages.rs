@@ -94,6 +94,9 @@ impl RaftLoop {
         if matches!(message.body, Body::Propose { .. }) && !self.accepts_proposals() {
             return self.hold_forwarded(message);
         }
+        if !self.backlog_admits(&message) {
+            return;
+        }
         if matches!(message.body, Body::TransferLeader) {
             self.end_delay();
         }

@@ -26,14 +26,19 @@ const MESSAGES_PER_SEGMENT: u64 = 64;
 const MAX_MESSAGES_IN_FLIGHT: usize = 8;
 /// Applying an entry takes at least as long as receiving this many bytes of a snapshot.
 const SNAPSHOT_BYTES_PER_ENTRY: u64 = 1024;
+/// The number of segments from which a member gets the last `--snapshot-catchup-entries`, however
+/// small a snapshot would be. So a leader with little memory sends no more snapshots than others.
+const RECENT_SEGMENTS: usize = 4;
 /// The number of failed reads in a row after which the log counts as damaged.
 const MAX_FAILED_READS: u32 = 3;
 /// The term of the entries with which a new or a restored member begins.
 const INITIAL_TERM: u64 = 1;
 
 /// The state for each other member.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct OldEntries {
+    /// The entries after this index are in memory, or were dropped from it only for their size.
+    pub(super) recent_after: u64,
     members: BTreeMap<NodeId, MemberLag>,
 }
 
@@ -91,6 +96,10 @@ impl LogReadJob {
 }
 
 impl OldEntries {
+    pub(super) fn new(recent_after: u64) -> Self {
+        Self { recent_after, members: BTreeMap::new() }
+    }
+
     /// Notes that the data of a member cannot be trusted.
     pub(super) fn require_snapshot(&mut self, id: NodeId) {
         self.members.entry(id).or_default().transfer.needs_snapshot = true;
@@ -214,10 +223,17 @@ impl RaftLoop {
             let lag = self.old_entries.members.entry(id).or_default();
             let (peak_bytes, is_after_snapshot) = (lag.peak_bytes, lag.transfer.is_after_snapshot);
             let (max_entries, max_segments) = self.catch_up_limits(peak_bytes, is_after_snapshot);
+            let (status, next) = (self.parts.raft.status(), progress.next().0);
+            let missing = status.last_index.0.saturating_sub(next);
+            let mut max_segments = if missing > max_entries { 0 } else { max_segments };
+            let is_recent = next > self.old_entries.recent_after
+                && status.applied.0.saturating_sub(next) < self.options.catchup_entries;
+            if is_recent {
+                max_segments = max_segments.max(RECENT_SEGMENTS);
+            }
             let MemberLag { is_reading, transfer, known_index, .. } =
                 self.old_entries.members.entry(id).or_default();
-            let missing = self.parts.raft.status().last_index.0.saturating_sub(progress.next().0);
-            if transfer.needs_snapshot || max_segments == 0 || missing > max_entries {
+            if transfer.needs_snapshot || max_segments == 0 {
                 hopeless.push(id);
                 continue;
             }

@@ -70,17 +70,24 @@ impl RaftLoop {
     }
 
     pub(super) fn propose(&mut self, proposal: Proposal) {
-        let Proposal { request, encoded, answer } = proposal;
+        let Proposal { request, encoded, mut answer } = proposal;
         let id = request.header.as_ref().map_or(request.id, |header| header.id);
         let term = self.parts.raft.status().hard_state.term.0;
+        let is_refused = self.backlog_refuses(&request) && !self.catch_up.is_pending();
+        if let Some(answer) = answer.take_if(|_| is_refused) {
+            // The caller may have gone away.
+            let _ = answer.send(Err(Error::TooManyRequests));
+            return;
+        }
         // A request of the leader itself must never be held: it could reach the next leader.
-        let is_too_early = answer.is_some() && self.catch_up.is_pending();
+        let is_too_early = answer.is_some() && self.must_callers_wait();
         if is_too_early || (!self.accepts_proposals() && !self.is_sole_voter()) {
             self.hold(Proposal { request, encoded, answer });
             return;
         }
         // An entry in an older format is decoded from the log, as on other members.
         let request = Some(request).filter(|request| !version_compat::has_v2_form(request));
+        self.backlog.add(encoded.len() as u64);
         let payload = Payload { encoded, request };
         match self.parts.raft.propose(payload) {
             Ok(()) => {
@@ -100,6 +107,18 @@ impl RaftLoop {
         }
     }
 
+    fn must_callers_wait(&mut self) -> bool {
+        self.catch_up.is_pending() || self.backlog_delays_callers()
+    }
+
+    /// Frees the memory of the requests for which nobody waits any more.
+    pub(super) fn drop_abandoned_requests(&mut self) {
+        let (now, limit) = (self.now, self.forwarded_hold_limit());
+        self.held_forwarded.retain(|(since, _)| now < *since + limit);
+        self.held_proposals.retain(|held| !held.is_abandoned());
+        self.pending_requests.retain(|_, pending| !pending.answer.is_closed());
+    }
+
     /// Returns whether there is a leader that accepts proposals, as far as this member knows. A
     /// leader that is transferring its leadership drops them.
     pub(super) fn accepts_proposals(&self) -> bool {
@@ -110,10 +129,6 @@ impl RaftLoop {
     /// Keeps a request that another member has forwarded to this one as the leader, until there is
     /// a leader that accepts it. If it were dropped, its caller would wait until it times out.
     pub(super) fn hold_forwarded(&mut self, message: Message<Payload>) {
-        if self.held_forwarded.len() >= HELD_LIMIT {
-            let (now, limit) = (self.now, self.forwarded_hold_limit());
-            self.held_forwarded.retain(|(since, _)| now < *since + limit);
-        }
         if self.held_forwarded.len() < HELD_LIMIT {
             self.held_forwarded.push((self.now, message));
         }
@@ -129,14 +144,14 @@ impl RaftLoop {
     fn propose_forwarded(&mut self) {
         let limit = self.forwarded_hold_limit();
         for (since, message) in std::mem::take(&mut self.held_forwarded) {
-            if self.now < since + limit {
+            if self.now < since + limit && self.backlog_admits(&message) {
                 // A refused message is lost, which raft allows for any message.
                 let _ = self.parts.raft.step(message);
             }
         }
     }
 
-    /// Keeps a request until there is a leader, and this member has caught up.
+    /// Keeps a request until there is a leader, and this member has caught up and has room.
     fn hold(&mut self, proposal: Proposal) {
         if self.held_proposals.len() >= HELD_LIMIT {
             self.held_proposals
@@ -160,7 +175,7 @@ impl RaftLoop {
 
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
-        let has_proposals = !self.held_proposals.is_empty() && !self.catch_up.is_pending();
+        let has_proposals = !self.held_proposals.is_empty() && !self.must_callers_wait();
         let nothing_held =
             !has_proposals && self.held_changes.is_empty() && self.held_forwarded.is_empty();
         if nothing_held || !self.accepts_proposals() {

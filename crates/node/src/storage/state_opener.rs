@@ -53,7 +53,7 @@ impl StateOpener {
                 quota: QuotaBytes::from_flag(options.quota_bytes),
                 watch: WatchOptions {
                     ring_bytes: options.recent_events_bytes,
-                    ..WatchOptions::default()
+                    ..WatchOptions::with_memory(options.watch_memory_bytes)
                 },
                 store: mvcc::Options {
                     value_budget_bytes: options.value_budget_bytes,

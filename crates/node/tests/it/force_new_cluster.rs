@@ -9,15 +9,17 @@ use proto::Message as _;
 use proto::etcdserverpb::{InternalRaftRequest, Request};
 use proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState};
 use state::MemberChange;
-use wal::{EntryRef, RecoveredLog, SnapshotId, Wal};
+use wal::{EntryRef, LoadedLog, SnapshotId, Wal};
 
 use crate::bootstrap::{NEW_MEMBER_ID, add_member, put_repeatedly, start_member, three_members};
 use crate::cluster::{TestCluster, url};
 
 const WAL: &str = "/srv/data/member/wal";
 
-fn read_log(disk: &SimDisk) -> RecoveredLog {
-    wal::read(disk, Path::new(WAL), SnapshotId::default()).expect("the log is valid")
+fn read_log(disk: &SimDisk) -> LoadedLog {
+    wal::read(disk, Path::new(WAL), SnapshotId::default())
+        .and_then(wal::RecoveredLog::load)
+        .expect("the log is valid")
 }
 
 fn append(disk: &SimDisk, entries: &[EntryRef<'_>], hard_state: HardState) {

@@ -20,8 +20,8 @@ pub struct MemStorage<P> {
     compacted: EntryId,
     /// `entries[i]` has index `compacted.index + 1 + i`.
     entries: VecDeque<Entry<P>>,
-    /// The total size of all entries.
-    bytes: u64,
+    /// The running total of the sizes before each entry, and after the last one.
+    offsets: VecDeque<u64>,
 }
 
 impl<P> Default for MemStorage<P> {
@@ -32,7 +32,7 @@ impl<P> Default for MemStorage<P> {
             snapshot: None,
             compacted: EntryId::default(),
             entries: VecDeque::new(),
-            bytes: 0,
+            offsets: VecDeque::from([0]),
         }
     }
 }
@@ -81,9 +81,10 @@ impl<P: Payload> MemStorage<P> {
                 // The entries would leave a gap.
                 return Err(StorageError::Unavailable);
             }
-            let replaced = self.entries.drain(at as usize..);
-            self.bytes -= replaced.map(|entry| entry.size()).sum::<u64>();
-            self.bytes += entry.size();
+            let at = at as usize;
+            self.entries.truncate(at);
+            self.offsets.truncate(at + 1);
+            self.offsets.push_back(self.offsets[at] + entry.size());
             self.entries.push_back(entry);
         }
         Ok(())
@@ -98,7 +99,7 @@ impl<P: Payload> MemStorage<P> {
         self.compacted = snapshot.meta.id;
         self.conf_state = snapshot.meta.conf_state.clone();
         self.entries.clear();
-        self.bytes = 0;
+        self.offsets = VecDeque::from([0]);
         self.snapshot = Some(snapshot);
         Ok(())
     }
@@ -123,12 +124,14 @@ impl<P: Payload> MemStorage<P> {
             return Err(StorageError::Compacted);
         }
         let term = self.term(index)?;
-        let forgotten = self.entries.drain(..(index - self.compacted.index) as usize);
-        self.bytes -= forgotten.map(|entry| entry.size()).sum::<u64>();
+        let count = (index - self.compacted.index) as usize;
+        self.entries.drain(..count);
+        self.offsets.drain(..count);
         self.compacted = EntryId { term, index };
         // Release unused capacity. The factor of four keeps the total cost linear.
         if self.entries.len() < self.entries.capacity() / 4 {
             self.entries.shrink_to(self.entries.len() * 2);
+            self.offsets.shrink_to(self.offsets.len() * 2);
         }
         Ok(())
     }
@@ -148,7 +151,13 @@ impl<P: Payload> MemStorage<P> {
 
     /// Returns the total size ([`Entry::size`]) of all entries.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes_after(LogIndex::ZERO)
+    }
+
+    /// Returns the total size of the entries after an index.
+    pub fn bytes_after(&self, index: LogIndex) -> u64 {
+        let skipped = index.clamp(self.compacted.index, self.last_index()) - self.compacted.index;
+        self.offsets[self.entries.len()] - self.offsets[skipped as usize]
     }
 
     /// Returns all entries, oldest first.

@@ -71,20 +71,20 @@ impl ReplayedState {
     }
 
     /// Replays entries like [`Self::replay`], on a member whose `--max-learners` is known.
-    pub fn replay_all(
+    pub fn replay_all<E: From<Error>>(
         &mut self,
-        entries: &[Entry],
+        mut entries: impl Iterator<Item = Result<Entry, E>> + Clone,
         stored: &Membership,
         max_learners: usize,
         now: UnixTime,
-    ) -> Result<(), Error> {
-        for (at, entry) in entries.iter().enumerate() {
+    ) -> Result<(), E> {
+        while let Some(entry) = entries.next().transpose()? {
             // A learner that is refused has the same id if it asks again within a second. The db
             // file does not tell which attempt has succeeded, but v2 indexes depend on that.
-            let was_refused = is_repeated_addition(entry, &entries[at + 1..])
-                && self.membership.learners().count() >= max_learners;
+            let was_refused = self.membership.learners().count() >= max_learners
+                && is_repeated_addition(&entry, &entries)?;
             if !was_refused {
-                self.replay(entry, stored, now)?;
+                self.replay(&entry, stored, now)?;
             }
         }
         Ok(())
@@ -206,14 +206,24 @@ impl ReplayedState {
 }
 
 /// Returns whether an entry adds a learner, and the next change of that id does the same.
-fn is_repeated_addition(entry: &Entry, later: &[Entry]) -> bool {
+fn is_repeated_addition<E>(
+    entry: &Entry,
+    later: &(impl Iterator<Item = Result<Entry, E>> + Clone),
+) -> Result<bool, E> {
     let change_of = |entry: &Entry| {
         let data = entry.data.as_ref().filter(|_| entry.r#type() == EntryType::EntryConfChange)?;
         let change = ConfChange::decode(data.clone()).ok()?;
         Some((ConfChangeKind::of(&change)?, change.node_id()))
     };
-    let Some(first @ (ConfChangeKind::AddLearnerNode, id)) = change_of(entry) else { return false };
-    later.iter().filter_map(change_of).find(|(_, other)| *other == id) == Some(first)
+    let Some(first @ (ConfChangeKind::AddLearnerNode, id)) = change_of(entry) else {
+        return Ok(false);
+    };
+    for entry in later.clone() {
+        if let Some(next) = change_of(&entry?).filter(|(_, other)| *other == id) {
+            return Ok(next == first);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns `membership`, corrected by the raft configuration: only its voters and learners belong
@@ -391,6 +401,7 @@ mod tests {
         let stored = Membership::new([member(2, false), member(3, true)], [], None);
         let replay = |entries: &[Entry], limit| {
             let mut replayed = ReplayedState::empty(1);
+            let entries = entries.iter().cloned().map(Ok::<_, Error>);
             replayed.replay_all(entries, &stored, limit, UnixTime(0)).expect("conf changes");
             assert_eq!(ids(&replayed.membership), ids(&stored));
             replayed.v2_store.snapshot().encode()

@@ -132,7 +132,10 @@ fn compare_rows(reader: &mvcc::Reader, theirs: &Value) {
 }
 
 fn entries(wal: &Path) -> Vec<Entry> {
-    wal::read(&RealDisk, wal, wal::SnapshotId::default()).expect("a readable log").entries
+    wal::read(&RealDisk, wal, wal::SnapshotId::default())
+        .and_then(wal::RecoveredLog::load)
+        .expect("a readable log")
+        .entries
 }
 
 fn number(backend: &Backend, key: &[u8]) -> u64 {

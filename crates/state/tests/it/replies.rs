@@ -30,7 +30,8 @@ fn replies_equal_those_of_etcd_3_5_1() {
 
 fn compare_replies(name: &'static str) {
     let fixture = Fixture::unpack(name);
-    let entries = wal::read(&RealDisk, &fixture.wal(), wal::SnapshotId::default());
+    let entries = wal::read(&RealDisk, &fixture.wal(), wal::SnapshotId::default())
+        .and_then(wal::RecoveredLog::load);
     let mut machine = Machine::open(&fixture.new_db(), Options::default());
     let requests = fixture.requests();
     let mut requests = requests

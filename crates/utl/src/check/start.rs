@@ -63,6 +63,7 @@ fn start(
         max_learners: usize::MAX,
         quota_bytes: -1,
         value_budget_bytes: 0,
+        catchup_entries: 0,
         ..Options::new("", &dirs.data_dir)
     };
     let segment_bytes = wal::Options::default().segment_bytes;

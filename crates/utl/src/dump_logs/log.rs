@@ -4,7 +4,7 @@ use env::Disk;
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{Entry, HardState};
-use wal::{Decoder, Record, RecordType};
+use wal::{Decoder, Record, RecordType, StoredEntries};
 
 use crate::Error;
 
@@ -16,7 +16,7 @@ pub(super) struct Log {
     /// The last hard state.
     pub(super) hard_state: HardState,
     /// The entries that were not overwritten later, by ascending index.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: StoredEntries,
     /// The damage at which the log ends.
     pub(super) damage: Option<wal::Error>,
 }
@@ -29,12 +29,14 @@ impl Log {
         loop {
             let added = match decoder.next() {
                 Ok(None) => break,
-                Ok(Some(record)) => log.add(record, after).map_err(|source| wal::Error::Decode {
-                    what: "a record",
-                    segment: decoder.segment().to_owned(),
-                    offset: decoder.offset(),
-                    source,
-                }),
+                Ok(Some(record)) => {
+                    log.add(record, &decoder, after).map_err(|source| wal::Error::Decode {
+                        what: "a record",
+                        segment: decoder.segment().to_owned(),
+                        offset: decoder.offset(),
+                        source,
+                    })
+                }
                 Err(error) if error.is_unexpected_eof() => break,
                 Err(error) => Err(error),
             };
@@ -46,17 +48,22 @@ impl Log {
         Ok(log)
     }
 
-    fn add(&mut self, record: Record, after: u64) -> Result<(), proto::DecodeError> {
+    fn add(
+        &mut self,
+        record: Record,
+        decoder: &Decoder,
+        after: u64,
+    ) -> Result<(), proto::DecodeError> {
         match record.kind {
             RecordType::Metadata => self.metadata = Metadata::decode(record.data)?,
             RecordType::State => self.hard_state = HardState::decode(record.data)?,
             RecordType::Entry => {
                 let entry = Entry::decode(record.data)?;
                 // A new leader overwrites the entries that it does not have.
-                let kept = self.entries.partition_point(|before| before.index() < entry.index());
-                self.entries.truncate(kept);
                 if entry.index() > after {
-                    self.entries.push(entry);
+                    self.entries.push(&entry, decoder);
+                } else {
+                    self.entries = StoredEntries::default();
                 }
             }
             _ => {}

@@ -25,8 +25,9 @@ pub(crate) fn dump_raw_log(
             tracing::warn!("ignoring {name}, which is not a .wal file");
             continue;
         }
-        let bytes = read_file(disk, &wal_dir.join(&name))?;
-        let mut decoder = Decoder::from_bytes([(name, bytes.into())]);
+        let path = wal_dir.join(&name);
+        let file = disk.open(&path, Access::Read).map_err(Error::file("open", &path))?;
+        let mut decoder = Decoder::from_files(wal_dir, [(name, file)])?;
         torn = loop {
             match decoder.next() {
                 Ok(Some(record)) => {
@@ -52,14 +53,6 @@ pub(crate) fn dump_raw_log(
         }
     }
     Ok(())
-}
-
-fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
-    let file = disk.open(path, Access::Read).map_err(Error::file("open", path))?;
-    let len = file.len().map_err(Error::file("stat", path))?;
-    let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
-    file.read_exact_at(&mut bytes, 0).map_err(Error::file("read", path))?;
-    Ok(bytes)
 }
 
 /// Returns the text of a record, or `None` if it is below `start_index`.

@@ -42,8 +42,9 @@ pub(super) fn replay(
     content.record_members(&state);
     content.committed_revision = state.views().reader.current_revision();
     let applied = state.applied().index;
-    for entry in log.entries.iter().filter(|entry| entry.index() > applied) {
-        state.apply_stored(entry)?;
+    for entry in log.entries.after(applied).read() {
+        let entry = entry?;
+        state.apply_stored(&entry)?;
         if entry.index() <= log.commit {
             content.committed_revision = state.views().reader.current_revision();
         }
@@ -79,15 +80,15 @@ fn load(backend: Backend, log: &StoredLog) -> Result<State, Error> {
     let mut state = State::open(backend, options)?;
     let replayed = match &log.snapshot {
         Some(file) => ReplayedState::at_snapshot(file, log.cluster_id, V2_HISTORY_LEN)?,
-        None if log.start.index == 0 && !log.entries.is_empty() => {
+        None if log.start.index == 0 && log.entries.last().is_some() => {
             ReplayedState::empty(V2_HISTORY_LEN)
         }
         None => return Ok(state),
     };
     let (mut replayed, applied) = (replayed, state.applied().index);
     let stored = state.views().members.membership();
-    for entry in log.entries.iter().take_while(|entry| entry.index() <= applied) {
-        replayed.replay(entry, &stored, UnixTime(0))?;
+    for entry in log.entries.up_to(applied).read() {
+        replayed.replay(&entry?, &stored, UnixTime(0))?;
     }
     state.complete(replayed);
     Ok(state)

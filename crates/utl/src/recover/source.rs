@@ -125,7 +125,7 @@ impl Source {
             Err(error) if is_inaccessible(&error) => return Err(error),
             other => other,
         };
-        let (mut log, mut candidate) = source.read_log(disk);
+        let (mut log, mut candidate) = source.read_log(disk)?;
         let loaded =
             applied.and_then(|applied| source.load(opener, applied, &mut log, &mut candidate));
         if let Err(error) = loaded {
@@ -138,7 +138,7 @@ impl Source {
             if log.start.index > 0 {
                 // With its older entries, the log can continue a db file that is further behind.
                 log = log.extend_back(disk, &source.dirs.snap_dir(), &source.dirs.wal_dir);
-                (candidate.start, candidate.entries) = digests(&log);
+                (candidate.start, candidate.entries) = digests(&log)?;
                 candidate.commit = candidate.commit.min(log.last().0);
             }
         }
@@ -146,7 +146,7 @@ impl Source {
         if log.start.index > 0 && candidate.start.index == log.start.index {
             // The histories may have parted before the last snapshot.
             let (snap_dir, wal_dir) = (source.dirs.snap_dir(), &source.dirs.wal_dir);
-            candidate.whole_log = Some(digests(&log.extend_back(disk, &snap_dir, wal_dir)));
+            candidate.whole_log = Some(digests(&log.extend_back(disk, &snap_dir, wal_dir))?);
         }
         source.judge(disk, &mut candidate);
         Ok((source, candidate))
@@ -159,7 +159,7 @@ impl Source {
         }
         let mut log =
             StoredLog::read_from(disk, &self.dirs.snap_dir(), &self.dirs.wal_dir, self.log_start)?;
-        log.entries.retain(|entry| entry.index() <= self.last_valid_index);
+        log.entries.truncate(self.last_valid_index);
         Ok(log)
     }
 
@@ -208,14 +208,14 @@ impl Source {
         Ok(state::stored_applied(&backend)?)
     }
 
-    fn read_log(&mut self, disk: &dyn Disk) -> (StoredLog, Candidate) {
+    fn read_log(&mut self, disk: &dyn Disk) -> Result<(StoredLog, Candidate), Error> {
         let log = match StoredLog::read(disk, &self.dirs.snap_dir(), &self.dirs.wal_dir) {
             Ok(log) => log,
             Err(error) => {
                 let remedy = "if the log is elsewhere, name it with --source-wal-dir. --from takes \
                               the db file alone, without the latest writes and without v2 keys";
                 self.report("log", &format!("has no usable log: {error}"), remedy);
-                return Default::default();
+                return Ok(Default::default());
             }
         };
         self.cluster_id = Some(log.cluster_id);
@@ -231,7 +231,7 @@ impl Source {
             let text = "has no usable snapshot file: its keys of the v2 API, if any, are lost";
             self.report("snapshot", text, "");
         }
-        let (start, entries) = digests(&log);
+        let (start, entries) = digests(&log)?;
         let candidate = Candidate {
             member: Some(log.member_id),
             start,
@@ -240,7 +240,7 @@ impl Source {
             is_log_intact: log.damage.is_none(),
             ..Candidate::default()
         };
-        (log, candidate)
+        Ok((log, candidate))
     }
 
     /// Finds the place of the db file in the log, and applies the entries after it.
@@ -270,7 +270,7 @@ impl Source {
             && candidate.term_at(applied.index) != Some(applied.term);
         if is_replaced || applied.index > candidate.last().index {
             self.last_valid_index = candidate.commit;
-            log.entries.retain(|entry| entry.index() <= self.last_valid_index);
+            log.entries.truncate(self.last_valid_index);
             if candidate.member.is_some() {
                 let text = format!(
                     "has a log that ends before its db file: keys of the v2 API, if any, lack the \
@@ -332,9 +332,10 @@ impl Source {
 }
 
 /// Returns the start of a log, and the digests of its entries.
-fn digests(log: &StoredLog) -> (EntryId, Vec<EntryDigest>) {
+fn digests(log: &StoredLog) -> Result<(EntryId, Vec<EntryDigest>), Error> {
     let start = EntryId { index: log.start.index, term: log.start.term };
-    (start, log.entries.iter().map(digest).collect())
+    let digests = log.entries.read().map(|entry| entry.map(|entry| digest(&entry)));
+    Ok((start, digests.collect::<Result<_, _>>()?))
 }
 
 /// Leaves out the data of conf changes, which members may encode differently.

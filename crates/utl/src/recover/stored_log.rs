@@ -6,9 +6,9 @@ use std::path::Path;
 use env::Disk;
 use proto::Message as _;
 use proto::etcdserverpb::Metadata;
-use proto::raftpb::{Entry, Snapshot};
+use proto::raftpb::Snapshot;
 use state::MemberId;
-use wal::{SnapshotId, Wal};
+use wal::{SnapshotId, StoredEntries, Wal};
 
 /// The entries after a snapshot.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct StoredLog {
     pub(super) start: SnapshotId,
     /// The file of the snapshot at `start`; `None` at index 0, and if it cannot be read.
     pub(super) snapshot: Option<Snapshot>,
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: StoredEntries,
     /// The stored commit index.
     pub(super) commit: u64,
     /// The error at which the entries end, if that is not the end of the log.
@@ -56,8 +56,8 @@ impl StoredLog {
         let starts = snapshot_ids(disk, snap_dir, wal_dir).into_iter().rev();
         let mut logs = starts.flat_map(|id| Self::read_from(disk, snap_dir, wal_dir, id));
         // Entries before a received snapshot may never have been committed.
-        let is_start = |it: &Entry| (it.index(), it.term()) == (self.start.index, self.start.term);
-        let is_same = |log: &Self| log.last() == self.last() && log.entries.iter().any(is_start);
+        let has_start = |log: &Self| log.entries.term(self.start.index) == Some(self.start.term);
+        let is_same = |log: &Self| log.last() == self.last() && has_start(log);
         logs.find(is_same).unwrap_or(self)
     }
 
@@ -83,8 +83,7 @@ impl StoredLog {
 
     /// Returns index and term of the last entry.
     pub(super) fn last(&self) -> (u64, u64) {
-        let start = (self.start.index, self.start.term);
-        self.entries.last().map_or(start, |entry| (entry.index(), entry.term()))
+        self.entries.last().unwrap_or((self.start.index, self.start.term))
     }
 
     /// Returns whether the keys of the v2 API at the start of the log are lost.

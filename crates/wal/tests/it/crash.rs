@@ -53,7 +53,7 @@ impl LogContents {
         contents
     }
 
-    fn recovered(recovered: &RecoveredLog) -> LogContents {
+    fn recovered(recovered: &LoadedLog) -> LogContents {
         let entries = recovered.entries.iter().map(|entry| {
             (
                 entry.term.unwrap(),
@@ -190,15 +190,14 @@ impl CrashTest {
         }
         let valid = Wal::valid_snapshots(&self.disk, dir())?;
         let snapshot_id = SnapshotId::from(valid.last().expect("snapshot 0 or a later one"));
-        let (wal, recovered) =
-            Wal::open_with(shared(&self.disk), dir(), snapshot_id, self.options)?;
+        let (wal, recovered) = open_at(shared(&self.disk), dir(), snapshot_id, self.options)?;
         assert_eq!(recovered.metadata, METADATA);
         self.check_recovered(snapshot_id, &recovered);
         Ok(wal)
     }
 
     /// Checks the recovered log against the model, and sets the model to it.
-    fn check_recovered(&mut self, snapshot_id: SnapshotId, recovered: &RecoveredLog) {
+    fn check_recovered(&mut self, snapshot_id: SnapshotId, recovered: &LoadedLog) {
         let contents = LogContents::recovered(recovered);
         let newest = snapshots(&self.disk).pop().unwrap();
         let kept = (self.synced..=self.records.len()).rev().find(|kept| {
@@ -457,7 +456,7 @@ fn a_power_failure_after_any_disk_call_loses_nothing_synced() {
             let after = disk.crash();
             let valid = Wal::valid_snapshots(&after, dir()).unwrap();
             let snapshot_id = SnapshotId::from(valid.last().unwrap());
-            let opened = Wal::open_with(shared(&after), dir(), snapshot_id, small(2000));
+            let opened = open_at(shared(&after), dir(), snapshot_id, small(2000));
             let (mut wal, recovered) = opened.unwrap();
             let last = snapshot_id.index + recovered.entries.len() as u64;
             assert!(last >= synced, "seed {seed}, change {changes}: {last} < {synced}");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use env::Random;
 
 use super::*;
-use ::wal::{Decoder, Error, read_from};
+use ::wal::{Decoder, Error};
 
 const NAME: &str = "0000000000000000-0000000000000000.wal";
 
@@ -87,7 +87,7 @@ fn a_log_truncated_at_any_byte_keeps_all_whole_records() {
     for len in ends[0]..=ends[4] {
         write_file(&disk, &path(), &whole[..len as usize]);
         let expected = ends.iter().filter(|end| **end <= len).count() - 1;
-        let read = ::wal::read(&disk, dir(), SnapshotId::default()).unwrap();
+        let read = read_log(&disk, dir(), SnapshotId::default()).unwrap();
         assert_eq!(read.entries.len(), expected, "read only, cut at {len}");
         let (mut wal, recovered) = open(&disk, small(64 << 10)).unwrap();
         assert_eq!(recovered.entries.len(), expected, "cut at {len}");
@@ -127,7 +127,7 @@ fn changed_data_is_a_crc_error_and_not_a_torn_record() {
         let error = open(&disk, small(64 << 10)).unwrap_err();
         let expected = format!("wal: crc mismatch: in file '{NAME}' at position: {start}");
         assert_eq!(error.to_string(), expected, "record {at}");
-        assert!(::wal::read(&disk, dir(), SnapshotId::default()).is_err());
+        assert!(read_log(&disk, dir(), SnapshotId::default()).is_err());
         assert!(Wal::valid_snapshots(&disk, dir()).is_err());
         assert_eq!(read_file(&disk, &path()), changed, "a bad log is left as it is");
     }
@@ -226,7 +226,7 @@ fn invalid_logs_never_panic() {
         for (name, bytes) in &segments {
             write_file(&disk, &dir().join(name), bytes);
         }
-        let read = ::wal::read(&disk, dir(), SnapshotId::default());
+        let read = read_log(&disk, dir(), SnapshotId::default());
         match (from_memory, read) {
             (Ok(memory), Ok(read)) => assert_eq!(memory, read),
             (memory, read) => assert_eq!(memory.is_ok(), read.is_ok()),
@@ -288,4 +288,8 @@ fn bytes_after_the_last_record_are_zeroed_on_open() {
     let _ = wal.append(&[entry(1, 2, &data)], None).unwrap();
     drop(wal);
     assert_eq!(open(&disk, small(64 << 10)).unwrap().1.entries.len(), 2);
+}
+
+fn read_from(decoder: &mut Decoder, from: SnapshotId) -> Result<LoadedLog, Error> {
+    Ok(::wal::read_from(decoder, from)?.load().expect("the entries can be read again"))
 }

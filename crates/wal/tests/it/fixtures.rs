@@ -37,12 +37,12 @@ fn check(root: &Path, name: &str) {
     let requests: Vec<Value> = serde_json::from_slice(&requests).unwrap();
 
     // Reads from the start and from each snapshot return the same entries.
-    let all = ::wal::read(&RealDisk, &dir, SnapshotId::default()).unwrap();
+    let all = read_log(&RealDisk, &dir, SnapshotId::default()).unwrap();
     let valid = Wal::valid_snapshots(&RealDisk, &dir).unwrap();
     assert!(valid.len() >= 13, "{name}: {valid:?}");
     for snapshot in &valid {
         let snapshot_id = SnapshotId::from(snapshot);
-        let part = ::wal::read(&RealDisk, &dir, snapshot_id).unwrap();
+        let part = read_log(&RealDisk, &dir, snapshot_id).unwrap();
         assert_eq!(
             part.entries,
             all.entries[snapshot_id.index as usize..],
@@ -75,7 +75,7 @@ fn check(root: &Path, name: &str) {
 }
 
 /// Checks the member ID, cluster ID and term against the responses of the server.
-fn check_identity(name: &str, all: &RecoveredLog, requests: &[Value]) {
+fn check_identity(name: &str, all: &LoadedLog, requests: &[Value]) {
     let header = |field: &str| -> u64 {
         let header = requests.iter().rev().find_map(|request| request[3]["header"].as_object());
         header.unwrap()[field].as_str().unwrap().parse().unwrap()
@@ -89,7 +89,7 @@ fn check_identity(name: &str, all: &RecoveredLog, requests: &[Value]) {
 }
 
 /// Checks that the log has the puts that clients sent, in the same order.
-fn check_puts(name: &str, all: &RecoveredLog, requests: &[Value]) {
+fn check_puts(name: &str, all: &LoadedLog, requests: &[Value]) {
     let sent = requests.iter().filter(|request| request[0] == "/v3/kv/put");
     let sent: Vec<Vec<u8>> =
         sent.map(|request| base64(request[1]["key"].as_str().unwrap())).collect();
@@ -105,9 +105,10 @@ fn check_puts(name: &str, all: &RecoveredLog, requests: &[Value]) {
 }
 
 /// Checks that the log can be reopened and appended to.
-fn check_reopen_and_append(name: &str, dir: &Path, snapshot_id: SnapshotId, all: &RecoveredLog) {
+fn check_reopen_and_append(name: &str, dir: &Path, snapshot_id: SnapshotId, all: &LoadedLog) {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let (mut wal, recovered) = Wal::open(Arc::clone(&disk), dir, snapshot_id).unwrap();
+    let (mut wal, recovered) =
+        open_at(Arc::clone(&disk), dir, snapshot_id, Options::default()).unwrap();
     assert_eq!(recovered.entries, all.entries[snapshot_id.index as usize..], "{name}");
     assert_eq!(recovered.repaired, None);
     let next = all.entries.len() as u64 + 1;
@@ -118,7 +119,7 @@ fn check_reopen_and_append(name: &str, dir: &Path, snapshot_id: SnapshotId, all:
     wal.close().unwrap();
     let valid = Wal::valid_snapshots(&*disk, dir).unwrap();
     assert_eq!(valid.last().unwrap().index, Some(next));
-    let (_, recovered) = Wal::open(disk, dir, snapshot_id).unwrap();
+    let (_, recovered) = open_at(disk, dir, snapshot_id, Options::default()).unwrap();
     assert_eq!(recovered.entries.last().unwrap().index, Some(next));
     assert_eq!(recovered.hard_state, hard_state);
 }

@@ -11,7 +11,7 @@ mod wal;
 use std::path::Path;
 use std::sync::Arc;
 
-use ::wal::{EntryRef, MustSync, Options, RecoveredLog, SnapshotId, Wal};
+use ::wal::{EntryRef, LoadedLog, MustSync, Options, SnapshotId, Wal};
 use env::{Access, Disk, SimDisk};
 use proto::raftpb::{ConfState, EntryType, HardState};
 use proto::walpb;
@@ -43,8 +43,22 @@ fn create(disk: &SimDisk, options: Options) -> Wal {
     Wal::create_with(shared(disk), dir(), METADATA, options).unwrap()
 }
 
-fn open(disk: &SimDisk, options: Options) -> Result<(Wal, RecoveredLog), ::wal::Error> {
-    Wal::open_with(shared(disk), dir(), SnapshotId::default(), options)
+fn open(disk: &SimDisk, options: Options) -> Result<(Wal, LoadedLog), ::wal::Error> {
+    open_at(shared(disk), dir(), SnapshotId::default(), options)
+}
+
+fn open_at(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    from: SnapshotId,
+    options: Options,
+) -> Result<(Wal, LoadedLog), ::wal::Error> {
+    let (wal, log) = Wal::open_with(disk, dir, from, options)?;
+    Ok((wal, log.load()?))
+}
+
+fn read_log(disk: &dyn Disk, dir: &Path, from: SnapshotId) -> Result<LoadedLog, ::wal::Error> {
+    ::wal::read(disk, dir, from)?.load()
 }
 
 fn entry(term: u64, index: u64, data: &[u8]) -> EntryRef<'_> {
@@ -81,7 +95,7 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 }
 
 /// Returns the terms and indexes of the recovered entries.
-fn terms_and_indexes(recovered: &RecoveredLog) -> Vec<(u64, u64)> {
+fn terms_and_indexes(recovered: &LoadedLog) -> Vec<(u64, u64)> {
     let place = |entry: &proto::raftpb::Entry| (entry.term.unwrap(), entry.index.unwrap());
     recovered.entries.iter().map(place).collect()
 }

@@ -68,7 +68,7 @@ fn a_tail_overwritten_before_the_snapshot_stays_dropped() {
     wal.save_snapshot(&snapshot_record(6, 2)).unwrap();
     let _ = wal.append(&[], Some(state(2, 1, 6))).unwrap();
     drop(wal);
-    let from = |index, term| ::wal::read(&disk, dir(), SnapshotId { index, term }).unwrap();
+    let from = |index, term| read_log(&disk, dir(), SnapshotId { index, term }).unwrap();
     assert_eq!(terms_and_indexes(&from(6, 2)), []);
     assert_eq!(terms_and_indexes(&from(0, 0)), [(1, 1), (1, 2), (2, 3), (2, 4)]);
 }
@@ -84,7 +84,7 @@ fn a_snapshot_from_a_leader_with_another_log_replaces_the_tail() {
     wal.save_snapshot(&snapshot_record(7, 2)).unwrap();
     let _ = wal.append(&[entry(2, 8, b"")], Some(state(2, 1, 7))).unwrap();
     drop(wal);
-    let from = |index, term| ::wal::read(&disk, dir(), SnapshotId { index, term }).unwrap();
+    let from = |index, term| read_log(&disk, dir(), SnapshotId { index, term }).unwrap();
     assert_eq!(terms_and_indexes(&from(5, 1)), [(1, 6), (1, 7), (2, 8)]);
     assert_eq!(terms_and_indexes(&from(7, 2)), [(2, 8)]);
 }
@@ -106,7 +106,7 @@ fn a_snapshot_ahead_of_the_entries_is_found_after_a_cut() {
     let valid = Wal::valid_snapshots(&disk, dir()).unwrap();
     let snapshot_id = SnapshotId::from(valid.last().unwrap());
     assert_eq!(snapshot_id, SnapshotId { index: 9, term: 2 });
-    let (_, recovered) = Wal::open_with(shared(&disk), dir(), snapshot_id, small(2000)).unwrap();
+    let (_, recovered) = open_at(shared(&disk), dir(), snapshot_id, small(2000)).unwrap();
     assert_eq!(terms_and_indexes(&recovered), [(2, 10)]);
 }
 
@@ -186,12 +186,12 @@ fn a_reader_can_start_at_any_committed_snapshot() {
     assert_eq!(indexes, [0, 10, 20, 30], "31 is not committed");
     assert_eq!(valid[1], snapshot_record(10, 1));
 
-    let at = |index, term| ::wal::read(&disk, dir(), SnapshotId { index, term });
+    let at = |index, term| read_log(&disk, dir(), SnapshotId { index, term });
     assert_eq!(at(20, 1).unwrap().entries.len(), 10);
     assert!(matches!(at(20, 2), Err(Error::SnapshotMismatch { found: 1, .. })));
     assert!(matches!(at(21, 1), Err(Error::SnapshotNotFound { index: 21, .. })));
     let snapshot_id = SnapshotId { index: 20, term: 1 };
-    let (_, recovered) = Wal::open_with(shared(&disk), dir(), snapshot_id, small(2000)).unwrap();
+    let (_, recovered) = open_at(shared(&disk), dir(), snapshot_id, small(2000)).unwrap();
     assert_eq!(recovered.entries[0].index, Some(21));
 }
 
@@ -229,8 +229,7 @@ fn purge_removes_only_released_segments() {
     assert_eq!(valid, [snapshot_record(5, 1)]);
     drop(wal);
     let snapshot_id = SnapshotId::from(&valid[0]);
-    let (mut wal, recovered) =
-        Wal::open_with(shared(&disk), dir(), snapshot_id, small(1000)).unwrap();
+    let (mut wal, recovered) = open_at(shared(&disk), dir(), snapshot_id, small(1000)).unwrap();
     assert_eq!(terms_and_indexes(&recovered), [(1, 6), (1, 7), (1, 8)]);
     wal.release_lock_to(100);
     assert_eq!(purge(&disk, dir(), 2).unwrap().len(), 4);
@@ -244,7 +243,7 @@ fn a_log_in_use_is_locked_but_can_be_read() {
     let error = open(&disk, Options::default()).unwrap_err();
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     assert!(error.to_string().ends_with("is locked by another process"));
-    assert!(::wal::read(&disk, dir(), SnapshotId::default()).is_ok());
+    assert!(read_log(&disk, dir(), SnapshotId::default()).is_ok());
     drop(wal);
     open(&disk, Options::default()).unwrap();
 }
@@ -405,4 +404,34 @@ fn frame(record: &proto::walpb::Record) -> Vec<u8> {
     bytes.extend(body);
     bytes.resize(bytes.len() + padding, 0);
     bytes
+}
+
+#[test]
+fn any_part_of_a_log_with_overwritten_entries_can_be_read_from_its_files() {
+    let (disk, mut random) = (disk(1), env::Random::new(1));
+    let (mut wal, data) = (create(&disk, small(3 << 20)), vec![7; 300_000]);
+    let (mut expected, mut term) = (Vec::new(), 1);
+    for round in 1..=60 {
+        if round % 20 == 15 {
+            expected.truncate(expected.len() - 1 - random.index(9));
+            term += 1;
+        }
+        let (index, len) = (expected.len() as u64 + 1, random.index(data.len()));
+        let _ = wal.append(&[entry(term, index, &data[..len])], Some(state(term, 1, 0))).unwrap();
+        expected.push((index, term, len));
+    }
+    let entries = ::wal::read(&disk, dir(), SnapshotId::default()).unwrap().entries;
+    let read = |part: ::wal::StoredEntries| -> Vec<_> {
+        part.read().map(Result::unwrap).map(|it| (it.index(), it.term(), it.data().len())).collect()
+    };
+    assert_eq!(entries.count(), expected.len() as u64);
+    for (at, &(index, term, _)) in expected.iter().enumerate() {
+        assert_eq!(entries.term(index), Some(term));
+        assert_eq!(read(entries.after(index - 1).up_to(index)), expected[at..=at]);
+    }
+    let mut joined = entries.clone();
+    joined.continue_with(&entries, 17);
+    assert_eq!(read(joined), expected);
+    let tail = read(entries.after(entries.index_before_last_bytes(1 << 20)));
+    assert!((1_000_000..2_400_000).contains(&tail.iter().map(|(.., len)| len).sum::<usize>()));
 }

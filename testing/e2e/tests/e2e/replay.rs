@@ -46,7 +46,9 @@ fn replay(etcd: &Server, seed: u64) {
     let ours = temp_dir.join("db");
     let mut state_machine = StateMachine::open(&ours, Random::new(seed));
     let wal = temp_dir.join("data/member/wal");
-    let log = wal::read(&RealDisk, &wal, wal::SnapshotId::default()).expect("the log is readable");
+    let log = wal::read(&RealDisk, &wal, wal::SnapshotId::default())
+        .and_then(wal::RecoveredLog::load)
+        .expect("the log is readable");
     for entry in &log.entries {
         state_machine.apply(entry);
         for expected in hashes.get(&entry.index()).into_iter().flatten() {

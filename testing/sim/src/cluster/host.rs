@@ -330,7 +330,7 @@ impl Host {
         let marks = marks.iter().map(SnapshotId::from);
         let mut marks = std::iter::once(SnapshotId::default()).chain(marks);
         let read = marks.find_map(|mark| wal::read(&complete_log, wal, mark).ok())?;
-        Some(read.entries)
+        Some(read.load().ok()?.entries)
     }
 
     /// Records the sender of a message to this member.

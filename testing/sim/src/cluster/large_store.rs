@@ -14,6 +14,10 @@ pub(super) fn set_options(options: &mut node::Options, random: &mut Random) {
     options.catchup_entries = options.catchup_entries.min(30);
     options.keys_per_step = random.index(4);
     options.compaction_scan = Some(false);
+    // Half of these members have memory for only a few entries and changes.
+    if options.keys_per_step % 2 == 1 {
+        (options.log_memory_bytes, options.write_buffer_bytes) = (8 << 10, 2 << 10);
+    }
 }
 
 impl Cluster {

@@ -165,6 +165,7 @@ pub(in crate::driver) struct Cluster {
     pub(in crate::driver) members: [Member; 3],
     pub(in crate::driver) clock: ManualClock,
     network: Arc<Network>,
+    configure: fn(&mut Options),
     pub(super) isolated: Option<usize>,
     /// Whether the raft loop of the tested member runs no steps.
     pub(super) is_suspended: bool,
@@ -190,6 +191,7 @@ impl Cluster {
             members,
             clock,
             network,
+            configure,
             isolated: None,
             is_suspended: false,
             others_compact: true,
@@ -202,7 +204,8 @@ impl Cluster {
     /// Restarts the tested member after a power failure.
     pub(super) fn crash(&mut self) {
         let disk = self.members[TESTED].disk.crash();
-        self.members[TESTED] = Member::start(TESTED, disk, &self.clock, &self.network, |_| {});
+        self.members[TESTED] =
+            Member::start(TESTED, disk, &self.clock, &self.network, self.configure);
         (self.keeps_snapshot, self.kept_snapshot) = (false, None);
         self.report_snapshot(self.members[TESTED].node.member_id(), false);
     }

@@ -47,6 +47,20 @@ fn a_member_returns_from_the_log_unless_that_is_too_long_or_could_fill_its_quota
 }
 
 #[test]
+fn recent_entries_for_which_there_is_no_memory_come_from_the_disk() {
+    let mut cluster = Cluster::with_options(1, |options| {
+        (options.catch_up_log_bytes, options.catchup_entries) = (None, 5000);
+        (options.log_memory_bytes, options.max_wals) = (4 << 10, 5);
+    });
+    cluster.make_leader(1);
+    cluster.settle();
+    cluster.isolated = Some(TESTED);
+    (0..40).for_each(|_| _ = cluster.put());
+    assert!(cluster.members[1].node.driver.raft_loop().log_ids().len() < 10);
+    assert!(catches_up_from_log(&mut cluster));
+}
+
+#[test]
 fn a_member_that_was_never_seen_gets_one_snapshot_however_long_that_takes() {
     let mut cluster = Cluster::with_options(1, with_log_on_disk);
     cluster.isolated = Some(TESTED);

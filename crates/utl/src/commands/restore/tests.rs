@@ -124,6 +124,7 @@ fn the_restored_member_has_the_keys_and_the_new_members() {
     let newest = snapshots.last().map(SnapshotId::from).expect("there is a snapshot");
     assert_eq!(newest, SnapshotId { index: 3, term: 1 });
     let (_, log) = Wal::open(disk, &wal_dir, newest).expect("the log is valid");
+    let log = log.load().expect("the entries are valid");
     assert!(log.entries.is_empty());
     let metadata = proto::etcdserverpb::Metadata::decode(log.metadata).expect("valid metadata");
     assert_eq!(metadata.node_id(), ids[0]);

@@ -1,0 +1,53 @@
+//! The memory budget: the division of the memory that the process may use.
+//!
+//! The guarantee: by default, caches and buffers together get less than three quarters of the
+//! limit, and never more than they get without one. They are seldom full at the same time. The rest
+//! is for the index of the keys, for connections, and for the program itself.
+
+use crate::options::{Settings, Source};
+
+/// The most memory that each part of a member uses, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryBudget {
+    /// The memory that the process may use; `None` if that is unknown.
+    pub limit: Option<u64>,
+    /// `--value-memory-bytes`.
+    pub values: u64,
+    /// `--page-cache-bytes`.
+    pub page_cache: u64,
+    /// Log entries that are not applied yet, or are kept for other members.
+    pub log_entries: u64,
+    /// Applied changes that are not in the db file yet.
+    pub write_buffers: u64,
+    /// `--request-memory-bytes`; 0 is no limit.
+    pub requests: u64,
+    /// `--recent-events-bytes`.
+    pub recent_events: u64,
+    /// Events that wait for slow watchers.
+    pub watches: u64,
+    /// `--backup-buffer-bytes`, for each target.
+    pub backup_buffer: u64,
+}
+
+impl MemoryBudget {
+    /// Divides a limit. An option that the user has set keeps its value.
+    pub(super) fn new(settings: &Settings, limit: Option<u64>, backup_targets: usize) -> Self {
+        let share = |divisor: u64, max: u64| limit.map_or(max, |all| (all / divisor).clamp(1, max));
+        let option = |divisor: u64, name: &str| match settings.source(name) {
+            Source::Default => share(divisor, settings.uint(name)),
+            _ => settings.uint(name),
+        };
+        Self {
+            limit,
+            // They are in memory twice while the snapshot of a leader is opened.
+            values: option(8, "value-memory-bytes"),
+            page_cache: option(64, "page-cache-bytes"),
+            log_entries: share(4, node::Options::MAX_LOG_MEMORY_BYTES),
+            write_buffers: share(16, node::Options::MAX_WRITE_BUFFER_BYTES as u64),
+            requests: option(16, "request-memory-bytes"),
+            recent_events: option(64, "recent-events-bytes"),
+            watches: share(16, node::Options::MAX_WATCH_MEMORY_BYTES as u64),
+            backup_buffer: option(16 * backup_targets.max(1) as u64, "backup-buffer-bytes"),
+        }
+    }
+}

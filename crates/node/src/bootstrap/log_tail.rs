@@ -1,0 +1,43 @@
+//! The end of the log, which is the only part that a starting member loads into memory.
+
+use std::collections::VecDeque;
+
+use proto::raftpb::Entry;
+use raft::EntryId;
+use state::State;
+use wal::{LoadedLog, RecoveredLog, SnapshotId};
+
+use crate::Options;
+use crate::log_memory::{ENTRY_OVERHEAD_BYTES, LogMemory, SMALL_LOG_BYTES};
+
+/// Loads the entries that are not applied yet, and as many applied ones as a running member keeps.
+/// Returns them with the entry after which they begin.
+pub(super) fn load(
+    log: RecoveredLog,
+    snapshot: SnapshotId,
+    state: &State,
+    options: &Options,
+) -> Result<(EntryId, LoadedLog), wal::Error> {
+    let applied = state.applied().index;
+    let has_peers = state.views().members.list().len() > 1;
+    let max_bytes = if has_peers { LogMemory::new(options).kept_bytes } else { SMALL_LOG_BYTES };
+    let memory = |entry: &Entry| entry.data().len() as u64 + ENTRY_OVERHEAD_BYTES;
+    let is_needless = |entry: &Entry, bytes: u64| {
+        let age = applied.saturating_sub(entry.index());
+        age > 0 && (bytes > max_bytes || (bytes > SMALL_LOG_BYTES && age > options.catchup_entries))
+    };
+    let (mut entries, mut bytes) = (VecDeque::new(), 0);
+    let skipped = log.entries.index_before_last_bytes(max_bytes).min(applied.saturating_sub(1));
+    for entry in log.entries.after(skipped).read() {
+        let entry = entry?;
+        bytes += memory(&entry);
+        entries.push_back(entry);
+        while let Some(dropped) = entries.pop_front_if(|first| is_needless(first, bytes)) {
+            bytes -= memory(&dropped);
+        }
+    }
+    let index = entries.front().map_or(snapshot.index, |first| first.index() - 1);
+    let previous = EntryId::new(log.entries.term(index).unwrap_or(snapshot.term), index);
+    let RecoveredLog { metadata, hard_state, repaired, .. } = log;
+    Ok((previous, LoadedLog { metadata, hard_state, entries: entries.into(), repaired }))
+}

@@ -1,0 +1,125 @@
+//! Checks the guarantee of `raft_loop/backlog.rs`, and the memory of the log at a start.
+//!
+//! The tested member commits its db file, and applies long requests, only in `Cluster::settle`.
+
+use proto::etcdserverpb::{
+    DeleteRangeRequest, InternalRaftRequest, LeaseRevokeRequest, PutRequest,
+};
+use tokio::sync::oneshot;
+
+use super::cluster::{Cluster, TESTED};
+use crate::raft_loop::AppliedRequest;
+use crate::raft_loop::queue::Proposal;
+use crate::{Error, Feature, Node, Options};
+
+const VALUE_BYTES: usize = 2000;
+/// The numbers of values for which the log and the write buffers have memory.
+const LOG_VALUES: usize = 20;
+const BUFFER_VALUES: usize = 5;
+
+type Answer = oneshot::Receiver<Result<AppliedRequest, Error>>;
+
+fn with_little_memory(options: &mut Options) {
+    options.log_memory_bytes = (LOG_VALUES * VALUE_BYTES) as u64;
+    options.write_buffer_bytes = BUFFER_VALUES * VALUE_BYTES;
+    (options.snapshot_count, options.catchup_entries) = (10_000, 5000);
+    options.catch_up_log_bytes = None;
+}
+
+fn start(leader: usize, configure: fn(&mut Options)) -> Cluster {
+    let mut cluster = Cluster::with_options(1, configure);
+    cluster.make_leader(leader);
+    cluster.settle();
+    cluster
+}
+
+fn put(value_bytes: usize) -> InternalRaftRequest {
+    let put =
+        PutRequest { key: "k".into(), value: vec![1; value_bytes].into(), ..Default::default() };
+    InternalRaftRequest { put: Some(put), ..Default::default() }
+}
+
+/// Queues the request of a client at a member.
+fn call(cluster: &Cluster, member: usize, request: InternalRaftRequest) -> Answer {
+    let Node { context, driver } = &cluster.members[member].node;
+    let mut proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
+    let (answer, result) = oneshot::channel();
+    proposal.answer = Some(answer);
+    assert!(driver.queue.push_proposal(proposal, usize::MAX));
+    result
+}
+
+fn entries_in_memory(cluster: &Cluster) -> usize {
+    cluster.members[TESTED].node.driver.raft_loop().log_ids().len()
+}
+
+fn assert_all_catch_up(cluster: &mut Cluster) {
+    (0..10).for_each(|_| cluster.settle());
+    let hashes = cluster.members.each_ref().map(|member| member.store().hash_kv(0).unwrap());
+    assert_eq!(hashes, [hashes[1]; 3]);
+}
+
+#[test]
+fn a_member_whose_db_file_is_stalled_stays_within_its_memory_and_goes_on_afterwards() {
+    for (leader, called) in [(TESTED, TESTED), (TESTED, 1), (1, TESTED), (1, 1)] {
+        let (mut cluster, mut answers) = (start(leader, with_little_memory), Vec::new());
+        for _ in 0..LOG_VALUES + 2 * BUFFER_VALUES {
+            answers.push(call(&cluster, called, put(VALUE_BYTES)));
+            cluster.tick();
+        }
+        let buffered = cluster.members[TESTED].store().backend().uncommitted_bytes();
+        assert!(buffered <= (BUFFER_VALUES + 1) * VALUE_BYTES, "{buffered} bytes");
+        assert!(entries_in_memory(&cluster) <= LOG_VALUES + 1, "leader {leader}, called {called}");
+        assert_all_catch_up(&mut cluster);
+        let is_ok = |answer: &mut Answer| matches!(answer.try_recv(), Ok(Ok(_)));
+        let were_forwarded_to_it = leader == TESTED && called != TESTED;
+        assert_eq!(answers.iter_mut().all(is_ok), !were_forwarded_to_it);
+    }
+}
+
+#[test]
+fn a_start_loads_no_more_entries_than_the_member_has_kept_while_it_ran() {
+    let mut cluster = start(1, with_little_memory);
+    for _ in 0..2 * LOG_VALUES {
+        cluster.write(put(VALUE_BYTES));
+        cluster.settle();
+    }
+    let kept = entries_in_memory(&cluster);
+    assert!(kept <= LOG_VALUES / 4, "{kept} entries");
+    cluster.crash();
+    assert_eq!(entries_in_memory(&cluster), kept);
+    cluster.put();
+    assert_all_catch_up(&mut cluster);
+}
+
+#[test]
+fn requests_are_refused_while_over_5000_committed_entries_wait() {
+    let mut cluster = start(TESTED, |options| {
+        options.keys_per_step = 0;
+        options.features = vec![Feature { name: "PriorityRequest", stage: "ALPHA", enabled: true }];
+    });
+    let is_refused = |cluster: &mut Cluster, request| {
+        let mut answer = call(cluster, TESTED, request);
+        cluster.tick();
+        matches!(answer.try_recv(), Ok(Err(Error::TooManyRequests)))
+    };
+    let add_entries = |cluster: &mut Cluster, count| {
+        let _answers: Vec<_> = (0..count).map(|_| call(cluster, 1, put(0))).collect();
+        (0..3).for_each(|_| cluster.tick());
+    };
+    let revoke = || InternalRaftRequest {
+        lease_revoke: Some(LeaseRevokeRequest { id: 1 }),
+        ..Default::default()
+    };
+    cluster.write(put(0));
+    let delete = DeleteRangeRequest { key: "a".into(), range_end: "z".into(), prev_kv: false };
+    cluster.write(InternalRaftRequest { delete_range: Some(delete), ..Default::default() });
+    add_entries(&mut cluster, 4990);
+    assert!(!is_refused(&mut cluster, put(0)));
+    add_entries(&mut cluster, 20);
+    assert!(is_refused(&mut cluster, put(0)) && !is_refused(&mut cluster, revoke()));
+    add_entries(&mut cluster, 5000);
+    assert!(is_refused(&mut cluster, revoke()));
+    cluster.settle();
+    assert!(!is_refused(&mut cluster, put(0)));
+}

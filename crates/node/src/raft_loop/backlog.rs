@@ -1,0 +1,97 @@
+//! Limits the entries that are in the log, but not applied yet.
+//!
+//! The guarantee: however slowly a member applies entries or writes its files, the entries and
+//! changes that wait take a bounded amount of its memory, and it goes on by itself afterwards.
+//!
+//! | if | then |
+//! |---|---|
+//! | the write buffers of the db file are full | no entry is applied until a commit ends |
+//! | over 5000 committed entries wait | the member's clients get "too many requests", as in etcd |
+//! | unapplied entries take half of the log's memory | the requests of its clients wait |
+//! | they take all of it | a leader drops forwarded requests, and a follower drops appends |
+//!
+//! Raft sends dropped appends again. The requests of the raft loop itself, such as the expiry of a
+//! lease, and changes of the members are never held back.
+
+use proto::etcdserverpb::InternalRaftRequest;
+use raft::{Body, EntryBody, LogIndex, Message, StateRole};
+
+use super::RaftLoop;
+use crate::log_memory::{ENTRY_OVERHEAD_BYTES, memory_after};
+use crate::wire::Payload;
+
+/// The number of waiting committed entries above which requests are refused. It is etcd's.
+const MAX_COMMITTED_ENTRIES: u64 = 5000;
+
+/// The entries that were left when the raft loop had last applied all that it could.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    committed_entries: u64,
+    /// The memory of all unapplied entries, including those that raft has been given since.
+    bytes: u64,
+}
+
+impl Backlog {
+    /// Counts a new entry with this much data.
+    pub(super) fn add(&mut self, data_bytes: u64) {
+        self.bytes += data_bytes + ENTRY_OVERHEAD_BYTES;
+    }
+}
+
+impl RaftLoop {
+    /// Updates the backlog. Call it when all output of raft is processed.
+    pub(super) fn measure_backlog(&mut self) {
+        let applied = self.parts.state.applied().index;
+        let committed = self.parts.raft.status().hard_state.commit.0;
+        self.backlog = Backlog {
+            committed_entries: committed.saturating_sub(applied),
+            bytes: memory_after(self.parts.raft.storage(), LogIndex(applied)),
+        };
+    }
+
+    /// Returns whether the next entry must wait for a commit of the db file.
+    pub(super) fn are_write_buffers_full(&self) -> bool {
+        self.parts.state.views().backend.uncommitted_bytes() >= self.options.write_buffer_bytes
+    }
+
+    /// Returns whether the request of a caller gets "too many requests".
+    pub(super) fn backlog_refuses(&self, request: &InternalRaftRequest) -> bool {
+        // A member that starts with a backlog must still be able to publish its URLs.
+        let is_for_start =
+            request.cluster_member_attr_set.is_some() || request.cluster_version_set.is_some();
+        let has_priority = self.options.prioritizes_revokes && request.lease_revoke.is_some();
+        let limit = if has_priority { 2 * MAX_COMMITTED_ENTRIES } else { MAX_COMMITTED_ENTRIES };
+        self.backlog.committed_entries > limit && !is_for_start
+    }
+
+    /// Returns whether the requests of callers wait until more entries are applied.
+    pub(super) fn backlog_delays_callers(&self) -> bool {
+        self.backlog.bytes >= self.options.log_memory.own_requests_bytes
+    }
+
+    /// Returns whether there is room for the entries of another member's message, and counts them.
+    pub(super) fn backlog_admits(&mut self, message: &Message<Payload>) -> bool {
+        let is_full = self.backlog.bytes >= self.options.log_memory.total_bytes;
+        match &message.body {
+            Body::Propose { entries } => {
+                let is_leader = self.parts.raft.status().soft_state.role == StateRole::Leader;
+                if is_full && is_leader && !entries.iter().any(EntryBody::is_conf_change) {
+                    return false;
+                }
+                entries.iter().for_each(|body| self.backlog.add(body.payload_size()));
+            }
+            Body::Append { entries, .. } => {
+                // Entries that only wait for their commit may need further ones for that, such as
+                // the first entry of a new leader.
+                let is_busy =
+                    self.backlog.committed_entries > 0 || self.pending_appends.is_syncing();
+                if is_full && is_busy {
+                    return false;
+                }
+                entries.iter().for_each(|entry| self.backlog.add(entry.size()));
+            }
+            _ => {}
+        }
+        true
+    }
+}
