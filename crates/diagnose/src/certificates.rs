@@ -1,6 +1,6 @@
-//! Certificates that expire soon, or lack a name.
+//! Certificates that expire soon or lack a name, and TLS files that are not in use.
 
-use net::{CertificateInfo, Url};
+use net::{CertificateInfo, OutdatedReason, Url};
 use print::finding::Finding;
 
 use crate::Cluster;
@@ -19,6 +19,13 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         let urls = member.map_or(&[][..], |member| &member.client_urls);
         findings.extend(missing_name(&owner, certificate, urls));
     }
+    for state in &cluster.endpoints {
+        for reason in OutdatedReason::ALL {
+            let label = ("reason", reason.label());
+            let files = state.metrics.labels_where("pintle_tls_file_outdated", "file", label);
+            findings.extend(files.iter().map(|file| outdated(&cluster.title(state), file, reason)));
+        }
+    }
     for (url, certificate) in &cluster.peer_certificates {
         let owner = format!("the peer URL {url}");
         findings.extend(expiry(&owner, certificate, cluster.now));
@@ -28,6 +35,35 @@ pub(crate) fn findings(cluster: &Cluster) -> Vec<Finding> {
         findings.extend(expiry("--cert", certificate, cluster.now));
     }
     findings
+}
+
+fn outdated(member: &str, file: &str, reason: OutdatedReason) -> Finding {
+    let previous = |cause| format!("{member} uses the previous content of {file}, since {cause}");
+    let repair = "correct the file, or the member will not start again. Its log has the details";
+    match reason {
+        OutdatedReason::InvalidPair => Finding::warning(
+            previous("the certificate or its key is invalid, or they do not match"),
+            repair,
+        ),
+        OutdatedReason::InvalidAuthorities => {
+            Finding::warning(previous("the file is unreadable or invalid"), repair)
+        }
+        OutdatedReason::InvalidRevocationList => Finding::error(
+            format!("{member} refuses all certificates, since {file} is unreadable or invalid"),
+            repair,
+        ),
+        OutdatedReason::UnknownAuthority => Finding::warning(
+            previous("the new certificate is from an unknown authority"),
+            "add the authority to --peer-trusted-ca-file on all members before you restart one",
+        ),
+        OutdatedReason::KeptAuthority => Finding::warning(
+            format!(
+                "{member} trusts an authority that has left {file}, since its certificates may \
+                 still be in use"
+            ),
+            "replace them on all members and clients. Then restart the member to withdraw it",
+        ),
+    }
 }
 
 fn expiry(owner: &str, certificate: &CertificateInfo, now: i64) -> Option<Finding> {

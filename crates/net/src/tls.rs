@@ -3,13 +3,14 @@
 //! ```text
 //!   TlsInfo --ServerTls::new--> [ServerTls] --accept(stream)--> AcceptedStream
 //!      |                            |
-//!      |                            '-- Reloading: certificate, CAs and revocation list,
+//!      |                            '-- Credentials: certificate, CAs and revocation list,
 //!      |                                checked for changes at every handshake
 //!      '------ClientTls::new--> [ClientTls] --connect(url)--> Stream
 //! ```
 //!
 //! Changed files are reloaded without a restart. If a file is missing or incomplete, the error is
-//! logged once and the previous contents stay in use.
+//! logged once and the previous contents stay in use. `credentials` has the rules for files that
+//! are replaced one after the other.
 //!
 //! No certificates are presented when a TLS session is resumed. So everything that may have changed
 //! since (revocation, expiry, allowed names) is checked again with those of the first handshake,
@@ -18,12 +19,14 @@
 //! Only `tls_info` and `x509` name the cryptography provider.
 //!
 //! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
-//! `verifier`, `client_check`, `handshake_error`, `server`, `handshake_limit`, `client`,
-//! `self_signed`, `validity`, `problems`.
+//! `credentials`, `certificate_files`, `verifier`, `client_check`, `handshake_error`, `server`,
+//! `handshake_limit`, `client`, `self_signed`, `problems`.
 
+mod certificate_files;
 mod certificate_info;
 mod client;
 mod client_check;
+mod credentials;
 mod files;
 mod handshake_error;
 mod handshake_limit;
@@ -34,18 +37,18 @@ mod server;
 #[cfg(test)]
 mod tests;
 mod tls_info;
-mod validity;
 mod verifier;
 mod x509;
 
+pub use certificate_files::CertificateFiles;
 pub use certificate_info::CertificateInfo;
 pub use client::ClientTls;
+pub use credentials::{OutdatedReason, Validity};
 pub(crate) use handshake_error::with_tls_error_text;
 pub use problems::{CertificateProblem, certificate_problems, presented_certificate_problems};
 pub use self_signed::{SelfSignedCertificate, self_signed_certificate};
 pub use server::{AcceptedStream, Endpoint, Security, ServerTls};
 pub use tls_info::{CipherSuiteError, TlsError, TlsInfo, unsupported_cipher_suites};
-pub use validity::{CertificateFiles, Validity};
 pub use x509::{KeyError, read_private_key, read_public_key};
 
 /// Returns the current time, which certificates are checked against.

@@ -1,8 +1,14 @@
 //! TLS settings of the member's listeners, with certificates generated for `--auto-tls` and
 //! `--peer-auto-tls`, and the log lines about them.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
 use config::MemberConfig;
-use net::{CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
+use net::{CertificateFiles, CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
+
+/// The time between two looks at the TLS files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +78,17 @@ pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
     problems
 }
 
+/// Reads changed files also while nobody connects, so that each change counts and is logged.
+pub(crate) async fn watch(files: CertificateFiles) -> Infallible {
+    while !files.is_empty() {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let files = files.clone();
+        // The panic hook has reported any panic.
+        let _ = tokio::task::spawn_blocking(move || files.reload()).await;
+    }
+    std::future::pending().await
+}
+
 fn hostname(url: &Url) -> String {
     url.hostname().to_owned()
 }
@@ -100,6 +117,7 @@ fn generate(
         cipher_suites: configured.cipher_suites.clone(),
         without_tls12: configured.without_tls12,
         without_tls13: configured.without_tls13,
+        files: configured.files.clone(),
         ..generated.info
     })
 }

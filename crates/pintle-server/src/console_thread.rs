@@ -71,6 +71,7 @@ fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
             trusted_ca_file: trusted_ca_file.cloned().unwrap_or_default(),
             // No client can verify a generated certificate.
             insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
+            files: config.tls.files().clone(),
             ..identity.clone()
         };
         anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), ..Tls::default() })

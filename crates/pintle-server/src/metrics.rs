@@ -1,37 +1,39 @@
 //! The metrics of the build and of the certificates.
 
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use net::{CertificateFiles, TlsInfo, Validity};
+use net::{CertificateFiles, Validity};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, IntGauge, Opts, Registry};
 
 use crate::version;
 
-/// Adds these metrics to the registry of a member with these TLS settings.
-pub(crate) fn register(registry: &Registry, tls: [&TlsInfo; 2]) {
+/// Adds these metrics to the registry of a member with these TLS files.
+pub(crate) fn register(registry: &Registry, files: &CertificateFiles) {
     let build = Opts::new("pintle_build_info", "Always 1, with the version and commit of pintle.")
         .const_label("version", version::PINTLE)
         .const_label("commit", version::GIT_SHA);
     api::register_metric(registry, IntGauge::with_opts(build)).set(1);
-    api::register_metric(registry, CertificateDates::new(tls));
+    api::register_metric(registry, CertificateMetrics::new(files));
 }
 
 /// Looks at the certificate files at each scrape.
 #[derive(Clone)]
-struct CertificateDates {
-    files: Arc<[CertificateFiles; 2]>,
+struct CertificateMetrics {
+    files: CertificateFiles,
+    /// Only describes the metric. Each scrape has its own samples.
+    outdated: GaugeVec,
     not_before: GaugeVec,
     not_after: GaugeVec,
 }
 
-impl CertificateDates {
-    fn new(tls: [&TlsInfo; 2]) -> prometheus::Result<Self> {
+impl CertificateMetrics {
+    fn new(files: &CertificateFiles) -> prometheus::Result<Self> {
         let gauges = |name, help| GaugeVec::new(Opts::new(name, help), &["file"]);
         Ok(Self {
-            files: Arc::new(tls.map(CertificateFiles::new)),
+            files: files.clone(),
+            outdated: outdated_gauges(),
             not_before: gauges(
                 "pintle_tls_certificate_not_before_seconds",
                 "The Unix time from which the certificate in a file is valid.",
@@ -44,19 +46,31 @@ impl CertificateDates {
     }
 }
 
-impl Collector for CertificateDates {
+impl Collector for CertificateMetrics {
     fn desc(&self) -> Vec<&Desc> {
-        [self.not_before.desc(), self.not_after.desc()].concat()
+        [self.not_before.desc(), self.not_after.desc(), self.outdated.desc()].concat()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let validities = self.files.iter().flat_map(CertificateFiles::validities);
-        for Validity { file, not_before, not_after } in validities {
+        self.files.reload();
+        for Validity { file, not_before, not_after } in self.files.validities() {
             let labels = [file.display().to_string()];
             self.not_before.with_label_values(&labels).set(seconds(not_before).as_secs_f64());
             self.not_after.with_label_values(&labels).set(seconds(not_after).as_secs_f64());
         }
-        [self.not_before.collect(), self.not_after.collect()].concat()
+        let outdated = outdated_gauges();
+        for (file, reason) in self.files.outdated() {
+            outdated
+                .with_label_values(&[file.display().to_string().as_str(), reason.label()])
+                .set(1.0);
+        }
+        [self.not_before.collect(), self.not_after.collect(), outdated.collect()].concat()
     }
+}
+
+fn outdated_gauges() -> GaugeVec {
+    let help = "1 for each TLS file whose content is not the one in use.";
+    let gauges = GaugeVec::new(Opts::new("pintle_tls_file_outdated", help), &["file", "reason"]);
+    gauges.expect("the names are valid")
 }

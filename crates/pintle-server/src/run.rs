@@ -19,7 +19,7 @@ use crate::healing::Healer;
 use crate::listeners::url_strings;
 use crate::part_options::{access, limits, node_options};
 use crate::start::BoundMember;
-use crate::{Error, StopReason, audit_log, bootstrap, metrics, span_exporter};
+use crate::{Error, StopReason, audit_log, bootstrap, certificates, metrics, span_exporter};
 
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
@@ -70,6 +70,7 @@ pub(crate) fn run(member: BoundMember, mut owner: Owner) {
 fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<StopReason, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(as_kind(Error::Internal))?;
+    runtime.spawn(certificates::watch(member.config.tls.files().clone()));
     let mut healer = Healer::new(&member, &environment()).map_err(as_kind(Error::Config))?;
     loop {
         let found = runtime.block_on(async {
@@ -143,8 +144,7 @@ fn run_parts(
     owner.phase.send_replace(Phase::Joining);
     log_listen_urls(config, running.node().header().member_id);
     let services = Services::new(running.node().clone(), limits(config), access(config), auth);
-    let tls = [&listeners.client_tls, &listeners.peer_tls];
-    metrics::register(running.node().metrics_registry(), tls);
+    metrics::register(running.node().metrics_registry(), config.tls.files());
     running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, &services).map_err(as_kind(Error::Config))?;

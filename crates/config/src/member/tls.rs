@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use net::TlsInfo;
+use net::{CertificateFiles, TlsInfo};
 
 use crate::options::Settings;
 
@@ -17,6 +17,13 @@ pub struct Tls {
     pub peer_auto: bool,
     /// Validity of generated certificates in years.
     pub self_signed_years: u64,
+}
+
+impl Tls {
+    /// Returns the files that have been loaded for clients and for members.
+    pub fn files(&self) -> &CertificateFiles {
+        &self.client.files
+    }
 }
 
 /// TLS options for connections to the discovery service.
@@ -39,6 +46,8 @@ pub(super) fn tls(settings: &Settings) -> Tls {
     peer.allowed_hostnames = settings.list("peer-cert-allowed-hostname");
     peer.allowed_cns = settings.list("peer-cert-allowed-cn");
     peer.skip_client_san_verify = settings.flag("peer-skip-client-san-verification");
+    peer.is_for_peers = true;
+    peer.files = client.files.clone();
     Tls {
         client,
         peer,

@@ -12,10 +12,9 @@ use rustls::{ClientConfig, SignatureScheme};
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::certificate_info::CertificateInfo;
+use super::credentials::{Credentials, InUse};
 use super::files::{Authorities, CertificateAndKey};
 use super::handshake_error;
-use super::reloading::Reloading;
-use super::server::{load_optional, load_pair};
 use super::tls_info::{TlsError, TlsInfo};
 use super::verifier::{AcceptAnyServer, Verifier};
 use crate::stream::Stream;
@@ -25,8 +24,7 @@ use crate::url::Url;
 pub struct ClientTls {
     info: TlsInfo,
     protocols: Vec<Vec<u8>>,
-    pair: Option<Reloading<CertificateAndKey>>,
-    authorities: Option<Reloading<Authorities>>,
+    credentials: Arc<Credentials>,
     /// Created at the first connection if no files are configured: most members never need it.
     current: Mutex<Option<CurrentConfig>>,
 }
@@ -53,21 +51,13 @@ impl fmt::Debug for ClientTls {
 impl ClientTls {
     /// Loads all files. Without a certificate, the client presents none.
     pub fn new(info: &TlsInfo, protocols: &[&str]) -> Result<Arc<ClientTls>, TlsError> {
-        let pair = match info.is_empty() {
-            true => None,
-            false => {
-                info.check()?;
-                let (cert, key) = match info.client_cert_file.is_empty() {
-                    true => (&info.cert_file, &info.key_file),
-                    false => (&info.client_cert_file, &info.client_key_file),
-                };
-                Some(load_pair(cert, key)?)
-            }
-        };
-        let authorities = load_optional(&info.trusted_ca_file, Authorities::read)?;
+        if !info.is_empty() {
+            info.check()?;
+        }
+        let credentials = info.files.load(info)?;
         let protocols: Vec<Vec<u8>> = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
         let current = Mutex::new(None);
-        let client = Self { info: info.clone(), protocols, pair, authorities, current };
+        let client = Self { info: info.clone(), protocols, credentials, current };
         if !info.is_empty() || !info.trusted_ca_file.is_empty() {
             client.connector()?;
         }
@@ -76,7 +66,8 @@ impl ClientTls {
 
     /// Returns the client certificate.
     pub fn certificate(&self) -> Option<CertificateInfo> {
-        CertificateInfo::parse(self.pair.as_ref()?.current().key.cert.first()?)
+        let pair = self.info.files.current(&self.credentials).client_pair?;
+        CertificateInfo::parse(pair.key.cert.first()?)
     }
 
     /// Returns the common name of the client certificate; empty if there is none.
@@ -85,11 +76,11 @@ impl ClientTls {
     }
 
     fn connector(&self) -> Result<Connector, TlsError> {
-        let pair = self.pair.as_ref().map(Reloading::current);
+        let InUse { client_pair: pair, authorities, .. } =
+            self.info.files.current(&self.credentials);
         if let Some(pair) = &pair {
             pair.warn_before_expiry();
         }
-        let authorities = self.authorities.as_ref().map(Reloading::current);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let loaded_pair = pair.as_ref().map(Arc::as_ptr);
         let loaded_authorities = authorities.as_ref().map(Arc::as_ptr);

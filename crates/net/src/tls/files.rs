@@ -144,6 +144,11 @@ impl Authorities {
         Ok(Authorities { certs })
     }
 
+    /// Returns whether an encoded certificate is one of these.
+    pub(super) fn contains(&self, der: &[u8]) -> bool {
+        self.certs.iter().any(|cert| cert.der == der)
+    }
+
     /// Returns these CAs together with those of the system.
     pub(super) fn with_system(&self) -> Authorities {
         let own = self.certs.iter().flat_map(|cert| Certificate::parse(&cert.der));

@@ -10,8 +10,9 @@ use rustls::pki_types::CertificateDer;
 use tokio_rustls::TlsConnector;
 
 use super::client::server_name;
+use super::credentials::{load_optional, load_pair};
 use super::files::Authorities;
-use super::server::{Endpoint, load_optional, load_pair};
+use super::server::Endpoint;
 use super::tls_info::TlsInfo;
 use super::verifier::RecordCertificates;
 use super::x509::{Certificate, Chain, PemFile, Refusal, Usage};

@@ -1,10 +1,10 @@
 //! Values parsed from files, which are reloaded when the files change.
 //!
-//! Guarantee: valid files are used from the next handshake on, and no client certificate is
+//! Guarantee: valid files are read before the next handshake, and no client certificate is
 //! accepted by an outdated revocation list.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -51,15 +51,41 @@ impl<T> Reloading<T> {
         Ok(Self { paths, read, state })
     }
 
-    /// Returns the last valid value, after reloading changed files.
+    /// Returns the last valid value, after reloading changed files. The caller decides whether a
+    /// new value is used, and then calls [`Self::log_use`].
     pub(super) fn current(&self) -> Arc<T> {
-        Arc::clone(&self.reload("their previous content stays in use").value)
+        let mut state = self.state();
+        self.reload(&mut state, "their previous content stays in use");
+        Arc::clone(&state.value)
     }
 
     /// Returns the value that the files have now. Fails while they are unreadable or invalid.
     pub(super) fn try_current(&self) -> Result<Arc<T>, String> {
-        let state = self.reload("connections are refused until they are repaired");
+        let mut state = self.state();
+        let before = Arc::clone(&state.value);
+        self.reload(&mut state, "connections are refused until they are repaired");
+        if !Arc::ptr_eq(&before, &state.value) {
+            self.log_use();
+        }
         state.logged_error.clone().map_or_else(|| Ok(Arc::clone(&state.value)), Err)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<T>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the path of the first file.
+    pub(super) fn path(&self) -> &Path {
+        &self.paths[0]
+    }
+
+    /// Returns whether the files were unreadable or invalid at the last reload.
+    pub(super) fn has_error(&self) -> bool {
+        self.state().logged_error.is_some()
+    }
+
+    pub(super) fn log_use(&self) {
+        tracing::info!(files = ?self.paths, "TLS files have changed and are used now");
     }
 
     /// Parses changed files. One that ends within a PEM block is probably still being written,
@@ -79,32 +105,28 @@ impl<T> Reloading<T> {
     }
 
     /// Reads changed files. `consequence` is logged if they cannot be used.
-    fn reload(&self, consequence: &str) -> MutexGuard<'_, State<T>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+    fn reload(&self, state: &mut State<T>, consequence: &str) {
         let stamps = stamps(&self.paths);
         if state.stamps.as_ref() == Some(&stamps) {
-            return state;
+            return;
         }
         state.stamps = unless_recent(stamps);
         match read_files(&self.paths) {
             Ok(bytes) if bytes == state.bytes => state.logged_error = None,
             Ok(bytes) => match self.read_again(&state.bytes, &bytes) {
                 Ok(value) => {
-                    let files = &self.paths;
-                    tracing::info!(files = ?files, "TLS files have changed and are used now");
                     state.value = Arc::new(value);
                     state.bytes = bytes;
                     state.logged_error = None;
                 }
-                Err(error) => self.log_error_once(&mut state, error, consequence),
+                Err(error) => self.log_error_once(state, error, consequence),
             },
             Err(error) => {
                 // An error such as "too many open files" ends without a change of the file.
                 state.stamps = None;
-                self.log_error_once(&mut state, error, consequence);
+                self.log_error_once(state, error, consequence);
             }
         }
-        state
     }
 
     fn log_error_once(&self, state: &mut State<T>, error: String, consequence: &str) {
@@ -178,6 +200,7 @@ mod tests {
         std::fs::write(&path, "").expect("the write succeeds");
         let file = Reloading::new(vec![path.clone()], |_, _| Ok(())).expect("the file is valid");
         std::fs::remove_file(path).expect("the file exists");
-        assert_eq!(file.reload("").stamps, None);
+        file.current();
+        assert_eq!(file.state().stamps, None);
     }
 }

@@ -1,6 +1,5 @@
 //! The server side of TLS connections.
 
-use std::ffi::OsStr;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -15,10 +14,10 @@ use tokio_rustls::{TlsAcceptor, TlsStream, server};
 
 use super::certificate_info::CertificateInfo;
 use super::client_check::{check_client_certificate, check_remote_address};
-use super::files::{Authorities, CertificateAndKey, RevocationList};
+use super::credentials::{Credentials, InUse};
+use super::files::{Authorities, CertificateAndKey};
 use super::handshake_error;
 use super::handshake_limit::HandshakeLimit;
-use super::reloading::Reloading;
 use super::tls_info::{TlsError, TlsInfo, ticketer};
 use super::verifier::Verifier;
 use crate::connection_limit::{RESERVED_DESCRIPTORS, descriptor_limit};
@@ -122,9 +121,7 @@ impl Security {
 pub struct ServerTls {
     info: TlsInfo,
     endpoint: Endpoint,
-    pair: Reloading<CertificateAndKey>,
-    authorities: Option<Reloading<Authorities>>,
-    revoked: Option<Reloading<RevocationList>>,
+    credentials: Arc<Credentials>,
     current: Mutex<CurrentConfig>,
     handshake_limit: Arc<HandshakeLimit>,
 }
@@ -152,18 +149,11 @@ impl ServerTls {
     /// Loads all files.
     pub fn new(info: &TlsInfo, endpoint: Endpoint) -> Result<Arc<ServerTls>, TlsError> {
         info.check()?;
-        let pair = load_pair(&info.cert_file, &info.key_file)?;
-        if !info.client_cert_file.is_empty() {
-            check_pair(&info.client_cert_file, &info.client_key_file)?;
-        }
-        let authorities = load_optional(&info.trusted_ca_file, Authorities::read)?;
-        let revoked = load_optional(&info.crl_file, RevocationList::read)?;
-        let loaded = pair.current();
-        loaded.warn_before_expiry();
-        let current_authorities = authorities.as_ref().map(Reloading::current);
-        let acceptor = acceptor(info, endpoint, &loaded, current_authorities.as_ref())?;
-        let current =
-            Mutex::new(CurrentConfig { pair: loaded, authorities: current_authorities, acceptor });
+        let credentials = info.files.load(info)?;
+        credentials.load_revocation_list(&info.crl_file)?;
+        let (pair, authorities) = current_files(info, &credentials);
+        let acceptor = acceptor(info, endpoint, &pair, authorities.as_ref())?;
+        let current = Mutex::new(CurrentConfig { pair, authorities, acceptor });
         let max_handshakes = descriptor_limit().map_or(MAX_HANDSHAKES, |limit| {
             let connections = limit.saturating_sub(RESERVED_DESCRIPTORS);
             let share = usize::try_from(connections / DESCRIPTOR_DIVISOR);
@@ -171,14 +161,12 @@ impl ServerTls {
         });
         let handshake_limit = HandshakeLimit::new(max_handshakes);
         let info = info.clone();
-        Ok(Arc::new(Self { info, endpoint, pair, authorities, revoked, current, handshake_limit }))
+        Ok(Arc::new(Self { info, endpoint, credentials, current, handshake_limit }))
     }
 
     /// Returns an acceptor with the current contents of the files.
     fn acceptor(&self) -> Acceptor {
-        let pair = self.pair.current();
-        pair.warn_before_expiry();
-        let authorities = self.authorities.as_ref().map(Reloading::current);
+        let (pair, authorities) = current_files(&self.info, &self.credentials);
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let is_unchanged = Arc::ptr_eq(&current.pair, &pair)
             && match (&current.authorities, &authorities) {
@@ -258,7 +246,7 @@ impl ServerTls {
                 let verified = verifier.verify_if_resumed(session, None);
                 verified.map_err(|error| handshake_error::describe(&error))?;
             }
-            let revoked = self.revoked.as_ref().map(Reloading::try_current).transpose()?;
+            let revoked = self.credentials.revoked()?;
             check_client_certificate(&self.info, certs, cert_info, revoked.as_deref())?;
             if self.endpoint.checks_address()
                 && !self.info.skip_client_san_verify
@@ -337,25 +325,14 @@ fn tls_stream(stream: server::TlsStream<Stream>) -> Stream {
     Stream::Tls(Box::new(TlsStream::Server(stream)))
 }
 
-pub(super) fn load_pair(
-    cert: &OsStr,
-    key: &OsStr,
-) -> Result<Reloading<CertificateAndKey>, TlsError> {
-    Reloading::new(vec![cert.into(), key.into()], CertificateAndKey::read).map_err(TlsError::File)
-}
-
-fn check_pair(cert: &OsStr, key: &OsStr) -> Result<(), TlsError> {
-    load_pair(cert, key).map(|_| ())
-}
-
-pub(super) fn load_optional<T>(
-    path: &OsStr,
-    read: super::reloading::ReadFiles<T>,
-) -> Result<Option<Reloading<T>>, TlsError> {
-    if path.is_empty() {
-        return Ok(None);
-    }
-    Reloading::new(vec![path.into()], read).map(Some).map_err(TlsError::File)
+fn current_files(
+    info: &TlsInfo,
+    credentials: &Credentials,
+) -> (Arc<CertificateAndKey>, Option<Arc<Authorities>>) {
+    let InUse { server_pair, authorities, .. } = info.files.current(credentials);
+    let pair = server_pair.expect("the settings of a server have a certificate");
+    pair.warn_before_expiry();
+    (pair, authorities)
 }
 
 fn acceptor(

@@ -2,6 +2,7 @@
 
 mod problems;
 mod resumption;
+mod rotation;
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
@@ -541,7 +542,7 @@ async fn uses_changed_files_from_the_next_handshake() {
     let (_, stream) = connect(&server, &trusted).await.expect("the connection is accepted");
     assert_ne!(presented_certificate(&stream), first);
 
-    // A truncated CA file is ignored; a valid one replaces the old authorities at once.
+    // A truncated CA file is ignored; a valid one adds or withdraws authorities at once.
     let ca = files.directory.path("ca.crt");
     let original = fs::read(&ca).expect("the file can be read");
     fs::write(&ca, &original[..original.len() / 2]).expect("the write succeeds");
@@ -553,6 +554,7 @@ async fn uses_changed_files_from_the_next_handshake() {
     let new = client(&files.info("next"));
     assert!(!is_refused(&server, &new).await);
     assert!(!is_refused(&server, &trusted).await);
+    next.issue(&files.directory, "server", 31, 365);
     fs::write(&ca, next.0.pem()).expect("the write succeeds");
     let unverified = TlsInfo { insecure_skip_verify: true, ..files.info("client") };
     assert!(is_refused(&server, &client(&unverified)).await);

@@ -9,6 +9,8 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::ProducesTickets;
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
+use super::certificate_files::CertificateFiles;
+
 /// Files, names and limits of TLS connections. An empty text means that the setting is not used.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsInfo {
@@ -47,6 +49,10 @@ pub struct TlsInfo {
     pub without_tls12: bool,
     /// Disable TLS 1.3.
     pub without_tls13: bool,
+    /// The other side is a member, which probably trusts the same authorities.
+    pub is_for_peers: bool,
+    /// The loaded files, which all clones of these settings share.
+    pub files: CertificateFiles,
 }
 
 impl TlsInfo {

@@ -278,6 +278,8 @@ fn tls_info(config: &MemberConfig, peer_tls: &TlsInfo) -> TlsInfo {
     let authorities = [&cacert, &peer_tls.trusted_ca_file, &config.tls.client.trusted_ca_file];
     info.trusted_ca_file =
         authorities.into_iter().find(|it| !it.is_empty()).cloned().unwrap_or_default();
+    info.is_for_peers &= info.trusted_ca_file == peer_tls.trusted_ca_file;
+    info.files = config.tls.files().clone();
     // These name the certificates of the peer URLs, and not those of the client URLs.
     (info.allowed_cns, info.allowed_hostnames) = (Vec::new(), Vec::new());
     // No authority has signed the certificates of `--auto-tls`.

@@ -6,6 +6,7 @@ use std::sync::mpsc::{TryRecvError, channel};
 use e2e::{CertificateAuthority, Member, Server, TempDir};
 
 use super::{as_strs, assert_rejected, authority, client_flags, run_etcdctl};
+use crate::timing::TIMEOUT;
 
 #[test]
 #[ignore = "needs etcd"]
@@ -61,4 +62,24 @@ fn certificates_are_reloaded_without_refused_connections() {
     // An invalid revocation list lets nobody in.
     assert_refused(&authority, "crl.der");
     assert!(member.log().contains("cannot be used; their previous content stays in use"));
+}
+
+#[test]
+fn a_replaced_authority_stays_trusted_and_is_reported() {
+    let (pintle, temp_dir) = (Server::pintle(), TempDir::new("tls-replaced"));
+    let old = authority(temp_dir.path());
+    let member = Member::start(&pintle, temp_dir.path(), &as_strs(&client_flags(&old))).unwrap();
+    let diagnose = || {
+        let output = run_etcdctl(&pintle.path, &member, &old, Some("client"), &["diagnose"]);
+        assert!(output.stdout.contains("linearizable read"), "{}{}", output.stdout, output.stderr);
+        output.stdout
+    };
+    let new = CertificateAuthority::new(&temp_dir.join("new")).unwrap();
+    fs::write(old.file("trusted.crt"), new.pem()).unwrap();
+    // The member notices the change without a connection.
+    let is_logged = || member.log().contains("has left its file and stays trusted").then_some(());
+    assert!(e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
+    assert!(diagnose().contains("trusts an authority that has left"));
+    fs::write(old.file("trusted.crt"), old.pem()).unwrap();
+    assert!(!diagnose().contains("trusts an authority"));
 }
