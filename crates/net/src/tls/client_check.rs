@@ -103,8 +103,11 @@ async fn find_by_lookups<Lookup>(
 where
     Lookup: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
 {
+    if names.contains(&address.to_string()) {
+        return Ok(());
+    }
     let mut lookups = JoinSet::new();
-    for (at, name) in names.iter().enumerate().filter(|(_, name)| !name.starts_with("*.")) {
+    for (at, name) in names.iter().enumerate().filter(|(_, name)| can_be_looked_up(name)) {
         let lookup = addresses_of(name.clone());
         lookups.spawn(async move { (at, lookup.await) });
     }
@@ -127,6 +130,18 @@ where
         true = reverse => Ok(()),
         else => Err(failures.into_iter().max().map(|(_, text)| text).unwrap_or_default()),
     }
+}
+
+/// Returns whether a name is neither a wildcard nor a form of an address. The C library resolves
+/// `127.1`, `0x7f000001` and `::ffff:7f00:1` to 127.0.0.1, although no authority would take them for
+/// that address.
+fn can_be_looked_up(name: &str) -> bool {
+    let is_number = |label: &str| match label.strip_prefix("0x") {
+        Some(digits) => digits.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        None => label.bytes().all(|byte| byte.is_ascii_digit()),
+    };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    name.bytes().all(is_allowed) && !name.to_ascii_lowercase().split('.').all(is_number)
 }
 
 /// Returns whether the names of a certificate cover one of the names of a host. As in etcd, a
@@ -177,6 +192,23 @@ mod tests {
         assert_eq!(check("silent stale right", None).await, (Ok(()), false));
         assert_eq!(check("silent stale", Some("stale")).await, (Ok(()), false));
         assert_eq!(check("silent *.test", Some("a.b.test")).await, (Ok(()), false));
+    }
+
+    #[tokio::test]
+    async fn only_the_usual_form_of_an_address_counts_as_a_name() {
+        let address = IpAddr::from([127, 0, 0, 1]);
+        let matches = async |name: &str| {
+            let addresses_of = |_| async move { Ok(vec![(address, 0).into()]) };
+            let names = [name.to_owned()];
+            find_by_lookups(&names, address, async { Vec::new() }, addresses_of).await.is_ok()
+        };
+        for name in ["127.0.0.1", "localhost", "1.member_1.test.", "cafe"] {
+            assert!(matches(name).await, "{name}");
+        }
+        for name in ["127.1", "2130706433", "0X7f.1", "0177.0.0.1", "::ffff:7f00:1", "127.1 a", ""]
+        {
+            assert!(!matches(name).await, "{name}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
