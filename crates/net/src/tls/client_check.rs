@@ -133,8 +133,8 @@ where
 }
 
 /// Returns whether a name is neither a wildcard nor a form of an address. The C library resolves
-/// `127.1`, `0x7f000001` and `::ffff:7f00:1` to 127.0.0.1, although no authority would take them for
-/// that address.
+/// `127.1`, `0x7f000001` and `::ffff:7f00:1` to 127.0.0.1, although no authority would take them
+/// for that address.
 fn can_be_looked_up(name: &str) -> bool {
     let is_number = |label: &str| match label.strip_prefix("0x") {
         Some(digits) => digits.bytes().all(|byte| byte.is_ascii_hexdigit()),

@@ -257,7 +257,7 @@ impl Pair {
             tracing::warn!(
                 "cert-file" = %self.files.path().display(),
                 remedy = "add its authority to --peer-trusted-ca-file on all members",
-                "the new TLS certificate is from an unknown authority; the previous one stays in use"
+                "the new certificate is from an unknown authority; the previous one stays in use"
             );
         }
         self.is_waiting = true;
