@@ -17,6 +17,8 @@ use flate2::write::GzEncoder;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 /// Suffix of compressed files.
 const COMPRESSED: &[u8] = b".gz";
@@ -57,6 +59,17 @@ pub struct RotatingFile {
 impl RotatingFile {
     pub fn new(path: impl Into<PathBuf>, rotation: Rotation, clock: Arc<dyn Clock>) -> Self {
         RotatingFile { path: path.into(), rotation, clock, open: None, compressor: None }
+    }
+
+    /// Fails if a file at this path could not be opened or created. It creates nothing.
+    pub fn check_writable(path: &Path) -> io::Result<()> {
+        if path.is_dir() {
+            return Err(Errno::ISDIR.into());
+        }
+        // The first write creates the missing directories.
+        let path = std::path::absolute(path)?;
+        let mut results = path.ancestors().map(|it| access(it, Access::WRITE_OK));
+        Ok(results.find(|result| *result != Err(Errno::NOENT)).unwrap_or(Ok(()))?)
     }
 
     /// Appends a line, after a rotation if the file would exceed its maximum size.

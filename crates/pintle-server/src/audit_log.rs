@@ -42,6 +42,13 @@ impl Drop for AuditLogWriter {
     }
 }
 
+/// Fails if [`start`] could not write the audit log. Creates no file.
+pub(crate) fn check(config: &MemberConfig) -> anyhow::Result<()> {
+    let Some(log_config) = &config.extensions.audit_log else { return Ok(()) };
+    let path = &log_config.path;
+    RotatingFile::check_writable(path).with_context(|| format!("audit log {}", path.display()))
+}
+
 /// Opens the audit log if `--audit-log` is set. Fails if the file cannot be written.
 pub(crate) fn start(
     config: &MemberConfig,

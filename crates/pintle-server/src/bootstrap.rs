@@ -114,6 +114,16 @@ pub(crate) async fn resolve_cluster(config: &MemberConfig) -> anyhow::Result<Clu
         .map_err(|error| anyhow::Error::msg(format!("error setting up initial cluster: {error}")))
 }
 
+/// Loads the TLS files for the discovery service, if a member without a WAL would use it.
+pub(crate) fn check_discovery_files(config: &MemberConfig) -> Result<(), String> {
+    let bootstrap = &config.bootstrap;
+    let uses_v3 = bootstrap.uses_discovery_service() && bootstrap.v2_discovery.is_none();
+    if uses_v3 && bootstrap.state != ClusterState::Existing {
+        discovery::tls(&bootstrap.discovery.tls)?;
+    }
+    Ok(())
+}
+
 /// Bootstraps a member without a WAL.
 pub(crate) async fn without_wal(
     config: &MemberConfig,

@@ -18,6 +18,14 @@ pub(crate) enum TlsSide {
 }
 
 impl TlsSide {
+    /// Returns the configured settings, and whether auto TLS is on.
+    fn options(self, config: &MemberConfig) -> (&TlsInfo, bool) {
+        match self {
+            TlsSide::Peer => (&config.tls.peer, config.tls.peer_auto),
+            TlsSide::Client => (&config.tls.client, config.tls.client_auto),
+        }
+    }
+
     fn as_str(self) -> &'static str {
         match self {
             TlsSide::Peer => "peer",
@@ -32,11 +40,8 @@ pub(crate) fn listener_tls_info(
     config: &MemberConfig,
     side: TlsSide,
 ) -> Result<TlsInfo, anyhow::Error> {
-    let (tls, listen) = (&config.tls, &config.listen);
-    let (configured, auto_tls) = match side {
-        TlsSide::Peer => (&tls.peer, tls.peer_auto),
-        TlsSide::Client => (&tls.client, tls.client_auto),
-    };
+    let listen = &config.listen;
+    let (configured, auto_tls) = side.options(config);
     let mut info = configured.clone();
     if auto_tls && !configured.is_empty() {
         tracing::warn!("ignoring {} auto TLS since certs given", side.as_str());
@@ -58,6 +63,22 @@ pub(crate) fn listener_tls_info(
         }
     }
     Ok(info)
+}
+
+/// Returns the files of [`listener_tls_info`], or `None` if that would generate them.
+pub(crate) fn existing_tls_info(
+    config: &MemberConfig,
+    side: TlsSide,
+) -> Result<Option<TlsInfo>, net::TlsError> {
+    let (configured, auto_tls) = side.options(config);
+    if !auto_tls || !configured.is_empty() {
+        return Ok(Some(configured.clone()));
+    }
+    let directory = datadir::certificate_dir(&config.data_dir, side.as_str());
+    if !SelfSignedCertificate::exists_in(&directory) {
+        return Ok(None);
+    }
+    Ok(Some(net::self_signed_certificate(&directory, &[], config.tls.self_signed_years)?.info))
 }
 
 /// Returns what is wrong with the configured certificates, although a member starts with them.
@@ -105,10 +126,7 @@ fn generate(
     let generated = generated.inspect_err(|error| {
         tracing::error!(fatal = true, %error, "failed to get {} self-signed certs", side.as_str());
     })?;
-    let configured = match side {
-        TlsSide::Peer => &config.tls.peer,
-        TlsSide::Client => &config.tls.client,
-    };
+    let (configured, _) = side.options(config);
     log_generated(&generated)?;
     if configured.client_cert_auth || !configured.trusted_ca_file.is_empty() {
         tracing::warn!(side = side.as_str(), "client certificates are not verified with auto TLS");

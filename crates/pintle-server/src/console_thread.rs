@@ -57,7 +57,7 @@ fn options(config: &MemberConfig) -> anyhow::Result<Options> {
 
 /// Returns the way to the other members. It has the certificate of this member if clients need one.
 /// It has no proxy: one that is set for backups or discovery may not reach the client URLs.
-fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
+pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
     let config::Tls { client, peer, client_auto, .. } = &config.tls;
     let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
     let trusted_ca_file = authorities.into_iter().find(|file| !file.is_empty());

@@ -292,7 +292,7 @@ pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
     // A member that has data ignores the snapshot and the backup.
     let is_new = !config.member_dir().exists();
     let snapshot = config.healing.initial_snapshot.as_deref().filter(|_| is_new);
-    let snapshot = snapshot.and_then(|path| initial_snapshot::check_file(path).err());
+    let snapshot = snapshot.and_then(|path| initial_snapshot::verify_file(path).err());
     let backup = config.healing.initial_backup.as_ref().filter(|_| is_new);
     let backup = backup.and_then(|url| initial_backup::open_store(config, url).err());
     let credentials = credentials.err().filter(|_| config.healing.is_on());

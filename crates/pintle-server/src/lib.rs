@@ -23,7 +23,8 @@
 
 // Files in reading order: `config`, `member`, `error`, `start`, `data_dir`, `listeners`,
 // `certificates`, `free_ports`, `bootstrap`, `healing`, `run`, `part_options`, `audit_log`,
-// `span_exporter`, `startup_log`, `failure_log`, `mlock`, `block_on`, `program`, `version`.
+// `span_exporter`, `startup_log`, `failure_log`, `mlock`, `block_on`, `file_check`, `program`,
+// `version`.
 
 #![warn(missing_docs)]
 
@@ -38,6 +39,7 @@ mod console_thread;
 mod data_dir;
 mod error;
 mod failure_log;
+mod file_check;
 mod free_ports;
 mod healing;
 mod listeners;

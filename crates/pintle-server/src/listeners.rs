@@ -198,18 +198,18 @@ fn server_tls(
     wanted.then(|| ServerTls::new(info, endpoint)).transpose()
 }
 
-/// Checks that the configured certificates can be loaded, as far as a listener uses them.
-pub fn check_certificates(config: &MemberConfig) -> Result<(), net::TlsError> {
-    let (listen, tls) = (&config.listen, &config.tls);
-    if !tls.peer.is_empty() {
-        server_tls(&listen.peer, &tls.peer, Endpoint::Peer)?;
+/// Loads the TLS files of one side, as far as a listener uses them.
+pub(crate) fn load_certificates(
+    listen: &Listen,
+    info: &TlsInfo,
+    side: TlsSide,
+) -> Result<(), net::TlsError> {
+    if side == TlsSide::Peer {
+        return server_tls(&listen.peer, info, Endpoint::Peer).map(drop);
     }
-    if !tls.client.is_empty() {
-        server_tls(&listen.client, &tls.client, Endpoint::Client)?;
-        server_tls(&listen.client_http, &tls.client, Endpoint::Client)?;
-        server_tls(&listen.metrics, &tls.client, Endpoint::Metrics)?;
-    }
-    Ok(())
+    server_tls(&listen.client, info, Endpoint::Client)?;
+    server_tls(&listen.client_http, info, Endpoint::Client)?;
+    server_tls(&listen.metrics, info, Endpoint::Metrics).map(drop)
 }
 
 fn security(url: &Url, tls: Option<&Arc<ServerTls>>) -> Security {

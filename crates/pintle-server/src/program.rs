@@ -7,8 +7,8 @@ use config::options::Settings;
 pub use crate::certificates::certificate_problems;
 pub use crate::certificates::log_generated;
 use crate::failure_log::log_start_failure;
+pub use crate::file_check::file_problems;
 pub use crate::healing::check_healing_files;
-pub use crate::listeners::check_certificates;
 use crate::start::BoundMember;
 use crate::{Config, Error, Member};
 
@@ -19,11 +19,6 @@ pub fn start(settings: Settings) -> Result<Member, Error> {
     let program = Some("/proc/self/exe".into());
     let bound = BoundMember { program, ..BoundMember::new(&settings)? };
     Member::spawn(Config { settings }, bound).inspect_err(log_start_failure)
-}
-
-/// Checks the key file of backups, and that their targets have credentials.
-pub fn check_backups(config: &MemberConfig) -> Result<(), Error> {
-    crate::backups::open_stores(config).map(drop).map_err(Error::Config)
 }
 
 /// Returns whether the member still looks for its cluster or reads its files, which can take long.

@@ -32,8 +32,7 @@ impl BoundMember {
     pub(crate) fn new(settings: &Settings) -> Result<Self, Error> {
         let config = prepare(settings)?;
         check_storage(&config).inspect_err(log_start_failure)?;
-        let quota_file = config.extensions.quota_file.as_deref().map(QuotaFile::open).transpose();
-        let quota_file = quota_file.map_err(Error::Config).inspect_err(log_start_failure)?;
+        let quota_file = open_quota_file(&config).inspect_err(log_start_failure)?;
         let listeners = bind(&config).inspect_err(log_start_failure)?;
         let process_id = env::Random::from_os().next_u64();
         Ok(Self { config, listeners, process_id, quota_file, program: None })
@@ -82,7 +81,11 @@ fn prepare(settings: &Settings) -> Result<MemberConfig, Error> {
     config.map_err(as_kind(Error::Config)).inspect_err(log_start_failure)
 }
 
-fn check_storage(config: &MemberConfig) -> Result<(), Error> {
+pub(crate) fn open_quota_file(config: &MemberConfig) -> Result<Option<QuotaFile>, Error> {
+    config.extensions.quota_file.as_deref().map(QuotaFile::open).transpose().map_err(Error::Config)
+}
+
+pub(crate) fn check_storage(config: &MemberConfig) -> Result<(), Error> {
     crate::backups::open_stores(config).map_err(Error::Config)?;
     match config.healing.initial_snapshot.is_some() || config.healing.initial_backup.is_some() {
         // The member repeats its own restore.
@@ -135,7 +138,7 @@ async fn find_cluster(
 }
 
 /// Returns the settings for connections to other members.
-fn peer_dialer(
+pub(crate) fn peer_dialer(
     config: &MemberConfig,
     cluster: Option<&ClusterSpec>,
     info: &TlsInfo,

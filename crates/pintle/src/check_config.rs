@@ -10,10 +10,9 @@ use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
 use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
 use config::sources::{QUOTED_VALUE, Sources};
-use pintle_server::program::{
-    certificate_problems, check_backups, check_certificates, check_healing_files,
-};
+use pintle_server::program::{certificate_problems, check_healing_files, file_problems};
 
+use crate::misplaced_data;
 use crate::run::print;
 
 /// Prints all options with their values, ignored settings and warnings; errors go to stderr.
@@ -27,6 +26,7 @@ pub(crate) fn run(
     let old_flags: Vec<_> = flags.old.iter().map(|old| old.name.clone()).collect();
     let sources = Sources::read(flags, variables);
     let mut problems = problems(&sources, arguments);
+    problems.extend(misplaced_data::check(&sources.settings, variables));
     let mut certificate_warnings = Vec::new();
     // A start goes on in spite of these problems.
     if let (true, Ok(config)) = (problems.is_empty(), MemberConfig::new(&sources.settings, None)) {
@@ -126,12 +126,15 @@ fn problems(sources: &Sources, arguments: &[OsString]) -> Vec<Finding> {
         let advice = format!("unset {variable}, or leave out the flag");
         Finding::new(format!("{variable} and its flag are both given")).with_advice(Some(advice))
     }));
-    problems.extend(log_options::read(settings).err());
+    problems.extend(match log_options::read(settings) {
+        Ok(log) => logging::check_writable(&log).err().map(|error| Finding::new(error.to_string())),
+        Err(problem) => Some(problem),
+    });
     problems.extend(startup_problems(settings));
     problems
 }
 
-/// Returns errors that a start finds when it opens its listeners.
+/// Returns errors that a start finds when it opens its listeners and files.
 pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
     if !settings.problems.is_empty() {
         // Options with an invalid value have their default here, so the errors would be misleading.
@@ -141,13 +144,8 @@ pub(crate) fn startup_problems(settings: &Settings) -> Vec<Finding> {
         Ok(config) => config,
         Err(error) => return vec![error],
     };
-    let errors = [
-        config.listen.check(&config.tls).err().map(|problem| problem.text),
-        config.auth.token_options().and_then(|it| it.check()).err().map(|it| it.to_string()),
-        check_certificates(&config).err().map(|error| error.to_string()),
-        check_backups(&config).err().map(|error| error.to_string()),
-    ];
-    errors.into_iter().flatten().map(Finding::new).collect()
+    let of_listeners = config.listen.check(&config.tls).err().map(|problem| problem.text);
+    of_listeners.into_iter().chain(file_problems(&config)).map(Finding::new).collect()
 }
 
 fn ignored_settings(sources: &Sources) -> Vec<String> {

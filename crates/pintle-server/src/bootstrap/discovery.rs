@@ -71,7 +71,7 @@ pub(super) enum DiscoveryError {
 
 /// Builds the client's TLS settings. As in etcd, an endpoint without a scheme is dialled with TLS
 /// if any TLS option is set, whatever `--discovery-insecure-transport` says.
-fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> {
+pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> {
     let info = TlsInfo {
         cert_file: config.cert.clone(),
         key_file: config.key.clone(),

@@ -68,8 +68,15 @@ pub(super) fn restore_steps() -> Steps<'static> {
     Steps { allows_other_files: true, ..Steps::default() }
 }
 
+/// Reads the whole file, and checks its checksum as a restore does.
+pub(super) fn verify_file(path: &Path) -> Result<(), String> {
+    check_file(path)?;
+    restore::verify_checksum(&RealDisk, path)
+        .map_err(|error| format!("cannot restore --initial-snapshot {}: {error}", path.display()))
+}
+
 /// Checks that the file can be read and ends with a checksum.
-pub(super) fn check_file(path: &Path) -> Result<(), String> {
+fn check_file(path: &Path) -> Result<(), String> {
     let problem = match File::open(path).and_then(|file| file.metadata()) {
         Ok(file) if restore::has_checksum(file.len()) => return Ok(()),
         Ok(_) => "it does not end with a checksum: it is cut off, or is not from `snapshot save`",

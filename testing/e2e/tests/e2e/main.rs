@@ -6,6 +6,7 @@ mod audit;
 mod auth;
 mod backups;
 mod boundary_values;
+mod check_config;
 mod clients;
 mod cluster;
 mod comparison;
