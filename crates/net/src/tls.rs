@@ -20,7 +20,7 @@
 //!
 //! Files in reading order: `tls_info`, `reloading`, `x509`, `files`, `certificate_info`,
 //! `credentials`, `certificate_files`, `verifier`, `client_check`, `handshake_error`, `server`,
-//! `handshake_limit`, `client`, `self_signed`, `problems`.
+//! `odd_server_name`, `handshake_limit`, `client`, `self_signed`, `problems`.
 
 mod certificate_files;
 mod certificate_info;
@@ -30,6 +30,7 @@ mod credentials;
 mod files;
 mod handshake_error;
 mod handshake_limit;
+mod odd_server_name;
 mod problems;
 mod reloading;
 mod self_signed;

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsStream, server};
+use tokio_rustls::{TlsStream, server};
 
 use super::certificate_info::CertificateInfo;
 use super::client_check::{check_client_certificate, check_remote_address};
@@ -18,6 +19,7 @@ use super::credentials::{Credentials, InUse};
 use super::files::{Authorities, CertificateAndKey};
 use super::handshake_error;
 use super::handshake_limit::HandshakeLimit;
+use super::odd_server_name::{self, RestoringVerifier, restoring_provider};
 use super::tls_info::{TlsError, TlsInfo, ticketer};
 use super::verifier::Verifier;
 use crate::connection_limit::{RESERVED_DESCRIPTORS, descriptor_limit};
@@ -134,8 +136,9 @@ struct CurrentConfig {
 
 #[derive(Clone)]
 struct Acceptor {
-    tls: TlsAcceptor,
-    /// The verifier that `tls` uses, if it asks for client certificates.
+    usual: Arc<ServerConfig>,
+    for_odd_names: Arc<ServerConfig>,
+    /// The verifier that both use, if they ask for client certificates.
     verifier: Option<Arc<Verifier>>,
 }
 
@@ -230,7 +233,8 @@ impl ServerTls {
             return Err(Some("tls: first record does not look like a TLS handshake".to_owned()));
         }
         let acceptor = self.acceptor();
-        let result = acceptor.tls.accept(stream).await;
+        let result =
+            odd_server_name::accept(&acceptor.usual, &acceptor.for_odd_names, stream).await;
         let stream = result.map_err(|error| handshake_error::describe(&error))?;
         let (_, session) = stream.get_ref();
         handshake_info.server_name = session.server_name().unwrap_or_default().to_owned();
@@ -341,22 +345,28 @@ fn acceptor(
     pair: &CertificateAndKey,
     authorities: Option<&Arc<Authorities>>,
 ) -> Result<Acceptor, TlsError> {
-    let builder = ServerConfig::builder_with_provider(info.provider())
-        .with_protocol_versions(&info.versions())?;
     let verifies_clients = authorities.is_some() || info.client_cert_auth;
     let verifier = verifies_clients.then(|| Arc::new(Verifier::new(info, authorities)));
-    let builder = match verifier.clone() {
-        None => builder.with_no_client_auth(),
-        Some(verifier) => builder.with_client_cert_verifier(verifier),
+    let of_clients: Arc<dyn ClientCertVerifier> = match verifier.clone() {
+        None => Arc::new(NoClientAuth),
+        Some(verifier) => verifier,
     };
-    let mut config =
-        builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&pair.key))));
-    config.alpn_protocols = endpoint.protocols();
-    // Clients keep the session tickets, so the server needs no session storage.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = ticketer()?;
-    config.send_tls13_tickets = 1;
-    Ok(Acceptor { tls: TlsAcceptor::from(Arc::new(config)), verifier })
+    let config = |provider, of_clients| -> Result<_, TlsError> {
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&info.versions())?
+            .with_client_cert_verifier(of_clients);
+        let mut config =
+            builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&pair.key))));
+        config.alpn_protocols = endpoint.protocols();
+        // Clients keep the session tickets, so the server needs no session storage.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.ticketer = ticketer()?;
+        config.send_tls13_tickets = 1;
+        Ok(Arc::new(config))
+    };
+    let usual = config(info.provider(), Arc::clone(&of_clients))?;
+    let for_odd_names = config(restoring_provider(info), Arc::new(RestoringVerifier(of_clients)))?;
+    Ok(Acceptor { usual, for_odd_names, verifier })
 }
 
 impl From<TlsError> for io::Error {

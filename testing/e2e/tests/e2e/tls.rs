@@ -4,6 +4,7 @@ mod clients;
 mod kinds;
 mod peers;
 mod reload;
+mod server_names;
 
 use std::path::Path;
 use std::process::Command;

@@ -1,0 +1,319 @@
+//! Handshakes with clients whose server name (SNI) is no host name, such as `store:2379`.
+//!
+//! A member has one certificate and needs no name, so it serves them as etcd does. rustls 0.23
+//! refuses them. rustls 0.24 has the setting `InvalidSniPolicy`, which can replace this file.
+//!
+//! The extension with such a name gets an unknown type before rustls parses the ClientHello, so it
+//! is ignored. Both sides authenticate the handshake by its transcript, so the type is restored
+//! wherever rustls uses that: in the hash, and in the client's signature of TLS 1.2.
+//!
+//! Invariant: the message that rustls parses and the one that is authenticated differ only in the
+//! type of this extension. Clients with a valid name or none use rustls's own hashes.
+
+use std::io;
+use std::sync::{Arc, LazyLock};
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
+use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, HandshakeKind, ServerConfig, ServerConnection,
+    SignatureScheme, SupportedCipherSuite, Tls12CipherSuite, Tls13CipherSuite,
+};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::tls_info::TlsInfo;
+use crate::stream::Stream;
+
+// Types of records.
+const CHANGE_CIPHER_SPEC: u8 = 20;
+const HANDSHAKE: u8 = 22;
+/// The type of the first handshake message.
+const CLIENT_HELLO: u8 = 1;
+// Types of extensions. The second is from the range for private use.
+const SERVER_NAME: [u8; 2] = [0, 0];
+const HIDDEN_NAME: [u8; 2] = [0xff, 0x70];
+const MAX_RECORD_BYTES: u16 = 1 << 14;
+
+/// Performs a handshake. `for_odd_names` must use [`restoring_provider`] and [`RestoringVerifier`].
+pub(super) async fn accept(
+    usual: &Arc<ServerConfig>,
+    for_odd_names: &Arc<ServerConfig>,
+    mut stream: Stream,
+) -> io::Result<TlsStream<Stream>> {
+    let hello = Hello::read(&mut stream, false).await?;
+    let has_odd_name = find_odd_name(&hello.message, SERVER_NAME).is_some();
+    let config = if has_odd_name { for_odd_names } else { usual };
+    let mut session =
+        Box::new(ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?);
+    hello.answer(&mut session, &mut stream).await?;
+    if has_odd_name && session.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest) {
+        Hello::read(&mut stream, true).await?.answer(&mut session, &mut stream).await?;
+    }
+    TlsAcceptor::from(Arc::clone(config)).accept_with(stream, |new| *new = *session).await
+}
+
+/// A ClientHello, as far as it has arrived in well-formed records. rustls reports all errors.
+#[derive(Default)]
+struct Hello {
+    message: Vec<u8>,
+    /// The header of the record that has interrupted the message.
+    other_header: Option<[u8; 5]>,
+}
+
+impl Hello {
+    /// Reads at most 64 KiB and one record. A retry may begin with a ChangeCipherSpec.
+    async fn read(stream: &mut (impl AsyncRead + Unpin), is_retry: bool) -> io::Result<Hello> {
+        let (mut hello, mut may_skip) = (Hello::default(), is_retry);
+        while hello.lacks_bytes() && hello.other_header.is_none() {
+            let mut header = [0; 5];
+            stream.read_exact(&mut header).await?;
+            let [kind, major_version, _, len @ ..] = header;
+            match (kind, major_version, u16::from_be_bytes(len)) {
+                (HANDSHAKE, 3, len @ 1..=MAX_RECORD_BYTES) => {
+                    // The memory grows with the bytes that arrive, beyond the size of usual ones.
+                    hello.message.reserve(usize::from(len).min(2048));
+                    (&mut *stream).take(len.into()).read_to_end(&mut hello.message).await?;
+                }
+                (CHANGE_CIPHER_SPEC, 3, 1) if may_skip => _ = stream.read_u8().await?,
+                _ => hello.other_header = Some(header),
+            }
+            may_skip = false;
+        }
+        Ok(hello)
+    }
+
+    fn lacks_bytes(&self) -> bool {
+        match self.message.as_slice() {
+            [CLIENT_HELLO, 0, high, low, body @ ..] => {
+                body.len() < usize::from(u16::from_be_bytes([*high, *low]))
+            }
+            other => other.len() < 4,
+        }
+    }
+
+    /// Passes the message on without an odd name, and sends the reply or the alert.
+    async fn answer(self, session: &mut ServerConnection, stream: &mut Stream) -> io::Result<()> {
+        let processed = self.process(session);
+        let mut reply = Vec::new();
+        while session.wants_write() {
+            session.write_tls(&mut reply)?;
+        }
+        processed.and(stream.write_all(&reply).await)
+    }
+
+    fn process(self, session: &mut ServerConnection) -> io::Result<()> {
+        let message = change_type(&self.message, SERVER_NAME, HIDDEN_NAME).unwrap_or(self.message);
+        let mut records = Vec::new();
+        for part in message.chunks(MAX_RECORD_BYTES.into()) {
+            records.extend([HANDSHAKE, 3, 3]);
+            records.extend(u16::try_from(part.len()).expect("a record is short").to_be_bytes());
+            records.extend(part);
+        }
+        records.extend(self.other_header.iter().flatten());
+        let mut rest = records.as_slice();
+        while !rest.is_empty() && session.read_tls(&mut rest)? > 0 {
+            let processed = session.process_new_packets();
+            processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a copy of a ClientHello in which the extension with an odd name has another type.
+fn change_type(message: &[u8], from: [u8; 2], to: [u8; 2]) -> Option<Vec<u8>> {
+    let at = find_odd_name(message, from)?;
+    Some([&message[..at], &to, &message[at + 2..]].concat())
+}
+
+/// Returns the position of the extension of this type, if it has a name that rustls refuses. In a
+/// transcript, the ClientHello may lack its end or be followed by other messages.
+fn find_odd_name(message: &[u8], extension: [u8; 2]) -> Option<usize> {
+    let [CLIENT_HELLO, 0, high, low, body @ ..] = message else { return None };
+    let body = body.get(..usize::from(u16::from_be_bytes([*high, *low]))).unwrap_or(body);
+    // Skips the version and the random bytes, then session id, cipher suites and compressions.
+    let mut rest = body.get(34..)?;
+    for len_bytes in [1, 2, 1] {
+        take_field(&mut rest, len_bytes)?;
+    }
+    let _extensions_len = rest.split_off(..2)?;
+    loop {
+        let at = 4 + body.len() - rest.len();
+        let (kind, mut content) = (rest.split_off(..2)?, take_field(&mut rest, 2)?);
+        if kind == extension {
+            let mut host_name = take_field(&mut content, 2)?.strip_prefix(&[0])?;
+            return ServerName::try_from(take_field(&mut host_name, 2)?).is_err().then_some(at);
+        }
+    }
+}
+
+/// Removes a field that begins with its length, and returns its content.
+fn take_field<'a>(rest: &mut &'a [u8], len_bytes: usize) -> Option<&'a [u8]> {
+    let len = rest.split_off(..len_bytes)?;
+    rest.split_off(..len.iter().fold(0, |len, byte| (len << 8) | usize::from(*byte)))
+}
+
+/// Returns the provider of these settings, with hashes that restore a hidden name.
+pub(super) fn restoring_provider(info: &TlsInfo) -> Arc<CryptoProvider> {
+    static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
+        TlsInfo::default().provider().cipher_suites.iter().copied().map(restoring_suite).collect()
+    });
+    let usual = Arc::unwrap_or_clone(info.provider());
+    let mut cipher_suites = SUITES.clone();
+    cipher_suites.retain(|suite| usual.cipher_suites.iter().any(|it| it.suite() == suite.suite()));
+    Arc::new(CryptoProvider { cipher_suites, ..usual })
+}
+
+/// rustls needs static references. This runs once for each suite.
+fn restoring_suite(suite: SupportedCipherSuite) -> SupportedCipherSuite {
+    let restoring = |common: &CipherSuiteCommon| CipherSuiteCommon {
+        hash_provider: Box::leak(Box::new(RestoringHash(common.hash_provider))),
+        ..*common
+    };
+    match suite {
+        SupportedCipherSuite::Tls12(suite) => {
+            let suite = Tls12CipherSuite { common: restoring(&suite.common), ..*suite };
+            SupportedCipherSuite::Tls12(Box::leak(Box::new(suite)))
+        }
+        SupportedCipherSuite::Tls13(suite) => {
+            let suite = Tls13CipherSuite { common: restoring(&suite.common), ..*suite };
+            SupportedCipherSuite::Tls13(Box::leak(Box::new(suite)))
+        }
+    }
+}
+
+struct RestoringHash(&'static dyn Hash);
+
+impl Hash for RestoringHash {
+    fn start(&self) -> Box<dyn Context> {
+        Box::new(RestoringContext(self.0.start()))
+    }
+
+    fn hash(&self, data: &[u8]) -> Output {
+        self.0.hash(data)
+    }
+
+    fn output_len(&self) -> usize {
+        self.0.output_len()
+    }
+
+    fn algorithm(&self) -> HashAlgorithm {
+        self.0.algorithm()
+    }
+}
+
+struct RestoringContext(Box<dyn Context>);
+
+impl Context for RestoringContext {
+    /// rustls adds a ClientHello in one call. If it did not, the handshake would fail.
+    fn update(&mut self, data: &[u8]) {
+        self.0.update(change_type(data, HIDDEN_NAME, SERVER_NAME).as_deref().unwrap_or(data));
+    }
+
+    fn fork(&self) -> Box<dyn Context> {
+        Box::new(Self(self.0.fork()))
+    }
+
+    fn fork_finish(&self) -> Output {
+        self.0.fork_finish()
+    }
+
+    fn finish(self: Box<Self>) -> Output {
+        self.0.finish()
+    }
+}
+
+/// A verifier that restores a hidden name in the messages that a client of TLS 1.2 has signed.
+#[derive(Debug)]
+pub(super) struct RestoringVerifier(pub(super) Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for RestoringVerifier {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let restored = change_type(message, HIDDEN_NAME, SERVER_NAME);
+        self.0.verify_tls12_signature(restored.as_deref().unwrap_or(message), cert, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, cert, signed)
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.0.verify_client_cert(leaf, others, now)
+    }
+
+    fn offer_client_auth(&self) -> bool {
+        self.0.offer_client_auth()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hello(name: [u8; 5]) -> Vec<u8> {
+        let fields = b"\0\0\x02\x13\x01\x01\0\0\x12\0\x17\0\0\0\0\0\x0a\0\x08\0\0\x05";
+        [&[CLIENT_HELLO, 0, 0, 61][..], &[3; 34], fields, &name].concat()
+    }
+
+    #[test]
+    fn hiding_a_name_can_be_undone_whatever_the_message_is() {
+        assert_eq!(find_odd_name(&hello(*b"store"), SERVER_NAME), None);
+        let odd = hello(*b"[::1]");
+        assert_eq!(find_odd_name(&odd, SERVER_NAME), Some(51));
+        for at in 0..odd.len() {
+            assert_eq!(find_odd_name(&odd[..at], SERVER_NAME), None);
+            for byte in 0..=u8::MAX {
+                let changed = [&odd[..at], &[byte], &odd[at + 1..]].concat();
+                if let Some(hidden) = change_type(&changed, SERVER_NAME, HIDDEN_NAME) {
+                    assert_eq!(change_type(&hidden, HIDDEN_NAME, SERVER_NAME), Some(changed));
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn reading_ends_with_the_message_or_at_the_first_oddity() {
+        let message = hello(*b"store");
+        let in_pieces = message.iter().flat_map(|byte| [HANDSHAKE, 3, 1, 0, 1, *byte]);
+        let in_pieces: Vec<u8> = in_pieces.collect();
+        let too_long = [HANDSHAKE, 3, 1, 0, 4, CLIENT_HELLO, 1, 0, 0];
+        for (input, expected) in [
+            (&in_pieces[..], &message[..]),
+            (&too_long, &too_long[5..]),
+            (&[HANDSHAKE, 3, 1, 0, 0], &[]),
+            (&[HANDSHAKE, 3, 1, 0xff, 0], &[]),
+            (&[CHANGE_CIPHER_SPEC, 3, 1, 0, 1], &[]),
+        ] {
+            let hello = Hello::read(&mut &*input, false).await.expect("no more input is needed");
+            assert_eq!(hello.message, expected);
+            assert!(Hello::read(&mut &input[..input.len() - 1], false).await.is_err());
+        }
+    }
+}
