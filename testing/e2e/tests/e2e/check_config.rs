@@ -26,7 +26,7 @@ fn run(dir: &Path, flags: &str) -> e2e::CommandOutput {
     for option in ["listen-client", "listen-peer", "advertise-client", "initial-advertise-peer"] {
         command.arg(format!("--{option}-urls=http://127.0.0.1:0"));
     }
-    command.current_dir(dir).args(["--data-dir=data", "--unsafe-no-fsync"]);
+    command.current_dir(dir).args(["--name=m", "--data-dir=data", "--unsafe-no-fsync"]);
     e2e::run(command.args(flags.split_whitespace()), "", dir).expect(flags)
 }
 
@@ -75,7 +75,7 @@ fn the_check_and_the_start_refuse_a_bad_file_in_each_option() {
 #[test]
 fn the_check_and_the_start_refuse_bad_files_of_tokens_the_console_and_auto_tls() {
     let dir = files();
-    assert_both_refuse(dir.path(), "--auth-token=jwt,sign-method=ES256,priv-key=invalid", "");
+    assert_both_refuse(dir.path(), "--auth-token=jwt,sign-method=ES256,priv-key=invalid", "PEM");
     assert_both_refuse(dir.path(), "--enable-console --trusted-ca-file=missing", "missing");
     fs::create_dir_all(dir.join("data/fixtures/peer")).unwrap();
     for name in ["cert.pem", "key.pem"] {
