@@ -1,8 +1,14 @@
 //! TLS settings of the member's listeners, with certificates generated for `--auto-tls` and
 //! `--peer-auto-tls`, and the log lines about them.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
 use config::MemberConfig;
-use net::{CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
+use net::{CertificateFiles, CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
+
+/// The time between two looks at the TLS files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The clients of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +18,14 @@ pub(crate) enum TlsSide {
 }
 
 impl TlsSide {
+    /// Returns the configured settings, and whether auto TLS is on.
+    fn options(self, config: &MemberConfig) -> (&TlsInfo, bool) {
+        match self {
+            TlsSide::Peer => (&config.tls.peer, config.tls.peer_auto),
+            TlsSide::Client => (&config.tls.client, config.tls.client_auto),
+        }
+    }
+
     fn as_str(self) -> &'static str {
         match self {
             TlsSide::Peer => "peer",
@@ -26,11 +40,8 @@ pub(crate) fn listener_tls_info(
     config: &MemberConfig,
     side: TlsSide,
 ) -> Result<TlsInfo, anyhow::Error> {
-    let (tls, listen) = (&config.tls, &config.listen);
-    let (configured, auto_tls) = match side {
-        TlsSide::Peer => (&tls.peer, tls.peer_auto),
-        TlsSide::Client => (&tls.client, tls.client_auto),
-    };
+    let listen = &config.listen;
+    let (configured, auto_tls) = side.options(config);
     let mut info = configured.clone();
     if auto_tls && !configured.is_empty() {
         tracing::warn!("ignoring {} auto TLS since certs given", side.as_str());
@@ -54,6 +65,22 @@ pub(crate) fn listener_tls_info(
     Ok(info)
 }
 
+/// Returns the files of [`listener_tls_info`], or `None` if that would generate them.
+pub(crate) fn existing_tls_info(
+    config: &MemberConfig,
+    side: TlsSide,
+) -> Result<Option<TlsInfo>, net::TlsError> {
+    let (configured, auto_tls) = side.options(config);
+    if !auto_tls || !configured.is_empty() {
+        return Ok(Some(configured.clone()));
+    }
+    let directory = datadir::certificate_dir(&config.data_dir, side.as_str());
+    if !SelfSignedCertificate::exists_in(&directory) {
+        return Ok(None);
+    }
+    Ok(Some(net::self_signed_certificate(&directory, &[], config.tls.self_signed_years)?.info))
+}
+
 /// Returns what is wrong with the configured certificates, although a member starts with them.
 pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
     let (tls, listen, advertise) = (&config.tls, &config.listen, &config.advertise);
@@ -72,6 +99,17 @@ pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
     problems
 }
 
+/// Reads changed files also while nobody connects, so that each change counts and is logged.
+pub(crate) async fn watch(files: CertificateFiles) -> Infallible {
+    while !files.is_empty() {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let files = files.clone();
+        // The panic hook has reported any panic.
+        let _ = tokio::task::spawn_blocking(move || files.reload()).await;
+    }
+    std::future::pending().await
+}
+
 fn hostname(url: &Url) -> String {
     url.hostname().to_owned()
 }
@@ -88,10 +126,7 @@ fn generate(
     let generated = generated.inspect_err(|error| {
         tracing::error!(fatal = true, %error, "failed to get {} self-signed certs", side.as_str());
     })?;
-    let configured = match side {
-        TlsSide::Peer => &config.tls.peer,
-        TlsSide::Client => &config.tls.client,
-    };
+    let (configured, _) = side.options(config);
     log_generated(&generated)?;
     if configured.client_cert_auth || !configured.trusted_ca_file.is_empty() {
         tracing::warn!(side = side.as_str(), "client certificates are not verified with auto TLS");
@@ -100,6 +135,7 @@ fn generate(
         cipher_suites: configured.cipher_suites.clone(),
         without_tls12: configured.without_tls12,
         without_tls13: configured.without_tls13,
+        files: configured.files.clone(),
         ..generated.info
     })
 }

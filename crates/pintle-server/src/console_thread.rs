@@ -57,7 +57,7 @@ fn options(config: &MemberConfig) -> anyhow::Result<Options> {
 
 /// Returns the way to the other members. It has the certificate of this member if clients need one.
 /// It has no proxy: one that is set for backups or discovery may not reach the client URLs.
-fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
+pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
     let config::Tls { client, peer, client_auto, .. } = &config.tls;
     let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
     let trusted_ca_file = authorities.into_iter().find(|file| !file.is_empty());
@@ -71,6 +71,7 @@ fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
             trusted_ca_file: trusted_ca_file.cloned().unwrap_or_default(),
             // No client can verify a generated certificate.
             insecure_skip_verify: !verifies || (*client_auto && client.is_empty()),
+            files: config.tls.files().clone(),
             ..identity.clone()
         };
         anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), ..Tls::default() })
