@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use lexopt::prelude::{Long, Short, Value, ValueExt};
 
 use crate::large::{LargeOptions, Part};
+use crate::limits::LimitsOptions;
 use crate::options::{
     BoundedOptions, CatchUpCase, CatchUpOptions, Command, CompareOptions, FailoverOptions,
     LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions, ScaleOptions,
@@ -65,6 +66,8 @@ struct Arguments {
     objects: Option<usize>,
     versions: Option<usize>,
     small_keys: Option<usize>,
+    limits_mib: Option<Vec<usize>>,
+    cores: Option<Vec<usize>>,
 }
 
 /// The options that a command accepts, and the function that creates it from them.
@@ -118,6 +121,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
+        "limits" => (&["members", "limits", "cores", "dir"], limits),
         "large" => (&LARGE_OPTIONS, large),
         "runaway" => (&RUNAWAY_OPTIONS, runaway),
         _ => bail!("unknown command {name}"),
@@ -188,6 +192,8 @@ impl Arguments {
             "objects" => self.objects = Some(number(value, 1..=MAX_KEYS)?),
             "versions" => self.versions = Some(number(value, 1..=MAX_KEYS)?),
             "small-keys" => self.small_keys = Some(number(value, 1..=MAX_KEYS)?),
+            "limits" => self.limits_mib = Some(numbers(value, 32..=1 << 20)?),
+            "cores" => self.cores = Some(numbers(value, 1..=1024)?),
             "parts" => self.parts = Some(choices(value, &Part::ALL, Part::name)?),
             "groups" => self.groups = Some(number(value, 1..=MAX_COUNT)?),
             "rate" => self.rate = Some(number(value, 1..=MAX_COUNT)?),
@@ -449,6 +455,24 @@ fn large(arguments: Arguments) -> anyhow::Result<Command> {
     }))
 }
 
+fn limits(arguments: Arguments) -> anyhow::Result<Command> {
+    let (pintle, etcd) = match &arguments.servers[..] {
+        [(Some(_), pintle)] => (pintle, None),
+        [(Some(_), pintle), (None, etcd)] | [(None, etcd), (Some(_), pintle)] => {
+            (pintle, Some(etcd))
+        }
+        _ => bail!("name one server with --pintle, and at most one with --etcd"),
+    };
+    Ok(Command::Limits(LimitsOptions {
+        pintle: pintle.clone(),
+        etcd: etcd.cloned(),
+        dir: arguments.directory(),
+        members: arguments.members.map_or_else(|| vec![1, 3], |members| vec![members]),
+        limits_mib: arguments.limits_mib.unwrap_or_else(|| vec![128, 512, 2048]),
+        cores: arguments.cores.unwrap_or_else(|| vec![2, 64, 192]),
+    }))
+}
+
 fn runaway(arguments: Arguments) -> anyhow::Result<Command> {
     let members = arguments.members.unwrap_or(1);
     let target = match arguments.targets.as_deref() {
@@ -489,6 +513,11 @@ fn number<T: TryFrom<u64>>(value: &OsString, range: RangeInclusive<u64>) -> anyh
     let valid = T::try_from(number).ok().filter(|_| range.contains(&number));
     let (min, max) = range.into_inner();
     valid.with_context(|| format!("must be between {min} and {max}, not {number}"))
+}
+
+/// Parses a comma-separated list of numbers.
+fn numbers(value: &OsString, range: RangeInclusive<u64>) -> anyhow::Result<Vec<usize>> {
+    value.to_string_lossy().split(',').map(|word| number(&word.into(), range.clone())).collect()
 }
 
 fn delay(value: &OsString) -> anyhow::Result<Duration> {
@@ -544,6 +573,7 @@ mod tests {
             "compare --etcd e --members 3 --delay 10",
             "compare --etcd e --members 3 --delay -1ms",
             "leases --etcd e --ttl 0",
+            "limits --pintle p --cores 2,0",
             "large --etcd e --objects 0",
             "large --etcd e --objects 10 --versions 11",
             "large --etcd e --value-size 2000000",

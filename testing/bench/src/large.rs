@@ -9,8 +9,8 @@ mod compaction;
 mod deletion;
 mod kubernetes;
 mod page_cache;
-mod recovery;
-mod store;
+pub(crate) mod recovery;
+pub(crate) mod store;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -15,6 +15,7 @@
 //!  bench backups --pintle PATH                                 measures backups and a restore
 //!  bench learners --pintle PATH                                measures the cost of learners
 //!  bench console --pintle PATH                                 measures the web console
+//!  bench limits --pintle PATH --etcd PATH                      measures memory in containers
 //!
 //!  compare --starts--> server <--h2-- load (one thread, closed loop) --> histogram, counts
 //!                        ^                                                    |
@@ -38,7 +39,7 @@
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
 //! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
-//! `console`.
+//! `console`, `limits`.
 
 mod arguments;
 mod auth;
@@ -58,6 +59,7 @@ mod large;
 mod learners;
 mod lease_client;
 mod leases;
+mod limits;
 mod load;
 mod neighbours;
 mod options;
@@ -100,6 +102,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::CatchUp(options) => print(&catch_up::catch_up(&options)?),
         Command::Bounded(options) => bounded::bounded(&options, &print)?,
         Command::Large(options) => large::large(&options, &print)?,
+        Command::Limits(options) => limits::limits(&options, &print)?,
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),

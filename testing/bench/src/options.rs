@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::large::LargeOptions;
+use crate::limits::LimitsOptions;
 use crate::requests::{KEYS, MANY_KEYS, PAGE_SIZE};
 use crate::runaway::RunawayOptions;
 use crate::server::ServerFeatures;
@@ -124,6 +125,14 @@ bench runaway [options]      run each runaway on 32 MiB of keys, beside a client
   --same-address             connect both clients from 127.0.0.1; by default the runaway is at
                              127.0.0.2, as if it ran on another machine
 
+bench limits [options]       print the peak memory of members in simulated containers, through load,
+                             restarts, snapshots and a backup; fail if it exceeds a limit. Needs cc,
+                             unshare, and a pintle that is linked dynamically
+  --pintle PATH, --members (1 and 3), --dir as above
+  --etcd PATH                also fail if an idle member needs more memory than this etcd
+  --limits A,B               limits of memory in MiB, with 625 keys for each MiB (128,512,2048)
+  --cores A,B                cores of the host (2,64,192)
+
 parts of large
   compaction                 compact old versions physically
   load                       send guarded updates, beside three watches with prev_kv and ten
@@ -185,6 +194,7 @@ pub(crate) enum Command {
     Console(SteadyOptions),
     Scale(ScaleOptions),
     Return(ReturnOptions),
+    Limits(LimitsOptions),
     Large(LargeOptions),
     Learners(SteadyOptions),
     Runaway(RunawayOptions),

@@ -51,8 +51,8 @@ impl Usage {
         Ok(Usage {
             cpu: cpu(&stat)
                 .with_context(|| format!("/proc/{pid}/stat has an unexpected format"))?,
-            resident_bytes: parse_kilobytes(&status, "VmRSS:") * 1024,
-            peak_bytes: parse_kilobytes(&status, "VmHWM:") * 1024,
+            resident_bytes: parse_number(&status, "VmRSS:") * 1024,
+            peak_bytes: parse_number(&status, "VmHWM:") * 1024,
         })
     }
 }
@@ -84,7 +84,8 @@ fn cpu(stat: &str) -> Option<Duration> {
     Some(Duration::from_micros(ticks * 1_000_000 / per_second))
 }
 
-fn parse_kilobytes(status: &str, key: &str) -> u64 {
+/// Returns the number in a line of `/proc/PID/status`. Sizes are in KiB.
+pub(crate) fn parse_number(status: &str, key: &str) -> u64 {
     let line = status.lines().find_map(|line| line.strip_prefix(key));
     line.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
@@ -105,7 +106,7 @@ fn children(pid: i32) -> Vec<i32> {
 mod tests {
     use std::time::Duration;
 
-    use super::{Usage, cpu, parse_kilobytes};
+    use super::{Usage, cpu, parse_number};
 
     #[test]
     fn parses_program_names_with_spaces_and_parentheses() {
@@ -118,11 +119,8 @@ mod tests {
     #[test]
     fn parses_memory_sizes() {
         let status = "Name:\tx\nVmHWM:\t  2048 kB\nVmRSS:\t1024 kB\n";
-        assert_eq!(
-            (parse_kilobytes(status, "VmHWM:"), parse_kilobytes(status, "VmRSS:")),
-            (2048, 1024)
-        );
-        assert_eq!(parse_kilobytes(status, "VmSwap:"), 0);
+        assert_eq!((parse_number(status, "VmHWM:"), parse_number(status, "VmRSS:")), (2048, 1024));
+        assert_eq!(parse_number(status, "VmSwap:"), 0);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct ServerFeatures {
     pub(crate) relay: bool,
     /// Continuous backups of pintle, to [`backup_dir`].
     pub(crate) backups: bool,
+    /// Snapshots for members of pintle that are behind, instead of the log on disk.
+    pub(crate) prefers_snapshots: bool,
     /// The web console of pintle.
     pub(crate) console: bool,
     /// The number of serving learners of pintle that can be added.
@@ -215,6 +217,14 @@ impl Server {
         self.wait_until_ready(at)
     }
 
+    /// Restarts all members after they have ended, and waits until they respond.
+    pub(crate) fn restart_all(&mut self) -> anyhow::Result<()> {
+        for member in &mut self.members {
+            member.child = spawn(&member.program, &member.arguments, &member.log)?;
+        }
+        (0..self.members.len()).try_for_each(|at| self.wait_until_ready(at))
+    }
+
     /// Sends a signal to a member.
     pub(crate) fn signal(&self, at: usize, signal: Signal) -> anyhow::Result<()> {
         let pid = Pid::from_raw(self.members[at].pid()?).context("the process has no id")?;
@@ -254,8 +264,9 @@ impl Server {
 
     /// Terminates the processes and waits for them. Those that do not end in time are killed.
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
-        for member in &self.members {
-            if let Some(pid) = Pid::from_raw(member.pid()?) {
+        for member in &mut self.members {
+            // The id of a process that was waited for may belong to another one by now.
+            if let (None, Some(pid)) = (member.child.try_wait()?, Pid::from_raw(member.pid()?)) {
                 // If the process has already ended, the wait below notices it.
                 let _ = kill_process(pid, Signal::TERM);
             }
@@ -416,6 +427,9 @@ impl MemberConfig {
         }
         if self.features.backups {
             arguments.push(format!("--backup-url={}", backup_dir(data_dir).display()));
+        }
+        if self.features.prefers_snapshots {
+            arguments.push("--catch-up-log-bytes=0".to_owned());
         }
         arguments.extend(self.features.console.then(|| "--enable-console".to_owned()));
         arguments

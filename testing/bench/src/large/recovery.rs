@@ -113,7 +113,11 @@ fn measure_catch_up(
 }
 
 /// Compares revisions, because a learner refuses linearizable reads.
-async fn wait_for_learner(server: &mut Server, at: usize, leader: &str) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_learner(
+    server: &mut Server,
+    at: usize,
+    leader: &str,
+) -> anyhow::Result<()> {
     let leader = Connection::open(leader).await?;
     let request = RangeRequest { key: "/".into(), serializable: true, ..RangeRequest::default() };
     retry(async || {

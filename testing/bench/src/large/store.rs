@@ -19,7 +19,7 @@ use crate::process::Usage;
 use crate::requests::value;
 use crate::server::Server;
 
-pub(super) const OBJECTS: Prefix = Prefix("objects");
+pub(crate) const OBJECTS: Prefix = Prefix("objects");
 pub(super) const SMALL_VALUE_BYTES: usize = 64;
 /// Requests in flight at each member: full transactions, and single small writes.
 const CONCURRENT_TXNS: usize = 4;
@@ -27,10 +27,10 @@ const CONCURRENT_WRITES: usize = 50;
 
 /// A range of numbered keys.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Prefix(pub(super) &'static str);
+pub(crate) struct Prefix(pub(crate) &'static str);
 
 impl Prefix {
-    pub(super) fn key(self, number: usize) -> Bytes {
+    pub(crate) fn key(self, number: usize) -> Bytes {
         format!("/bench/{}/{number:09}", self.0).into()
     }
 
@@ -73,7 +73,7 @@ impl Store {
 }
 
 /// Writes keys in full transactions. Returns the revision of each.
-pub(super) fn write_in_bulk(
+pub(crate) fn write_in_bulk(
     endpoints: &[String],
     count: usize,
     key: impl Fn(usize) -> Bytes,
@@ -85,7 +85,7 @@ pub(super) fn write_in_bulk(
 }
 
 /// Writes small keys, with one log entry for each.
-pub(super) fn write_singly(endpoints: &[String], count: usize, keys: Prefix) -> anyhow::Result<()> {
+pub(crate) fn write_singly(endpoints: &[String], count: usize, keys: Prefix) -> anyhow::Result<()> {
     let value = value(0, SMALL_VALUE_BYTES);
     block_on(write(endpoints, count, 1, CONCURRENT_WRITES, |at| put(keys.key(at), value.clone())))?;
     Ok(())
@@ -126,7 +126,7 @@ pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
     RequestOp { request: Some(Request::RequestPut(put)) }
 }
 
-pub(super) async fn connect_to_all(endpoints: &[String]) -> anyhow::Result<Vec<Connection>> {
+pub(crate) async fn connect_to_all(endpoints: &[String]) -> anyhow::Result<Vec<Connection>> {
     let mut connections = Vec::new();
     for endpoint in endpoints {
         connections.push(Connection::open(endpoint).await?);
@@ -135,7 +135,7 @@ pub(super) async fn connect_to_all(endpoints: &[String]) -> anyhow::Result<Vec<C
 }
 
 /// Waits until a member has all acknowledged writes, and returns its revision.
-pub(super) async fn current_revision(connection: &Connection) -> anyhow::Result<i64> {
+pub(crate) async fn current_revision(connection: &Connection) -> anyhow::Result<i64> {
     let request = RangeRequest { key: "/".into(), ..RangeRequest::default() };
     Ok(call(connection, &request).await?.header.context("the response has no header")?.revision)
 }
