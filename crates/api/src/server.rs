@@ -1,4 +1,4 @@
-//! The threads that serve clients: one runtime per core, with connections assigned in turn.
+//! The threads that serve clients: each has a runtime, with connections assigned in turn.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use net::{
     AcceptedStream, BoundSocket, Connection, ConnectionLimit, Listener, LocalAddress, Security,
 };
+use node::BlockingPool;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -23,6 +24,9 @@ const INBOX_CONNECTIONS: usize = 4096;
 /// The output of a connection that may wait in the kernel. That would take megabytes of each,
 /// until it drops the packets of all connections.
 const UNSENT_BYTES: u32 = 128 << 10;
+/// The blocking threads beside those for passwords, of which there is one for each worker. Long
+/// reads, reads of a stalled disk, reads of the v2 API and hashes take up to four each.
+const BLOCKING_THREADS: usize = 16;
 
 /// A socket that could not be served.
 #[derive(Debug, thiserror::Error)]
@@ -83,23 +87,28 @@ impl<H: Host> Server<H> {
     /// Starts a server with one thread for the listeners of probes and metrics, so that these do
     /// not wait for clients. It stops together with any other server of the host.
     pub fn start_for_probes(host: &Arc<H>) -> io::Result<Self> {
-        Self::with_threads(host, ["probes".to_owned()])
+        Self::with_threads(host, std::iter::once("probes".to_owned()))
     }
 
-    fn with_threads(host: &Arc<H>, names: impl IntoIterator<Item = String>) -> io::Result<Self> {
+    fn with_threads(
+        host: &Arc<H>,
+        names: impl ExactSizeIterator<Item = String>,
+    ) -> io::Result<Self> {
         let mut server = Self {
             host: Arc::clone(host),
             workers: Vec::new(),
             threads: Vec::new(),
             grace: Arc::default(),
         };
+        // The last worker that ends drops it, and so waits for its work.
+        let pool = Arc::new(BlockingPool::new(names.len() + BLOCKING_THREADS)?);
         for name in names {
-            server.start_worker(name)?;
+            server.start_worker(&name, Arc::clone(&pool))?;
         }
         Ok(server)
     }
 
-    fn start_worker(&mut self, name: String) -> io::Result<()> {
+    fn start_worker(&mut self, name: &str, pool: Arc<BlockingPool>) -> io::Result<()> {
         let (inbox, tasks) = mpsc::channel(INBOX_CONNECTIONS);
         let (host, grace) = (Arc::clone(&self.host), Arc::clone(&self.grace));
         let stop = host.stop().subscribe();
@@ -107,6 +116,7 @@ impl<H: Host> Server<H> {
         // caller is async.
         let (runtime_sender, runtime) = oneshot::channel::<Runtime>();
         let run = move || {
+            pool.use_on_this_thread();
             if let Ok(runtime) = runtime.blocking_recv() {
                 // A task, so that it goes on if another thread takes over the runtime.
                 let worker = runtime.spawn(run_worker(Arc::clone(&host), tasks, stop, grace));
@@ -114,7 +124,7 @@ impl<H: Host> Server<H> {
                 host.run_thread(&Arc::new(runtime), async { drop(worker.await) });
             }
         };
-        self.threads.push(std::thread::Builder::new().name(name).spawn(run)?);
+        self.threads.push(env::spawn_thread(name, run)?);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         self.workers.push(Worker { inbox, runtime: runtime.handle().clone() });
         // The thread waits for it.
@@ -208,7 +218,7 @@ fn start_task<H: Host>(
             running.spawn(net::accept_loop(listener, stopped, serve, |_| {}));
         }
         Task::Serve { connection, config } => {
-            let Connection { stream, peer, permit } = connection;
+            let Connection { stream, peer } = connection;
             let Ok(stream) = stream.onto_current_runtime() else { return };
             let local = stream.local_address();
             stream.limit_unsent_bytes(UNSENT_BYTES);
@@ -234,7 +244,6 @@ fn start_task<H: Host>(
                     };
                     http_connection::serve(host, stream, info, stop).await;
                 }
-                drop(permit);
             });
             match turns {
                 Some(turns) => running.spawn(turns.run(serving)),

@@ -64,7 +64,7 @@ pub use routes::{Route, Routes};
 pub use shipper::{
     LossSearch, Member, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool,
 };
-pub use store::Store;
+pub use store::{Store, object_bytes};
 pub use target::{ListedObject, Target, Visitor};
 pub use times::{Range, find_gaps};
 pub use verify::{Verification, verify};

@@ -22,6 +22,8 @@ const PLAIN: u8 = 0;
 const ENCRYPTED: u8 = 1;
 const SALT_BYTES: usize = 32;
 const DIGEST_BYTES: usize = 32;
+/// The most memory that is reserved for the size that a frame declares.
+const MAX_RESERVED_BYTES: u64 = 32 << 20;
 /// Higher levels save a few percent, for several times the CPU time.
 const COMPRESSION_LEVEL: i32 = 1;
 
@@ -65,8 +67,11 @@ pub(crate) fn open(keys: &Keys, name: &str, object: &[u8]) -> Result<Bytes, Erro
         return Err(Error::NewerFormat { name: name.to_owned(), format });
     }
     let decompress = |frame: &[u8]| {
-        let content = zstd::stream::decode_all(frame);
-        content.map(Bytes::from).map_err(|_| damaged("it cannot be decompressed"))
+        // A buffer that has to grow needs its memory twice.
+        let declared = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(0);
+        let mut content = Vec::with_capacity(declared.min(MAX_RESERVED_BYTES) as usize);
+        let decoded = zstd::stream::copy_decode(frame, &mut content);
+        decoded.map(|()| Bytes::from(content)).map_err(|_| damaged("it cannot be decompressed"))
     };
     if kind == PLAIN {
         return decompress(body);

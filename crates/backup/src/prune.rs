@@ -128,9 +128,9 @@ fn notes(run: &Run) -> impl Iterator<Item = String> {
 
 /// Reads all parts of a base, which checks their digests.
 fn read_parts(store: &Store, base: &BaseName) -> Result<(), Error> {
-    let count = Manifest::read(store, base)?.parts();
-    let names: Vec<_> = (0..count).map(|number| base.part(number)).collect();
-    read_each(&names, |name| store.read(name), |_, _| Ok(()))
+    let manifest = Manifest::read(store, base)?;
+    let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
+    read_each(&names, manifest.part_bytes, |name| store.read(name).map(drop), |_, ()| Ok(()))
 }
 
 /// Returns the names of all objects of a run, in groups as [`find_expired`] does.

@@ -12,12 +12,10 @@ use proto::raftpb::Snapshot;
 use state::{ReplayedState, State};
 
 use crate::manifest::Manifest;
-use crate::store::read_each;
+use crate::store::{MAX_OBJECT_BYTES, read_each};
 use crate::{BaseName, Error, Plan, Position, SegmentName, Store, segment};
 
-/// The size of the changes after which they are committed, which limits the memory.
-const COMMIT_BYTES: usize = 32 << 20;
-/// The number of records that a compaction handles between two looks at that size.
+/// The number of records that a compaction handles between two looks at the size of the changes.
 const COMPACTION_STEP: usize = 10_000;
 
 /// Is called for each object that has been read, with the number of those so far and of all.
@@ -93,7 +91,12 @@ impl<'a> Replay<'a> {
             self.compact(job)?;
         }
         let read = |name: &SegmentName| segment::read(store, name);
-        read_each(segments, read, |position, records| {
+        // Another run may have had more memory, and so larger objects.
+        let object_bytes = match segments.iter().all(|it| it.run == self.plan.base.run) {
+            true => self.manifest.part_bytes,
+            false => MAX_OBJECT_BYTES,
+        };
+        read_each(segments, object_bytes, read, |position, records| {
             let wanted = self.state.applied().index + 1..=end.index;
             for record in records {
                 if wanted.contains(&record.entry.index()) {
@@ -141,7 +144,7 @@ impl<'a> Replay<'a> {
     }
 
     fn commit_if_due(&mut self) -> Result<(), Error> {
-        if self.state.views().backend.pending().bytes >= COMMIT_BYTES {
+        if self.state.views().backend.pending().bytes >= env::bulk_buffer_bytes() {
             self.commit()?;
         }
         Ok(())
@@ -167,7 +170,7 @@ fn download(
     let (mut db, mut snapshot) = (BulkWriter::new(file), Vec::new());
     let names: Vec<_> = (0..manifest.parts()).map(|number| base.part(number)).collect();
     let read = |name: &String| store.read(name);
-    read_each(&names, read, |number, part| {
+    read_each(&names, manifest.part_bytes, read, |number, part| {
         match (number as u64) < manifest.db_parts() {
             true => db.write_all(&part).map_err(Error::file(path))?,
             false => snapshot.extend_from_slice(&part),

@@ -1,5 +1,6 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 
@@ -8,9 +9,11 @@ use bytes::Bytes;
 use crate::segment::MergedSegment;
 use crate::{Error, Keys, ListedObject, Target, Visitor, object};
 
-/// The number of objects that are downloaded at the same time. Most are small, so the time of a
+/// The most objects that are downloaded at the same time. Most are small, so the time of a
 /// restore is that of their round trips.
 const PARALLEL_READS: usize = 8;
+/// The size of the content of objects, unless memory is short.
+pub(crate) const MAX_OBJECT_BYTES: NonZeroU64 = NonZeroU64::new(16 << 20).expect("it is not zero");
 /// The number of objects in one request to delete.
 const DELETE_BATCH: usize = 250;
 
@@ -105,18 +108,40 @@ impl Store {
     }
 }
 
+/// Returns the size of the content of new objects that the memory limit allows.
+pub fn object_bytes() -> NonZeroU64 {
+    let bytes = NonZeroU64::new(env::bulk_buffer_bytes() as u64 / 2);
+    bytes.expect("a buffer is not empty").min(MAX_OBJECT_BYTES)
+}
+
+/// Returns the number of downloads that fit into an eighth of the memory, at least 1. Each holds
+/// its object up to three times: encrypted, compressed and plain.
+fn parallel_reads(object_bytes: NonZeroU64, memory_limit: Option<u64>) -> usize {
+    let fitting = memory_limit.unwrap_or(u64::MAX) / 8 / 3 / object_bytes;
+    fitting.clamp(1, PARALLEL_READS as u64) as usize
+}
+
 /// Passes the results of `read` to `take` in the order of the names, with their positions. The next
 /// few are read in the meantime. Ends at the first error.
 pub(crate) fn read_each<Name: Sync, Content: Send>(
     names: &[Name],
+    object_bytes: NonZeroU64,
     read: impl Fn(&Name) -> Result<Content, Error> + Sync,
     mut take: impl FnMut(usize, Content) -> Result<(), Error>,
 ) -> Result<(), Error> {
+    let parallel = parallel_reads(object_bytes, env::memory_limit());
     std::thread::scope(|scope| {
-        let mut reads = names.iter().map(|name| scope.spawn(|| read(name))).enumerate();
-        let mut running: VecDeque<_> = reads.by_ref().take(PARALLEL_READS).collect();
-        while let Some((position, read)) = running.pop_front() {
-            take(position, read.join().expect("no read panics")?)?;
+        let read = &read;
+        let start = |name| std::thread::Builder::new().spawn_scoped(scope, move || read(name));
+        let mut reads = names.iter().map(start).enumerate();
+        let mut running: VecDeque<_> = reads.by_ref().take(parallel).collect();
+        while let Some((position, started)) = running.pop_front() {
+            let content = match started {
+                Ok(thread) => thread.join().expect("no read panics"),
+                // The system has refused a thread.
+                Err(_) => read(&names[position]),
+            };
+            take(position, content?)?;
             running.extend(reads.next());
         }
         Ok(())
@@ -134,4 +159,15 @@ fn list_names(target: &dyn Target, directory: &str, start: &str) -> io::Result<V
 
 fn failure(action: &'static str, name: &str) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Target { action, name: name.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MAX_OBJECT_BYTES, parallel_reads};
+
+    #[test]
+    fn less_memory_allows_fewer_downloads() {
+        let limits = [Some(128 << 20), Some(1 << 30), Some(4 << 30), None];
+        assert_eq!(limits.map(|limit| parallel_reads(MAX_OBJECT_BYTES, limit)), [1, 2, 8, 8]);
+    }
 }

@@ -47,7 +47,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             page_size: 4096,
-            cache_bytes: 32 << 20,
+            cache_bytes: env::bulk_buffer_bytes(),
             grow_bytes: 16 << 20,
             no_sync: false,
             free_pages: FreePageSearch::AllPages,

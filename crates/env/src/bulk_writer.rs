@@ -37,10 +37,12 @@ impl BulkWriter {
         self.file.write_all_at(bytes, self.len)?;
         self.len += bytes.len() as u64;
         if self.len - self.synced_len >= SYNC_BYTES {
-            let syncing =
-                self.syncing.get_or_insert_with(|| Syncing::start(Arc::clone(&self.file)));
+            if self.syncing.is_none() {
+                // Without a thread, the last sync only takes longer.
+                self.syncing = Syncing::start(Arc::clone(&self.file)).ok();
+            }
             // It may still be busy. If it has failed, `finish` reports that.
-            if syncing.wake.try_send(()).is_ok() {
+            if self.syncing.as_ref().is_none_or(|syncing| syncing.wake.try_send(()).is_ok()) {
                 self.synced_len = self.len;
             }
         }
@@ -59,10 +61,10 @@ impl BulkWriter {
 }
 
 impl Syncing {
-    fn start(file: Arc<dyn File>) -> Syncing {
+    fn start(file: Arc<dyn File>) -> io::Result<Syncing> {
         let (wake, wakes) = sync_channel(1);
-        let thread = std::thread::spawn(move || wakes.iter().try_for_each(|()| file.sync_data()));
-        Syncing { wake, thread }
+        let sync = move || wakes.iter().try_for_each(|()| file.sync_data());
+        Ok(Syncing { wake, thread: crate::spawn_thread("bulk-sync", sync)? })
     }
 }
 

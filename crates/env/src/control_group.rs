@@ -31,6 +31,13 @@ fn machine_memory(root: &Path) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
+/// Returns the smallest limit of processes and threads of the control groups.
+pub(crate) fn process_limit() -> Option<u64> {
+    let read = |group: &PathBuf| fs::read_to_string(group.join("pids.max")).ok();
+    let groups = control_groups(Path::new("/"), "pids");
+    groups.iter().filter_map(|group| read(group)?.trim().parse().ok()).min()
+}
+
 fn read_cpu_quota(root: &Path) -> bool {
     let is_limited = |group: &PathBuf| {
         let read = |file| fs::read_to_string(group.join(file));

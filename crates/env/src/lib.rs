@@ -11,8 +11,9 @@
 //!
 //! Files in reading order: [`disk`](Disk), `real_disk`, `open_watch`, `removed_files`,
 //! `bulk_writer`, `clock`, `random`, `sim_disk`, `failpoint`, `control_group`, `scheduling`,
-//! `timed_disk`, `read_timeout`.
+//! `timed_disk`, `read_timeout`, `threads`, `bulk_memory`.
 
+mod bulk_memory;
 mod bulk_writer;
 mod clock;
 mod control_group;
@@ -25,8 +26,10 @@ mod real_disk;
 mod removed_files;
 mod scheduling;
 mod sim_disk;
+mod threads;
 mod timed_disk;
 
+pub use bulk_memory::bulk_buffer_bytes;
 pub use bulk_writer::BulkWriter;
 pub use clock::{Clock, ManualClock, RealClock, nanos};
 pub use control_group::{has_cpu_quota, memory_limit};
@@ -40,4 +43,5 @@ pub use real_disk::RealDisk;
 pub use removed_files::{RemovedFiles, remove_file};
 pub use scheduling::{CpuUse, lower_priority};
 pub use sim_disk::{DiskCall, SimDisk};
+pub use threads::{ThreadError, pool_threads, spawn_thread};
 pub use timed_disk::{PendingOperation, TimedDisk};

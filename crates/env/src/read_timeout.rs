@@ -42,7 +42,7 @@ pub(crate) fn read_within<T: Send + 'static>(
 ) -> io::Result<T> {
     let (sender, result) = mpsc::channel();
     // The reader may have given up.
-    std::thread::Builder::new().name("read".to_owned()).spawn(move || drop(sender.send(read())))?;
+    crate::spawn_thread("read", move || drop(sender.send(read())))?;
     for _ in 0..PARTS {
         match result.recv_timeout(timeout / PARTS) {
             Err(RecvTimeoutError::Timeout) => {}

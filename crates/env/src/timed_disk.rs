@@ -134,7 +134,13 @@ impl TimedFile {
         }
         let (file, mut bytes) = (self.clone(), vec![0; buf.len()]);
         let read = move || Ok((file.read_at(&mut bytes, offset)?, bytes));
-        let (count, bytes) = read_timeout::read_within(timeout, read)?;
+        let (count, bytes) = match read_timeout::read_within(timeout, read) {
+            // The disk is not at fault, so the read goes on without a time limit.
+            Err(error) if crate::ThreadError::is_in(&error) => {
+                return self.track("read", || self.file.read_at(buf, offset));
+            }
+            read => read?,
+        };
         buf.copy_from_slice(&bytes);
         Ok(count)
     }

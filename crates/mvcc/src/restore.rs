@@ -30,8 +30,10 @@ pub(crate) struct RestoredIndex {
     pub(crate) scheduled: Option<i64>,
 }
 
-/// The number of pieces of the file that are read while the previous ones are added to the index.
+/// The most pieces of the file that are read while the previous ones are added to the index.
 const PIECES_PER_ROUND: usize = 16;
+/// The memory for a piece with large values and for its records.
+const BYTES_PER_PIECE: usize = 4 << 20;
 
 /// The records of a leaf. They are copies, because a slice would keep the leaf in memory.
 #[derive(Debug)]
@@ -100,7 +102,8 @@ fn read_leaves(
         bucket.read_piece(piece, |leaf| decode(leaf).map(|leaf| leaves.push(leaf))).map(|()| leaves)
     };
     let mut decoded: Vec<Vec<DecodedLeaf>> = Vec::new();
-    for pieces in bucket.pieces(ids).chunks(PIECES_PER_ROUND) {
+    let per_round = (options.open_buffer_bytes / BYTES_PER_PIECE).clamp(1, PIECES_PER_ROUND);
+    for pieces in bucket.pieces(ids).chunks(per_round) {
         let mut results: Vec<_> = pieces.iter().map(|_| Ok(Vec::new())).collect();
         // The longest task comes first.
         let mut tasks: Vec<Task<'_>> = Vec::new();

@@ -22,6 +22,9 @@ pub struct Options {
     /// The bytes in use of the db file up to which a compaction reads all records, and so computes
     /// etcd's hash of them. In a larger file, it only visits those that it deletes.
     pub compaction_scan_bytes: u64,
+    /// The memory for decoded records that are not in the index yet, while a db file arrives or is
+    /// opened. Less of it makes that slower.
+    pub open_buffer_bytes: usize,
     /// Runs independent tasks, and returns when all are done. The caller can run them at the same
     /// time.
     pub run_tasks: fn(Vec<Task<'_>>),
@@ -30,6 +33,8 @@ pub struct Options {
 impl Options {
     /// The default of [`Options::compaction_scan_bytes`].
     pub const COMPACTION_SCAN_BYTES: u64 = 1 << 30;
+    /// The default of [`Options::open_buffer_bytes`].
+    pub const OPEN_BUFFER_BYTES: usize = 256 << 20;
 
     /// Returns options for a store that keeps no values in memory.
     pub fn without_values() -> Self {
@@ -43,6 +48,7 @@ impl Default for Options {
         Self {
             value_budget_bytes: 512 << 20,
             compaction_scan_bytes: Self::COMPACTION_SCAN_BYTES,
+            open_buffer_bytes: Self::OPEN_BUFFER_BYTES,
             run_tasks,
         }
     }

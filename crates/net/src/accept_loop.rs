@@ -75,7 +75,7 @@ mod tests {
     async fn accepts_connections_until_it_is_stopped() {
         let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
         let socket = TcpListener::bind(address).await.expect("the address can be bound");
-        let listener = Listener::from_tcp(socket, ConnectionLimit::new(100));
+        let listener = Listener::from_tcp(socket, ConnectionLimit::Clients);
         let (connections, mut accepted) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
         let accepting = tokio::spawn(accept_loop(
@@ -104,7 +104,7 @@ mod tests {
         let address = address.expect("the socket has an IP address");
         let same_socket = socket.try_clone().expect("a descriptor is free");
         let tcp = TcpListener::from_std(same_socket.into()).expect("the socket is registered");
-        let listener = Listener::from_tcp(tcp, ConnectionLimit::new(1));
+        let listener = Listener::from_tcp(tcp, ConnectionLimit::Clients);
         let (stop, stopped) = oneshot::channel();
         let (mut stop, mut client, mut failures) = (Some(stop), None, 0);
         let begun = Instant::now();

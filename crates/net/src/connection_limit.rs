@@ -1,13 +1,17 @@
 //! The limit of open connections.
+//!
+//! The guarantee: the connections of all listeners together leave descriptors for the files of a
+//! member, whatever else the process has open.
+//!
+//! The kernel gives out the lowest free number for a descriptor. If that number is 900, then at
+//! least 900 are open. So nothing is counted: listeners leave the highest numbers alone.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// File descriptors reserved for the WAL, the db file, peers and logs.
+/// File descriptors that clients leave free, for further segments of the WAL, snapshots and peers.
 pub const RESERVED_DESCRIPTORS: u64 = 150;
 
 /// The limit of open files leaves no descriptor for connections.
@@ -46,68 +50,50 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
     Ok(())
 }
 
-/// A pool of connection permits. Clones share it.
-#[derive(Debug, Clone)]
-pub struct ConnectionLimit {
-    permits: Arc<Semaphore>,
-    connections: usize,
-    /// The limit was reached and logged. Cleared when more than a tenth of the permits is free.
-    reached: Arc<AtomicBool>,
+/// Fails if the limit of open files is too low for a member.
+pub fn check_descriptor_limit() -> Result<(), DescriptorLimitTooLow> {
+    match descriptor_limit() {
+        Some(limit) if limit <= RESERVED_DESCRIPTORS => Err(DescriptorLimitTooLow { limit }),
+        _ => Ok(()),
+    }
+}
+
+/// The part of the reserved descriptors that a listener leaves free. Probes and members still get
+/// a connection when clients have to wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionLimit {
+    /// All of them.
+    Clients,
+    /// Half of them.
+    Metrics,
+    /// A quarter of them.
+    Peers,
 }
 
 impl ConnectionLimit {
-    /// Returns a limit of this many connections.
-    pub fn new(connections: u64) -> ConnectionLimit {
-        let connections = usize::try_from(connections).unwrap_or(usize::MAX);
-        let connections = connections.min(Semaphore::MAX_PERMITS);
-        ConnectionLimit {
-            permits: Arc::new(Semaphore::new(connections)),
-            connections,
-            reached: Arc::default(),
+    /// Returns the number of open descriptors at which the listener stops accepting.
+    fn max_descriptors(self) -> u64 {
+        let limit = descriptor_limit().unwrap_or(u64::MAX);
+        let reserved = RESERVED_DESCRIPTORS.min(limit / 2);
+        match self {
+            Self::Clients => limit - reserved,
+            Self::Metrics => limit - reserved / 2,
+            Self::Peers => limit - reserved / 4,
         }
     }
 
-    /// Returns the limit for one listener: the descriptors that are not reserved.
-    pub fn from_descriptors(limit: Option<u64>) -> Result<ConnectionLimit, DescriptorLimitTooLow> {
-        match limit {
-            None => Ok(ConnectionLimit::new(u64::MAX)),
-            Some(limit) if limit <= RESERVED_DESCRIPTORS => Err(DescriptorLimitTooLow { limit }),
-            Some(limit) => Ok(ConnectionLimit::new(limit - RESERVED_DESCRIPTORS)),
-        }
+    /// Returns whether the next connection of a socket would get a reserved descriptor.
+    pub(crate) fn is_reached(self, socket: BorrowedFd<'_>) -> io::Result<bool> {
+        let lowest_free = socket.try_clone_to_owned()?.as_raw_fd();
+        Ok(u64::from(lowest_free.unsigned_abs()) >= self.max_descriptors())
     }
 
-    pub(crate) async fn permit(&self) -> OwnedSemaphorePermit {
-        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
-            if self.permits.available_permits() > self.connections / 10 {
-                self.reached.store(false, Ordering::Relaxed);
-            }
-            return permit;
-        }
-        if !self.reached.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "max-connections" = self.connections,
-                "limit of client connections reached; further clients wait until others \
-                 disconnect; raise the hard limit of open files (`ulimit -Hn`, or LimitNOFILE= in \
-                 the systemd unit)"
-            );
-        }
-        let permits = Arc::clone(&self.permits);
-        permits.acquire_owned().await.expect("the semaphore is never closed")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{ConnectionLimit, DescriptorLimitTooLow};
-
-    #[test]
-    fn the_limit_leaves_descriptors_for_files() {
-        let refused = ConnectionLimit::from_descriptors(Some(150))
-            .expect_err("there are too few descriptors");
-        assert_eq!(refused, DescriptorLimitTooLow { limit: 150 });
-        let limit =
-            ConnectionLimit::from_descriptors(Some(153)).expect("there are enough descriptors");
-        assert_eq!(limit.permits.available_permits(), 3);
-        assert!(ConnectionLimit::from_descriptors(None).is_ok());
+    pub(crate) fn log_reached(self) {
+        tracing::warn!(
+            "max-connections" = self.max_descriptors(),
+            listener = format!("{self:?}").to_lowercase(),
+            "limit of client connections reached; further clients wait until others disconnect; \
+             raise the hard limit of open files (`ulimit -Hn`, or LimitNOFILE= in the systemd unit)"
+        );
     }
 }

@@ -7,6 +7,7 @@
 //! Files in reading order: `resolv_conf`, `message`, `lookup`.
 
 mod lookup;
+mod lookup_threads;
 mod message;
 mod resolv_conf;
 #[cfg(test)]

@@ -43,8 +43,8 @@ pub use advertised_urls::{
     explain_url_difference, find_url_difference, have_common_url, without_common_urls,
 };
 pub use connection_limit::{
-    ConnectionLimit, DescriptorLimitTooLow, RESERVED_DESCRIPTORS, descriptor_limit,
-    raise_descriptor_limit,
+    ConnectionLimit, DescriptorLimitTooLow, RESERVED_DESCRIPTORS, check_descriptor_limit,
+    descriptor_limit, raise_descriptor_limit,
 };
 pub use default_host::default_host;
 pub use dialer::{Dialer, Proxies, connect_tcp, loggable_proxy_url};

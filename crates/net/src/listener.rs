@@ -1,15 +1,18 @@
 //! Listening sockets and accepted connections.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::connection_limit::ConnectionLimit;
 use crate::stream::Stream;
@@ -17,6 +20,10 @@ use crate::url::Url;
 
 /// Length of the queue of connections to accept; the kernel may lower it.
 const BACKLOG: i32 = 4096;
+/// The time between two looks for a free descriptor, at the limit of connections.
+const LIMIT_PAUSE: Duration = Duration::from_millis(10);
+/// The time below that limit after which reaching it is logged again.
+const LIMIT_LOG_PAUSE: Duration = Duration::from_secs(60);
 /// Idle time before the first keepalive probe, and between probes. Both values are Go's.
 const KEEPALIVE_PERIOD: Duration = Duration::from_secs(15);
 /// Number of unanswered probes after which a connection is closed.
@@ -60,15 +67,13 @@ impl fmt::Display for LocalAddress {
     }
 }
 
-/// An accepted connection. Dropping the permit frees its place in the connection limit.
+/// An accepted connection.
 #[derive(Debug)]
 pub struct Connection {
     /// The connection's data.
     pub stream: Stream,
     /// The client's address; `None` for unix sockets.
     pub peer: Option<SocketAddr>,
-    /// The place in the connection limit.
-    pub permit: OwnedSemaphorePermit,
 }
 
 /// A bound socket that is not served yet: connections wait in its backlog. Needs no tokio runtime.
@@ -86,6 +91,8 @@ enum StdListener {
 pub struct Listener {
     socket: TokioListener,
     limit: ConnectionLimit,
+    /// The last time at which the limit was reached.
+    limited_at: Mutex<Option<Instant>>,
     /// Whether a [`BoundSocket`] still has the socket.
     is_borrowed: bool,
 }
@@ -157,7 +164,12 @@ impl BoundSocket {
     /// Starts to serve the socket on the current tokio runtime.
     pub fn listen(mut self, limit: ConnectionLimit) -> io::Result<Listener> {
         let socket = self.0.take().expect("only this function takes the socket");
-        Ok(Listener { socket: socket.onto_current_runtime()?, limit, is_borrowed: false })
+        Ok(Listener {
+            socket: socket.onto_current_runtime()?,
+            limit,
+            limited_at: Mutex::default(),
+            is_borrowed: false,
+        })
     }
 
     /// Like [`BoundSocket::listen`], but the socket stays bound when the listener is dropped.
@@ -168,7 +180,12 @@ impl BoundSocket {
                 StdListener::Unix(socket.try_clone()?, Arc::clone(file))
             }
         };
-        Ok(Listener { socket: socket.onto_current_runtime()?, limit, is_borrowed: true })
+        Ok(Listener {
+            socket: socket.onto_current_runtime()?,
+            limit,
+            limited_at: Mutex::default(),
+            is_borrowed: true,
+        })
     }
 }
 
@@ -184,7 +201,12 @@ impl StdListener {
 impl Listener {
     /// Returns a listener for a TCP socket that is listening already.
     pub fn from_tcp(socket: TcpListener, limit: ConnectionLimit) -> Listener {
-        Listener { socket: TokioListener::Tcp(socket), limit, is_borrowed: false }
+        Listener {
+            socket: TokioListener::Tcp(socket),
+            limit,
+            limited_at: Mutex::default(),
+            is_borrowed: false,
+        }
     }
 
     /// Returns the listener's address.
@@ -199,22 +221,43 @@ impl Listener {
     /// are skipped. A returned error (for example, too many open files) will persist, so pause
     /// before the next call. Cancel safe.
     pub async fn accept(&self) -> io::Result<Connection> {
-        let permit = self.limit.permit().await;
         loop {
-            let accepted = match &self.socket {
-                TokioListener::Tcp(listener) => listener.accept().await.map(|(stream, peer)| {
-                    set_tcp_options(&stream);
-                    (Stream::Tcp(stream), Some(peer))
-                }),
-                TokioListener::Unix(listener, _) => {
-                    listener.accept().await.map(|(stream, _)| (Stream::Unix(stream), None))
+            match poll_fn(|cx| self.poll_accept(cx)).await {
+                Ok(Some(connection)) => return Ok(connection),
+                Ok(None) => {
+                    self.note_limit();
+                    tokio::time::sleep(LIMIT_PAUSE).await;
                 }
-            };
-            match accepted {
-                Ok((stream, peer)) => return Ok(Connection { stream, peer, permit }),
                 Err(error) if is_client_abort(&error) => {}
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Returns `None` at the limit. Each poll checks it, since others open descriptors meanwhile.
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Connection>>> {
+        let socket = match &self.socket {
+            TokioListener::Tcp(listener) => listener.as_fd(),
+            TokioListener::Unix(listener, _) => listener.as_fd(),
+        };
+        if self.limit.is_reached(socket)? {
+            return Poll::Ready(Ok(None));
+        }
+        match &self.socket {
+            TokioListener::Tcp(listener) => listener.poll_accept(cx).map_ok(|(stream, peer)| {
+                set_tcp_options(&stream);
+                Some(Connection { stream: Stream::Tcp(stream), peer: Some(peer) })
+            }),
+            TokioListener::Unix(listener, _) => listener.poll_accept(cx).map_ok(|(stream, _)| {
+                Some(Connection { stream: Stream::Unix(stream), peer: None })
+            }),
+        }
+    }
+
+    fn note_limit(&self) {
+        let mut limited_at = self.limited_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if limited_at.replace(Instant::now()).is_none_or(|at| at.elapsed() >= LIMIT_LOG_PAUSE) {
+            self.limit.log_reached();
         }
     }
 }
@@ -301,9 +344,9 @@ mod tests {
     use crate::connection_limit::ConnectionLimit;
     use crate::url::Url;
 
-    fn listen(url: &str, connections: u64) -> Listener {
+    fn listen(url: &str) -> Listener {
         let url = Url::parse(url).expect("the URL is valid");
-        let limit = ConnectionLimit::new(connections);
+        let limit = ConnectionLimit::Clients;
         let socket =
             BoundSocket::bind(&url, SocketOptions::default()).expect("the address can be bound");
         socket.listen(limit).expect("the socket can listen")
@@ -324,25 +367,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_above_the_limit_waits_until_another_closes() {
-        let listener = listen("http://127.0.0.1:0", 1);
-        let address = tcp_address(&listener);
-        let _one = TcpStream::connect(address).await.expect("the connection succeeds");
-        let _two = TcpStream::connect(address).await.expect("the kernel accepts");
-        let first = listener.accept().await.expect("a connection is accepted");
-        let mut second = Box::pin(listener.accept());
-        tokio::select! {
-            biased;
-            _ = &mut second => panic!("accepted past the limit"),
-            () = tokio::task::yield_now() => {}
-        }
-        drop(first);
-        assert!(second.await.is_ok());
-    }
-
-    #[tokio::test]
     async fn connections_have_nodelay_and_keepalive() {
-        let listener = listen("http://localhost:0", 10);
+        let listener = listen("http://localhost:0");
         let address = tcp_address(&listener);
         assert!(address.ip().is_loopback());
         let url = Url::parse(&format!("http://{address}")).expect("the URL is valid");
@@ -374,7 +400,7 @@ mod tests {
 
     #[tokio::test]
     async fn refuses_a_port_in_use_unless_reuse_port_is_set() {
-        let listener = listen("http://127.0.0.1:0", 1);
+        let listener = listen("http://127.0.0.1:0");
         let url = format!("http://{}", tcp_address(&listener));
         let url = Url::parse(&url).expect("the URL is valid");
         let alone = SocketOptions::default();
@@ -385,7 +411,7 @@ mod tests {
         let shared = SocketOptions { reuse_port: true, ..alone };
         let any = Url::parse("http://127.0.0.1:0").expect("the URL is valid");
         let one = BoundSocket::bind(&any, shared).expect("the address can be bound");
-        let one = one.listen(ConnectionLimit::new(1)).expect("the socket can listen");
+        let one = one.listen(ConnectionLimit::Clients).expect("the socket can listen");
         let url = Url::parse(&format!("http://{}", tcp_address(&one))).expect("the URL is valid");
         assert!(BoundSocket::bind(&url, shared).is_ok());
     }
@@ -394,14 +420,14 @@ mod tests {
     #[ignore = "needs IPv6"]
     async fn all_ipv4_addresses_include_ipv6() {
         testkit::require("IPv6", std::net::TcpListener::bind("[::1]:0").is_ok());
-        let listener = listen("http://0.0.0.0:0", 1);
+        let listener = listen("http://0.0.0.0:0");
         let port = tcp_address(&listener).port();
         assert!(TcpStream::connect(("::1", port)).await.is_ok());
     }
 
     #[tokio::test]
     async fn all_ipv4_addresses_include_loopback() {
-        let listener = listen("http://0.0.0.0:0", 1);
+        let listener = listen("http://0.0.0.0:0");
         let port = tcp_address(&listener).port();
         assert!(TcpStream::connect(("127.0.0.1", port)).await.is_ok());
     }
@@ -411,7 +437,7 @@ mod tests {
         let directory = testkit::TempDir::new("unix");
         let path = directory.join("socket");
         std::fs::write(&path, b"stale").expect("the write succeeds");
-        let listener = listen(&format!("unix://{}", path.display()), 1);
+        let listener = listen(&format!("unix://{}", path.display()));
         assert_eq!(
             listener.local_address().expect("the socket is bound").to_string(),
             path.to_string_lossy()
@@ -435,7 +461,7 @@ mod tests {
             let Some(super::StdListener::Tcp(socket)) = &bound.0 else { panic!("not TCP") };
             let copy = socket.try_clone().unwrap();
             match is_served {
-                true => drop(bound.listen(ConnectionLimit::new(1)).unwrap()),
+                true => drop(bound.listen(ConnectionLimit::Clients).unwrap()),
                 false => drop(bound),
             }
             assert_eq!(copy.accept().unwrap_err().kind(), std::io::ErrorKind::InvalidInput);

@@ -50,6 +50,8 @@ pub(crate) struct Driver {
     blocking_permits: Arc<Semaphore>,
     /// Permits for short reads that wait for a stalled disk.
     stalled_read_permits: Arc<Semaphore>,
+    /// Permits for hashes of the whole store, which must not hold up the reads of clients.
+    pub(crate) hash_permits: Arc<Semaphore>,
     /// The moving average of the duration of steps.
     step_micros: AtomicU64,
     /// The time in nanoseconds until which the raft thread sleeps.
@@ -71,6 +73,7 @@ impl Driver {
             workers,
             slow_request_log: SlowRequestLog::default(),
             blocking_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
+            hash_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
             stalled_read_permits: Arc::new(Semaphore::new(BLOCKING_LIMIT)),
             step_micros: AtomicU64::new(0),
             wake_at_nanos: AtomicU64::new(0),

@@ -219,12 +219,15 @@ pub enum Fatal {
     /// The member cannot stop in order, because of this earlier failure.
     #[error("raft: {0}")]
     Earlier(Arc<Fatal>),
-    /// An error of the system for a file, a directory or a thread.
+    /// The system has refused to start a thread.
+    #[error(transparent)]
+    Thread(std::io::Error),
+    /// An error of the system for a file or a directory.
     #[error("{what} {path}: {source}")]
     Io {
         /// The failed operation.
         what: &'static str,
-        /// The file or directory; empty for a thread.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the system.
         source: std::io::Error,

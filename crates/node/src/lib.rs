@@ -35,6 +35,7 @@
 
 mod auth;
 mod backups;
+mod blocking_pool;
 mod bootstrap;
 mod context;
 mod driver;
@@ -61,6 +62,7 @@ mod wire;
 
 pub use auth::Auth;
 pub use backups::{Backups, PendingImage};
+pub use blocking_pool::{BlockingPool, spawn_blocking};
 pub use error::{Error, Fatal};
 pub use leases::Leases;
 pub use maintenance::Maintenance;

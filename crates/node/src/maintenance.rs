@@ -5,6 +5,8 @@ mod corruption;
 mod defragment;
 mod quota_alarm;
 
+use std::sync::Arc;
+
 use mvcc::HashKv;
 
 use crate::context::Context;
@@ -89,7 +91,7 @@ impl<'a> Maintenance<'a> {
         self.flush().await?;
         let reader = self.driver.views().reader.clone();
         let timer = self.context.metrics.hash.start_timer();
-        let hash = blocking(move || Ok(reader.hash()?)).await;
+        let hash = self.run_hash(move || Ok(reader.hash()?)).await;
         timer.observe_duration();
         hash
     }
@@ -98,8 +100,21 @@ impl<'a> Maintenance<'a> {
     pub async fn hash_kv(self, revision: i64) -> Result<HashKv, Error> {
         let reader = self.driver.views().reader.clone();
         let timer = self.context.metrics.hash_rev.start_timer();
-        let hash = blocking(move || Ok(reader.hash_kv(revision)?)).await;
+        let hash = self.run_hash(move || Ok(reader.hash_kv(revision)?)).await;
         timer.observe_duration();
         hash
+    }
+
+    async fn run_hash<T: Send + 'static>(
+        self,
+        hash: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let permit = Arc::clone(&self.driver.hash_permits).acquire_owned().await;
+        blocking(move || {
+            // The permit is held until the work is done, even if the caller has gone away.
+            let _permit = permit;
+            hash()
+        })
+        .await
     }
 }

@@ -27,5 +27,5 @@ use crate::Error;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)?
+    crate::spawn_blocking(work).await.map_err(|_| Error::Stopped)?
 }

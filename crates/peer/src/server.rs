@@ -61,7 +61,7 @@ async fn serve_connection(
     connection: Connection,
     security: Security,
 ) {
-    let Connection { stream, peer, permit } = connection;
+    let Connection { stream, peer } = connection;
     let Some(AcceptedStream { stream, .. }) = security.secure(stream, peer).await else { return };
     let stream = WriteTimeoutStream::new(stream, shared.identity.write_timeout);
     // Applies to the headers of every request, so it also limits the time between requests.
@@ -86,5 +86,4 @@ async fn serve_connection(
         _ = serving => {}
         () = close_connection.notified() => {}
     }
-    drop(permit);
 }

@@ -109,7 +109,7 @@ impl Transport {
             stop,
         });
         runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
-        let thread = std::thread::Builder::new().name("peer".to_owned()).spawn(move || {
+        let thread = env::spawn_thread("peer", move || {
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
             // Remaining tasks end with the runtime.
             runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);

@@ -65,7 +65,7 @@ impl AuditLogWriter {
         let stopping = Arc::new(AtomicBool::new(false));
         let thread_stopping = Arc::clone(&stopping);
         let (running, ended) = channel();
-        let thread = std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
+        let thread = env::spawn_thread("audit", move || {
             write(append, &lines, &thread_stopping);
             drop(running);
         })?;

@@ -163,7 +163,7 @@ fn spawn(
         work();
         drop(running);
     };
-    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)
+    env::spawn_thread(name, work).map(drop)
 }
 
 impl Target {

@@ -22,8 +22,7 @@ pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Resul
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let (running, stopped) = oneshot::channel::<()>();
-    let thread = std::thread::Builder::new().name("console".to_owned());
-    thread.spawn(move || drop(runtime.block_on(stopped)))?;
+    env::spawn_thread("console", move || drop(runtime.block_on(stopped)))?;
     let console = {
         let _entered = handle.enter();
         Arc::new(Console::new(options(config)?)?)

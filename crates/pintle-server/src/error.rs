@@ -60,6 +60,7 @@ impl Error {
             | Fatal::ConfChange(_)
             | Fatal::SnapshotWithoutDb(_)
             | Fatal::Earlier(_)
+            | Fatal::Thread(_)
             | Fatal::Panic(_) => Self::Internal(text),
             _ => Self::Storage(text),
         }
@@ -70,9 +71,15 @@ impl Error {
     }
 }
 
-/// Returns a function for `map_err` that gives any error this kind.
+/// Returns a function for `map_err` that gives an error this kind, unless a thread was refused.
 pub(crate) fn as_kind<E: Into<anyhow::Error>>(kind: fn(String) -> Error) -> impl Fn(E) -> Error {
-    move |error| kind(text_of(&*error.into()))
+    move |error| {
+        let error = error.into();
+        match error.downcast_ref().is_some_and(env::ThreadError::is_in) {
+            true => Error::Internal(text_of(&*error)),
+            false => kind(text_of(&*error)),
+        }
+    }
 }
 
 /// Returns the text of an error, with those of its causes that it does not include.

@@ -5,9 +5,13 @@ use config::MemberConfig;
 use crate::Error;
 use crate::bootstrap::{BootstrapError, DiscoveryFailure};
 
-/// Logs a failed start. The message is etcd's, which is the same for all causes.
+/// Logs a failed start. etcd has one message for all causes that lie in options, files or the
+/// cluster.
 pub(crate) fn log_start_failure(error: &Error) {
-    tracing::error!(fatal = true, %error, "discovery failed");
+    match error {
+        Error::Internal(_) => tracing::error!(fatal = true, %error, "the member cannot start"),
+        _ => tracing::error!(fatal = true, %error, "discovery failed"),
+    }
 }
 
 /// Logs a failed discovery. The messages are etcd's. The last one names the most common cause.

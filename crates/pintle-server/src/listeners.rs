@@ -6,7 +6,7 @@ use api::{ListenerKind, Server};
 use config::{Listen, MemberConfig};
 use net::{
     BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, SocketOptions,
-    TlsInfo, Url, descriptor_limit,
+    TlsInfo, Url, check_descriptor_limit,
 };
 
 use crate::certificates::{self, TlsSide};
@@ -87,15 +87,15 @@ impl MemberListeners {
         server: &Server,
         peers: &peer::Server,
     ) -> Result<Vec<LocalAddress>, anyhow::Error> {
-        let unlimited = || ConnectionLimit::new(u64::MAX);
         for ((socket, security), url) in self.metrics.drain(..).zip(&self.urls.metrics) {
-            let address = server.open(socket, unlimited(), ListenerKind::Metrics, security)?;
+            let address =
+                server.open(socket, ConnectionLimit::Metrics, ListenerKind::Metrics, security)?;
             let scheme = url.scheme().as_str();
             tracing::info!(address = format!("{scheme}://{address}"), "serving metrics");
         }
         let mut addresses = Vec::new();
         for (socket, security) in self.peer.drain(..) {
-            let address = peers.open(socket, unlimited(), security)?;
+            let address = peers.open(socket, ConnectionLimit::Peers, security)?;
             tracing::info!(%address, "serving peer traffic");
             addresses.push(address);
         }
@@ -105,16 +105,17 @@ impl MemberListeners {
         Ok(addresses)
     }
 
-    /// Serves clients. Each listener has its own connection limit, as in etcd.
+    /// Serves clients.
     pub(crate) fn serve_clients(&mut self, server: &Server) -> Result<(), anyhow::Error> {
+        check_descriptor_limit()?;
         for ClientListener { socket, security, kind, traffic } in self.client.drain(..) {
             let (plain, secure) = match &security {
                 Security::Plain => (true, false),
                 Security::Tls(_) => (false, true),
                 Security::Either(_) => (true, true),
             };
-            let limit = ConnectionLimit::from_descriptors(descriptor_limit())?;
-            let address = server.open(socket, limit, kind, security)?.to_string();
+            let address =
+                server.open(socket, ConnectionLimit::Clients, kind, security)?.to_string();
             tracing::info!("ready to serve client requests");
             let serving = |message: &str| {
                 tracing::info!(traffic, address, "{message}");

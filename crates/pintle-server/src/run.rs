@@ -152,8 +152,7 @@ fn run_parts(
     crate::console_thread::start(config, &services).map_err(as_kind(Error::Config))?;
     let backups = Backups::start(config, running.node(), &services, program.as_ref());
     let backups = backups.map_err(as_kind(Error::Config))?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let server = Server::start(&services, cores).map_err(as_kind(Error::Internal))?;
+    let server = Server::start(&services, env::pool_threads()).map_err(as_kind(Error::Internal))?;
     if config.healing.metrics_only_while_waiting {
         listeners.close_metrics();
     }

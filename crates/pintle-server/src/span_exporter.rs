@@ -74,8 +74,7 @@ pub(crate) fn start(
     };
     let (stop, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let thread = std::thread::Builder::new().name("spans".to_owned());
-    let thread = thread.spawn(move || runtime.block_on(export_loop.run(stopped)))?;
+    let thread = env::spawn_thread("spans", move || runtime.block_on(export_loop.run(stopped)))?;
     tracing::info!("distributed tracing setup enabled");
     Ok(Some(SpanExporter { stop: Some(stop), thread: Some(thread) }))
 }

@@ -65,8 +65,7 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
         metrics_tls: members::http_tls(flags)?,
     });
     let proxy = proxy.map_err(CommandError::stderr)?;
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let server = Server::start(&proxy, cores).map_err(CommandError::stderr)?;
+    let server = Server::start(&proxy, env::pool_threads()).map_err(CommandError::stderr)?;
     let mut signals = Signals::listen().map_err(CommandError::stderr)?;
     tokio::select! {
         signal = signals.wait() => return Ok(signal),

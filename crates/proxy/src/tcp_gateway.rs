@@ -86,7 +86,7 @@ impl TcpProxy {
         );
         let proxy = Arc::clone(&self);
         let accepting = net::accept_loop(
-            Listener::from_tcp(listener, ConnectionLimit::new(u64::MAX)),
+            Listener::from_tcp(listener, ConnectionLimit::Clients),
             pending(),
             move |connection| {
                 tokio::spawn(Arc::clone(&proxy).serve(connection));

@@ -43,7 +43,10 @@ pub fn copy_snapshot(
         let (sender, receiver) = sync_channel::<Vec<u8>>(WAITING_CHUNKS);
         // Buffers are used again, because the first use of memory costs as much as a copy.
         let (unused, free) = channel();
-        let hasher = scope.spawn(move || hash(&receiver, &unused));
+        let hasher =
+            std::thread::Builder::new().spawn_scoped(scope, move || hash(&receiver, &unused));
+        let hasher = hasher.map_err(|cause| env::ThreadError::wrap("hash", cause));
+        let hasher = hasher.map_err(Error::file("read", from))?;
         let mut copied = 0;
         while copied < content_len {
             let mut chunk = free.try_recv().unwrap_or_default();

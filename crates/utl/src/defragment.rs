@@ -18,8 +18,6 @@ use crate::{DbOpener, Error};
 
 /// The name of the new file. Members remove files that begin with `db.tmp` when they start.
 const TEMPORARY: &str = "db.tmp.defrag";
-/// The size of the records that are written with one commit, in bytes.
-pub(crate) const COMMIT_BYTES: usize = 32 << 20;
 /// The part of a page that is filled: records are only added at the end.
 pub(crate) const FILL_PERCENT: u8 = 90;
 /// The number of pages that one step moves if the file is shrunk in place.
@@ -123,7 +121,7 @@ fn copy_records(from: &bolt::ReadTx, to: &bolt::Db) -> Result<(), bolt::Error> {
             let (key, value) = record?;
             bytes += key.len() + value.len();
             tx.put(&name, key, value)?;
-            if bytes >= COMMIT_BYTES {
+            if bytes >= env::bulk_buffer_bytes() {
                 tx.commit()?;
                 (tx, bytes) = (begin()?, 0);
             }

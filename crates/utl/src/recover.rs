@@ -33,7 +33,6 @@ use restore::{RestoreOptions, Steps, chown_advice, copy_db, restore_with_db};
 use state::{Member, State, V2Tree};
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use crate::defragment::COMMIT_BYTES;
 use crate::{DbOpener, Error, RecoverError};
 use choice::{Candidate, Choice, Difference, Loss};
 use replay::{Content, replay};
@@ -305,7 +304,7 @@ fn apply_log(backend: &Backend, log: &StoredLog) -> Result<V2Tree, Error> {
         Ok(backend.commit_sealed().map(drop)?)
     };
     let (mut state, _) = replay(backend.clone(), log, |state| {
-        if backend.pending().bytes < COMMIT_BYTES { Ok(()) } else { commit(state) }
+        if backend.pending().bytes < env::bulk_buffer_bytes() { Ok(()) } else { commit(state) }
     })?;
     commit(&mut state)?;
     Ok(state.views().v2_tree.clone())

@@ -20,7 +20,7 @@ use print::finding::Finding;
 use print::text::quote;
 use restore::{CHUNK_BYTES, chown_advice, sync_dir, write_member};
 
-use crate::defragment::{COMMIT_BYTES, FILL_PERCENT};
+use crate::defragment::FILL_PERCENT;
 use crate::{DbOpener, Error};
 
 /// The bucket with the history of all keys.
@@ -96,7 +96,7 @@ fn copy_intact_records(
             bytes += key.len() + value.len();
             open.put(bucket, key.clone(), value.clone())?;
         }
-        if let Some(full) = tx.take_if(|_| bytes >= COMMIT_BYTES) {
+        if let Some(full) = tx.take_if(|_| bytes >= env::bulk_buffer_bytes()) {
             bytes = 0;
             full.commit()?;
         }

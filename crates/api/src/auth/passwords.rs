@@ -64,10 +64,9 @@ impl Passwords {
                 "use default bcrypt cost instead of the invalid given cost"
             );
         }
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cost: valid_cost.unwrap_or(DEFAULT_COST),
-            permits: Arc::new(Semaphore::new(cores)),
+            permits: Arc::new(Semaphore::new(env::pool_threads())),
             key: random_bytes(),
             verified: Arc::default(),
         }
@@ -134,7 +133,7 @@ impl Passwords {
             let _permit = permit;
             work()
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| error::STOPPED)
+        node::spawn_blocking(work).await.map_err(|_| error::STOPPED)
     }
 
     fn tag(&self, username: &str, hash: &[u8], revision: u64, password: &str) -> Tag {

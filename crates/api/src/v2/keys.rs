@@ -139,7 +139,7 @@ async fn reply_to_read(
         let _held = (permit, share);
         whole(member.reply_to_read(&found))
     };
-    tokio::task::spawn_blocking(encode).await.map_err(|_| stopped())
+    node::spawn_blocking(encode).await.map_err(|_| stopped())
 }
 
 async fn check_access(

@@ -4,9 +4,12 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType, getaddrinfo};
-use tokio::sync::oneshot;
 
+use super::lookup_threads::LookupThreads;
 use super::{DnsError, SrvRecord, SrvResolver};
+
+/// Enough threads to look up all members of a cluster with many learners at once.
+static THREADS: LookupThreads = LookupThreads::new(24, look_up_host);
 
 /// Lookups in the DNS.
 #[expect(async_fn_in_trait, reason = "callers await the futures on their own thread")]
@@ -27,12 +30,8 @@ impl DnsLookup for SystemDns {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(address, port)]);
         }
-        // A lookup cannot be cancelled, and takes many seconds if the name server is silent. On a
-        // blocking thread of the runtime, it would delay the stop of that runtime.
-        let (host, (sender, receiver)) = (host.to_owned(), oneshot::channel());
-        let look_up = move || drop(sender.send(look_up_host(&host, port)));
-        std::thread::Builder::new().name("lookup".to_owned()).spawn(look_up)?;
-        let found = receiver.await.map_err(io::Error::other)??;
+        let mut found = THREADS.addresses(host).await?;
+        found.iter_mut().for_each(|address| address.set_port(port));
         if found.is_empty() { Err(io::Error::other("no such host")) } else { Ok(found) }
     }
 
@@ -42,7 +41,7 @@ impl DnsLookup for SystemDns {
 }
 
 /// Asks the C library. The standard library would not tell an unknown name from a failed lookup.
-fn look_up_host(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+fn look_up_host(host: &str) -> io::Result<Vec<SocketAddr>> {
     let hints = AddrInfoHints { socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
     let found = getaddrinfo(Some(host), None, Some(hints)).map_err(|error| match error.kind() {
         LookupErrorKind::NoName | LookupErrorKind::NoData => {
@@ -50,7 +49,5 @@ fn look_up_host(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         }
         _ => io::Error::other(error),
     })?;
-    let mut addresses: Vec<_> = found.flatten().map(|it| it.sockaddr).collect();
-    addresses.iter_mut().for_each(|address| address.set_port(port));
-    Ok(addresses)
+    Ok(found.flatten().map(|it| it.sockaddr).collect())
 }

@@ -192,6 +192,6 @@ impl Driver {
             let _permit = permit;
             work()
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| Error::Stopped)
+        crate::spawn_blocking(work).await.map_err(|_| Error::Stopped)
     }
 }

@@ -1,7 +1,6 @@
 //! The threads of a member. A panic in any of them fails the member, and none outlives it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::task::{self, Wake, Waker};
 use std::thread::{JoinHandle, Thread};
@@ -63,13 +62,12 @@ impl Threads {
         work: impl FnOnce(&Driver) + Send + 'static,
     ) -> Result<(), Fatal> {
         let driver = Arc::clone(&self.driver);
-        let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let spawned = env::spawn_thread(name, move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| work(&driver))) {
                 driver.fail_after_panic(&mut driver.raft_loop(), &*panic);
             }
         });
-        let failed = |source| Fatal::Io { what: "start a thread of", path: PathBuf::new(), source };
-        self.handles.push(spawned.map_err(failed)?);
+        self.handles.push(spawned.map_err(Fatal::Thread)?);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Opens db files: that of the member, and those received from a leader.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use datadir::MemberDir;
 use env::Disk;
@@ -58,6 +58,7 @@ impl StateOpener {
                 store: mvcc::Options {
                     value_budget_bytes: options.value_budget_bytes,
                     compaction_scan_bytes,
+                    open_buffer_bytes: open_buffer_bytes(),
                     run_tasks,
                 },
                 v2_history_len: options.v2_history_len,
@@ -112,11 +113,17 @@ impl StateOpener {
     }
 }
 
-/// Runs tasks on all CPUs. Each thread takes the next task when it is done with one.
+/// Returns the memory for records on their way into an index: at most 1/16 of the limit.
+fn open_buffer_bytes() -> usize {
+    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(env::memory_limit);
+    (LIMIT.unwrap_or(u64::MAX) / 16).min(mvcc::Options::OPEN_BUFFER_BYTES as u64) as usize
+}
+
+/// Runs tasks on several threads. Each thread takes the next task when it is done with one.
 fn run_tasks(tasks: Vec<Task<'_>>) {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    static POOL_THREADS: LazyLock<usize> = LazyLock::new(env::pool_threads);
     // Two more keep the CPUs busy while others wait for the disk.
-    let threads = (cpus + 2).min(tasks.len());
+    let threads = (*POOL_THREADS + 2).min(tasks.len());
     let tasks = Mutex::new(tasks.into_iter());
     let next = || tasks.lock().expect("no panic while it is locked").next();
     let work = || {
@@ -126,7 +133,8 @@ fn run_tasks(tasks: Vec<Task<'_>>) {
     };
     std::thread::scope(|scope| {
         for _ in 1..threads {
-            scope.spawn(work);
+            // The others do the work of a thread that the system refuses.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, work);
         }
         work();
     });

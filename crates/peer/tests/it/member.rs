@@ -139,7 +139,7 @@ impl Member {
         };
         let transport = Transport::start(node, identity).expect("a thread starts");
         running.connect(Arc::clone(&transport) as Arc<dyn node::PeerTransport>);
-        let limit = ConnectionLimit::new(u64::MAX);
+        let limit = ConnectionLimit::Peers;
         let server = Server::new(&transport, Arc::new(TestAuthorizer));
         server.open(socket, limit, net::Security::Plain).expect("the member is listening");
         let (name, url) = (name.to_owned(), url.to_owned());

@@ -28,7 +28,7 @@ async fn list_on_thread(
     target: OwnedMutexGuard<Weak<Target>>,
 ) -> anyhow::Result<BackupListResponse> {
     let (reply, result) = oneshot::channel();
-    std::thread::Builder::new().name("backup-listing".to_owned()).spawn(move || {
+    env::spawn_thread("backup-listing", move || {
         let Some(store) = target.upgrade().map(|target| target.store.clone()) else { return };
         // The caller may have given up.
         let _ = reply.send(list(&store));

@@ -1,6 +1,5 @@
 //! The thread that uploads to a target, whenever it is this member's turn.
 
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -17,7 +16,6 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const FLUSH_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-const OBJECT_BYTES: NonZeroU64 = NonZeroU64::new(16 << 20).expect("it is not zero");
 const MAX_LOG_BYTES: u64 = 1 << 30;
 /// Ten minutes at the default interval. A week then has about a thousand segments.
 const MERGED_SEGMENTS: usize = 600;
@@ -70,7 +68,7 @@ pub(super) fn shipper_options(target: &Target, spool: &str) -> ShipperOptions {
         log_interval: options.log_interval,
         full_interval: options.full_interval,
         max_log_bytes: MAX_LOG_BYTES,
-        object_bytes: OBJECT_BYTES,
+        object_bytes: backup::object_bytes(),
         // A merge deletes objects.
         merged_segments: if options.retention.is_zero() { 0 } else { MERGED_SEGMENTS },
         spool: Some(Spool { disk: Arc::new(RealDisk), path: target.scratch_dir.join(spool) }),

@@ -85,7 +85,10 @@ impl InitialBackup {
             // The key file may have been corrected.
             self.store = open_store(config, &self.url);
             let (store, given) = (self.store.clone(), self.cluster.token.clone());
-            self.search = Some(spawn(move || find_token(&store?, &given).map_err(describe)));
+            match spawn(move || find_token(&store?, &given).map_err(describe)) {
+                Ok(search) => self.search = Some(search),
+                Err(error) => self.token = Err(error.to_string()),
+            }
         }
     }
 
@@ -106,7 +109,7 @@ impl InitialBackup {
         // The log lines of a replay would only confuse.
         let restored = spawn(move || {
             with_default(NoSubscriber::new(), || restore(&store, &given, options, &former))
-        });
+        })?;
         let restored = restored.await.context("its thread has ended").flatten();
         let Restored { plan, mut warnings, has_v2_keys } =
             restored.with_context(|| format!("cannot restore --initial-backup {url}"))?;
@@ -134,10 +137,12 @@ impl Drop for InitialBackup {
 }
 
 /// Runs work that blocks on a thread of its own, which a member that stops does not wait for.
-fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+fn spawn<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> std::io::Result<oneshot::Receiver<T>> {
     let (sender, result) = oneshot::channel();
-    std::thread::spawn(move || drop(sender.send(work())));
-    result
+    env::spawn_thread("initial-backup", move || drop(sender.send(work())))?;
+    Ok(result)
 }
 
 fn find_token(store: &Store, given: &str) -> Result<String, backup::Error> {

@@ -91,7 +91,11 @@ impl WaitingRoom {
         security: Security,
         kind: SocketKind,
     ) -> io::Result<()> {
-        let listener = socket.listen_for_now(ConnectionLimit::new(u64::MAX))?;
+        let listener = socket.listen_for_now(match kind {
+            SocketKind::Client => ConnectionLimit::Clients,
+            SocketKind::Metrics => ConnectionLimit::Metrics,
+            SocketKind::Peer => ConnectionLimit::Peers,
+        })?;
         let state = self.state.clone();
         let serve = move |connection| {
             let serving = serve_connection(connection, security.clone(), kind, state.clone());

@@ -38,17 +38,18 @@ impl ProxyListeners {
     }
 
     pub(super) fn open(self, flags: &Flags, server: &Server<Proxy>) -> Result<(), CommandError> {
-        let unlimited = || ConnectionLimit::new(u64::MAX);
         if flags.bool("enable-pprof") {
             tracing::info!(path = "/debug/pprof", "gRPC proxy enabled pprof");
         }
         if let Some((socket, security)) = self.metrics {
-            let opened = server.open(socket, unlimited(), ListenerKind::Metrics, security);
+            let opened =
+                server.open(socket, ConnectionLimit::Metrics, ListenerKind::Metrics, security);
             opened.map_err(CommandError::stderr)?;
             tracing::info!("gRPC proxy server metrics URL serving");
         }
         let (socket, security) = self.clients;
-        let opened = server.open(socket, unlimited(), ListenerKind::Everything, security);
+        let opened =
+            server.open(socket, ConnectionLimit::Clients, ListenerKind::Everything, security);
         opened.map(drop).map_err(CommandError::stderr)
     }
 }

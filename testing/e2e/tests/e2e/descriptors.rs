@@ -69,7 +69,7 @@ fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
 fn the_limit_of_client_connections_is_logged_once() {
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("descriptors");
-    // pintle reserves 150 of them for files.
+    // pintle reserves half of them for files.
     let server = LimitedServer::start(&pintle, temp_dir.path(), "ulimit -n 160", &[]);
     let log = || std::fs::read_to_string(temp_dir.join("log")).unwrap_or_default();
     let ready =
@@ -78,7 +78,7 @@ fn the_limit_of_client_connections_is_logged_once() {
     let connect = || TcpStream::connect(("127.0.0.1", server.port)).unwrap();
     let message = "limit of client connections reached";
     assert!(!log().contains(message));
-    let clients: Vec<_> = (0..12).map(|_| connect()).collect();
+    let clients: Vec<_> = (0..80).map(|_| connect()).collect();
     let is_logged = wait_until(TIMEOUT, || log().contains(message).then_some(()));
     assert!(is_logged.is_some(), "{}", log());
     assert_eq!(log().matches(message).count(), 1);

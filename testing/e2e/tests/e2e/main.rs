@@ -27,6 +27,7 @@ mod http;
 mod image;
 mod kill;
 mod kubernetes;
+mod large_hosts;
 mod lease;
 mod lock;
 mod log;
