@@ -96,7 +96,29 @@ impl WriteTx {
                 pages.pop_first();
             }
         })?;
-        Ok(pages)
+        self.keep_within_memory(pages)
+    }
+
+    /// Returns the highest of these pages that fill one buffer, at least one. A step holds all its
+    /// pages in memory, and a leaf with large values has megabytes of overflow pages.
+    fn keep_within_memory(&self, mut pages: PagesById) -> Result<PagesById, Error> {
+        let pager = &self.shared.pager;
+        let mut room = pager.pages_for(env::bulk_buffer_bytes());
+        if pages
+            .keys()
+            .next()
+            .is_none_or(|lowest| lowest.saturating_add(room) >= self.base.high_water)
+        {
+            return Ok(pages);
+        }
+        let mut kept = PagesById::new();
+        while room > 0
+            && let Some((page, location)) = pages.pop_last()
+        {
+            room = room.saturating_sub(u64::from(pager.read_header(page)?.1) + 1);
+            kept.insert(page, location);
+        }
+        Ok(kept)
     }
 
     /// Visits all pages that can be moved. It reads only branch pages.
