@@ -98,6 +98,10 @@ impl Buffer {
     pub(crate) fn note_segment_uploaded(&self) {
         let taken = &mut self.queue().taken;
         taken.drain(..taken.len().saturating_sub(OVERLAP_ENTRIES));
+        // Fewer large entries overlap, since these are in memory beside the queue.
+        while taken.len() > 1 && taken.iter().map(cost).sum::<usize>() > self.max_bytes / 2 {
+            taken.pop_front();
+        }
     }
 
     /// Returns the time of this moment in a run. It is not before that of any entry so far.
