@@ -129,6 +129,14 @@ pub fn prepared_wal_inside(wal_dir: &Path) -> PathBuf {
     prepared_wal_beside(&wal_dir.join(WAL))
 }
 
+/// Returns the places for the separate log of the old copy with this name, such as `old-7`: inside
+/// the directory of the log, and beside it, where earlier versions have put it.
+pub fn old_wal_dirs(wal_dir: &Path, name: &str) -> [PathBuf; 2] {
+    let mut beside = wal_dir.components().as_path().as_os_str().to_owned();
+    beside.push(format!(".{name}"));
+    [wal_dir.join(name), beside.into()]
+}
+
 /// Returns the directory of the self-signed certificate for one use, such as `peer`.
 pub fn certificate_dir(data_dir: &Path, purpose: &str) -> PathBuf {
     data_dir.join("fixtures").join(purpose)

@@ -236,6 +236,10 @@ pub fn set_tcp_options(stream: &tokio::net::TcpStream) {
 }
 
 fn bind_unix(path: &str) -> io::Result<StdListener> {
+    if std::fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
+        let text = "the path is a file with data; move it, or choose another path";
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
+    }
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -410,7 +414,9 @@ mod tests {
     async fn a_unix_socket_replaces_a_stale_file_and_removes_its_own() {
         let directory = testkit::TempDir::new("unix");
         let path = directory.join("socket");
-        std::fs::write(&path, b"stale").expect("the write succeeds");
+        std::fs::write(&path, b"data").expect("the write succeeds");
+        assert!(bind_unix(&path.to_string_lossy()).is_err() && path.is_file());
+        std::fs::write(&path, b"").expect("the write succeeds");
         let listener = listen(&format!("unix://{}", path.display()), 1);
         assert_eq!(
             listener.local_address().expect("the socket is bound").to_string(),

@@ -30,6 +30,8 @@ pub fn write_member<T, E: From<Error>>(
         Ok(result)
     });
     if written.is_err() {
+        // A link whose target is missing was there before.
+        let separate_wal = separate_wal.filter(|dir| disk.exists(dir).unwrap_or(false));
         for dir in separate_wal.into_iter().chain([prepared.path()]) {
             let _ = remove_dir(disk, dir);
         }
@@ -64,11 +66,17 @@ pub(crate) struct PreparedMemberLock {
 
 impl PreparedMemberLock {
     /// Creates and locks the directory, and removes the files of an interrupted command. Fails if
-    /// another command prepares a member there, or has just finished.
+    /// another command prepares a member there, or has just finished, or if the files are not
+    /// those of a command.
     pub(crate) fn acquire(disk: &dyn Disk, data_dir: &Path) -> Result<Self, Error> {
         let not_empty = || RestoreError::DataDirNotEmpty(data_dir.to_owned()).into();
         let (dir, member) = (data_dir.join(PREPARED_MEMBER), data_dir.join(MEMBER));
         disk.create_dir_all(&dir).map_err(Error::file("mkdir", &dir))?;
+        // A command creates the lock first. Without it, this may be a member that was moved aside.
+        let names = disk.list(&dir).map_err(Error::file("open", &dir))?;
+        if !names.is_empty() && !names.iter().any(|name| name == LOCK) {
+            return Err(RestoreError::DataDirNotEmpty(dir).into());
+        }
         let path = dir.join(LOCK);
         let file = disk.open(&path, Access::Create).map_err(Error::file("open", &path))?;
         match file.try_lock_db() {
@@ -83,6 +91,7 @@ impl PreparedMemberLock {
         for name in names.iter().filter(|name| *name != LOCK) {
             remove_dir(disk, &dir.join(name))?;
         }
+        sync_dir(disk, &dir)?;
         Ok(Self { data_dir: data_dir.to_owned(), _file: file })
     }
 

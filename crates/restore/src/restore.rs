@@ -200,6 +200,7 @@ impl Target {
             return Err(explain_not_empty(disk, options).into());
         }
         let has_wal_dir = disk.exists(&wal_dir).map_err(Error::file("stat", &wal_dir))?;
+        // Earlier versions created a log in this directory.
         let half_created = inside_wal_dir.with_added_extension("tmp");
         if let Some(dir) = &options.wal_dir
             && !is_unused(disk, &wal_dir, &[&inside_wal_dir, &half_created])
@@ -211,9 +212,9 @@ impl Target {
             Err(_) if has_wal_dir => (inside_wal_dir, Some(wal_dir)),
             Err(_) => (prepared_wal_beside(&wal_dir), Some(wal_dir)),
         };
-        if separate_wal.is_some()
-            && !is_unused(disk, &prepared_wal, &[&prepared_wal.join(FIRST_SEGMENT)])
-        {
+        let segment = prepared_wal.join(FIRST_SEGMENT);
+        let unfinished = prepared_wal.join(wal::UNFINISHED_FIRST_SEGMENT);
+        if separate_wal.is_some() && !is_unused(disk, &prepared_wal, &[&segment, &unfinished]) {
             return Err(RestoreError::WalDirExists(prepared_wal).into());
         }
         let mut new_dirs = missing_dirs(disk, &data_dir)?;

@@ -227,10 +227,8 @@ impl Survey {
     /// Fails if a source is in a directory that would be removed as left over from an earlier run.
     fn check_sources_stay(&self, new: &NewMember) -> Result<(), RecoverError> {
         let wal_dir = new.wal_dir.as_deref().map(resolve);
-        let wal_dirs = wal_dir.iter().flat_map(|dir| {
-            let prepared = [prepared_wal_beside(dir), prepared_wal_inside(dir)];
-            prepared.into_iter().flat_map(|dir| [dir.with_added_extension("tmp"), dir])
-        });
+        let wal_dirs =
+            wal_dir.iter().flat_map(|dir| [prepared_wal_beside(dir), prepared_wal_inside(dir)]);
         let mut temporary = wal_dirs.chain([resolve(&new.data_dir).join(PREPARED_MEMBER)]);
         let dirs =
             || self.sources.iter().flat_map(|it| [it.dirs.member_dir.path(), &it.dirs.wal_dir]);

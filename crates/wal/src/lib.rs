@@ -43,5 +43,5 @@ pub use next_segment::NextSegmentJob;
 pub use record::{EntryRef, RecordType};
 pub use repair::RepairedSegment;
 pub use replay::{RecoveredLog, SnapshotId, read, read_from, read_until_damage};
-pub use segment::purge;
+pub use segment::{UNFINISHED_FIRST_SEGMENT, is_log_file, is_segment, purge};
 pub use wal::{MustSync, Options, Wal};

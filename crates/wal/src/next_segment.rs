@@ -9,9 +9,9 @@ use env::{Access, Disk, File};
 use crate::error::{Error, LOCK};
 
 /// The file that a [`NextSegmentJob`] creates. A cut renames it.
-const PREALLOCATED_NAME: &str = "0.tmp";
+pub(crate) const PREALLOCATED_NAME: &str = "0.tmp";
 /// The file that a cut creates if no job has finished.
-const ON_DEMAND_NAME: &str = "1.tmp";
+pub(crate) const ON_DEMAND_NAME: &str = "1.tmp";
 
 /// The number of zeros written per sync. It is small so that syncs of the log do not wait long
 /// behind them.

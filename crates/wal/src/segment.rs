@@ -8,6 +8,10 @@ use std::path::Path;
 use env::{Access, Disk};
 
 use crate::error::{Error, LOCK};
+use crate::next_segment::{ON_DEMAND_NAME, PREALLOCATED_NAME};
+
+/// The name of the first segment while it is written. etcd ignores names that end with `.tmp`.
+pub const UNFINISHED_FIRST_SEGMENT: &str = "0000000000000000-0000000000000000.wal.tmp";
 
 /// The name of a segment: `SSSSSSSSSSSSSSSS-IIIIIIIIIIIIIIII.wal`, with the sequence number of the
 /// segment and an index. All entries of earlier segments that were not overwritten are below this
@@ -29,6 +33,17 @@ impl SegmentName {
         let (sequence, index) = name.strip_suffix(".wal")?.split_once('-')?;
         Some(Self { sequence: parse_hex(sequence)?, index: parse_hex(index)? })
     }
+}
+
+/// Returns whether a file name is that of a segment. Other programs use the suffix `.wal` too.
+pub fn is_segment(name: &str) -> bool {
+    SegmentName::parse(name).is_some()
+}
+
+/// Returns whether a file name is that of a segment, of a future one, or of the copy from a repair.
+pub fn is_log_file(name: &str) -> bool {
+    [UNFINISHED_FIRST_SEGMENT, PREALLOCATED_NAME, ON_DEMAND_NAME].contains(&name)
+        || is_segment(name.strip_suffix(".broken").unwrap_or(name))
 }
 
 pub(crate) fn parse_hex(digits: &str) -> Option<u64> {
@@ -91,7 +106,7 @@ fn has_gap(pair: &[SegmentFile]) -> bool {
 /// Returns whether the directory has a log.
 pub(crate) fn exists(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     match disk.list(dir) {
-        Ok(names) => Ok(names.iter().any(|name| name.ends_with(".wal"))),
+        Ok(names) => Ok(names.iter().any(|name| is_segment(name))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
@@ -104,7 +119,7 @@ pub(crate) fn exists(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
 /// [`Wal::release_lock_to`](crate::Wal::release_lock_to)), so this may run on any thread.
 pub fn purge(disk: &dyn Disk, dir: &Path, keep: usize) -> Result<Vec<String>, Error> {
     let names = disk.list(dir).map_err(Error::io("list", dir))?;
-    let segments: Vec<String> = names.into_iter().filter(|name| name.ends_with(".wal")).collect();
+    let segments: Vec<String> = names.into_iter().filter(|name| is_segment(name)).collect();
     let surplus = segments.len().saturating_sub(keep);
     let mut removed = Vec::new();
     for name in segments.into_iter().take(surplus) {

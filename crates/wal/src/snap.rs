@@ -218,6 +218,13 @@ pub fn is_temporary(name: &str) -> bool {
     name.starts_with("tmp") || name.starts_with("db.tmp")
 }
 
+/// Returns whether a name is that of a snapshot, of a received db file, or of a temporary file.
+pub fn is_snapshot_file(name: &str) -> bool {
+    let Some((numbers, suffix)) = name.split_once('.') else { return is_temporary(name) };
+    let is_numbered = numbers.split('-').all(|it| it.len() == 16 && parse_hex(it).is_some());
+    is_temporary(name) || (is_numbered && matches!(suffix, "snap" | "snap.db" | "snap.broken"))
+}
+
 /// Removes the temporary files, and returns their names. Nothing else may be writing to the
 /// directory.
 pub fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {

@@ -109,6 +109,8 @@ impl Wal {
     }
 
     /// Creates a log atomically. `metadata` is an encoded `etcdserverpb.Metadata`.
+    ///
+    /// The directory may exist, also as a mount point or a link. Other files in it stay.
     pub fn create(disk: Arc<dyn Disk>, dir: &Path, metadata: &[u8]) -> Result<Self, Error> {
         Self::create_with(disk, dir, metadata, Options::default())
     }
@@ -121,34 +123,37 @@ impl Wal {
         options: Options,
     ) -> Result<Self, Error> {
         let dir: PathBuf = dir.components().collect();
-        if segment::exists(&*disk, &dir).map_err(Error::io("list", &dir))? {
-            return Err(Error::Exists(dir));
-        }
-        let mut temporary = dir.clone().into_os_string();
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
-        let created = Self::create_in_temporary(&disk, &dir, &temporary, metadata, options);
+        let check_no_log = || match segment::exists(&*disk, &dir) {
+            Ok(true) => Err(Error::Exists(dir.clone())),
+            other => other.map(drop).map_err(Error::io("list", &dir)),
+        };
+        check_no_log()?;
+        disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
+        let path = dir.join(segment::UNFINISHED_FIRST_SEGMENT);
+        let file = disk.open(&path, Access::Create).map_err(Error::io("create", &path))?;
+        file.try_lock_segment().map_err(Error::io(LOCK, &path))?;
+        // Another process may have finished a log before this one got the lock.
+        let created = check_no_log().and_then(|()| {
+            Self::write_first_segment(&disk, &dir, Arc::clone(&file), metadata, options)
+        });
         if created.is_err() {
-            // If this fails, the next `create` removes the directory.
-            let _ = disk.remove_dir_all(&temporary);
+            // If this fails, the next `create` overwrites the file.
+            let _ = disk.remove_file(&path);
         }
         created
     }
 
-    fn create_in_temporary(
+    /// Fills the unfinished first segment, and gives it its name when it is durable.
+    fn write_first_segment(
         disk: &Arc<dyn Disk>,
         dir: &Path,
-        temporary: &Path,
+        file: Arc<dyn File>,
         metadata: &[u8],
         options: Options,
     ) -> Result<Self, Error> {
-        remove_dir(&**disk, temporary)?;
-        disk.create_dir_all(temporary).map_err(Error::io("create", temporary))?;
         let name = SegmentName { sequence: 0, index: 0 };
-        let path = temporary.join(name.to_string());
-        let file = disk.open(&path, Access::Create).map_err(Error::io("create", &path))?;
-        file.try_lock_segment().map_err(Error::io(LOCK, &path))?;
-        let reserved = file.allocate(options.segment_bytes);
+        let path = dir.join(segment::UNFINISHED_FIRST_SEGMENT);
+        let reserved = file.shorten(0).and_then(|()| file.allocate(options.segment_bytes));
         reserved.map_err(Error::io("reserve space for", &path))?;
 
         let tail = Tail { file: Arc::clone(&file), path, offset: 0, zeroed_to: 0, large_bytes: 0 };
@@ -161,12 +166,12 @@ impl Wal {
         wal.encoder.encode_snapshot(&initial_snapshot.encode_to_vec());
         wal.write()?;
         wal.sync()?;
-        wal.sync_dir(temporary)?;
-
-        remove_dir(&**disk, dir)?;
-        disk.rename(temporary, dir).map_err(Error::io("rename", temporary))?;
         wal.sync_dir(parent(dir))?;
-        wal.tail.path = dir.join(name.to_string());
+
+        let path = dir.join(name.to_string());
+        disk.rename(&wal.tail.path, &path).map_err(Error::io("rename", &wal.tail.path))?;
+        wal.tail.path = path;
+        wal.sync_dir(dir)?;
         Ok(wal)
     }
 
@@ -527,14 +532,5 @@ fn parent(dir: &Path) -> &Path {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
         Some(parent) => parent,
         None => dir,
-    }
-}
-
-fn remove_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    match disk.remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Error::io("remove", dir)(error))
-        }
-        _ => Ok(()),
     }
 }

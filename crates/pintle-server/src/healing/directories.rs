@@ -6,22 +6,37 @@ use config::MemberConfig;
 use datadir::MemberDir;
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statx};
 
-/// Both are done by renaming directories, so these must be no mount points, and their parents must
-/// be writable.
+/// The directories in that of the member are renamed. A separate one for the log stays in place.
 pub(super) fn check_directories(config: &MemberConfig) -> Result<(), String> {
-    let snap_dir = MemberDir::of(&config.data_dir).snap_dir();
-    [config.wal_path(), snap_dir].iter().try_for_each(|dir| check(dir))
+    let (member, wal_dir) = (MemberDir::of(&config.data_dir), config.wal_path());
+    check_movable(&member.snap_dir())?;
+    match wal_dir == member.wal_dir(None) {
+        true => check_movable(&member.wal_dir(None)),
+        false => check_writable(&wal_dir, &wal_dir),
+    }
 }
 
-fn check(dir: &Path) -> Result<(), String> {
+fn check_movable(dir: &Path) -> Result<(), String> {
     let shown = dir.display();
+    // The link itself would move, and the new files would be on another disk.
+    if dir.is_symlink() && dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+        return Err(format!(
+            "{shown} is a link, and cannot be replaced: name its disk with --wal-dir or --data-dir"
+        ));
+    }
     let status = statx(CWD, dir, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
     if status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) {
         return Err(format!(
             "{shown} is a mount point, and cannot be replaced: use a subdirectory"
         ));
     }
-    let parent = dir.ancestors().skip(1).find(|parent| parent.exists()).unwrap_or(Path::new("."));
+    check_writable(dir, datadir::parent(dir))
+}
+
+/// Checks that files can be created in `place`, which the replacement of `dir` needs.
+fn check_writable(dir: &Path, place: &Path) -> Result<(), String> {
+    let shown = dir.display();
+    let parent = place.ancestors().find(|parent| parent.exists()).unwrap_or(Path::new("."));
     access(parent, Access::WRITE_OK).map_err(|error| {
         format!("{shown} cannot be replaced, as {} is not writable: {error}", parent.display())
     })
@@ -32,9 +47,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_may_be_missing_but_no_mount_point() {
+    fn a_directory_may_be_missing_but_no_mount_point_or_link_with_files() {
         let dir = testkit::TempDir::new("directories");
-        assert_eq!(check(&dir.join("missing/wal")), Ok(()));
-        assert!(check(Path::new("/proc")).unwrap_err().starts_with("/proc "));
+        assert_eq!(check_movable(&dir.join("missing/wal")), Ok(()));
+        std::os::unix::fs::symlink(dir.path(), dir.join("link")).unwrap();
+        assert!(check_movable(&dir.join("link")).unwrap_err().contains("is a link"));
+        assert!(check_movable(Path::new("/proc")).unwrap_err().starts_with("/proc "));
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn missing_log(dirs: &MemberDirs) -> Finding {
 pub(super) fn scan(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> Result<bool, wal::Error> {
     let disk = &*dirs.opener.disk;
     let names = disk.list(&dirs.wal_dir).unwrap_or_default();
-    let last = names.iter().rfind(|name| name.ends_with(".wal"));
+    let last = names.iter().rfind(|name| wal::is_segment(name));
     let mut decoder = Decoder::open(disk, &dirs.wal_dir)?;
     let (mut last_index, mut may_have_v2_keys) = (0, false);
     loop {

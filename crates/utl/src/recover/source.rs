@@ -62,11 +62,10 @@ impl SourceDirs {
         let dir = self.member_dir.own_dir();
         let names = disk.list(&dir).unwrap_or_default();
         let old = names.iter().rev().filter(|name| name.starts_with(OLD_PREFIX));
-        // A separate log stays on its file system, as `WAL_DIR.old-TIME`.
         let set_aside = old.map(|name| {
-            let wal_dir = self.wal_dir.with_added_extension(name);
-            let is_separate = disk.exists(&wal_dir).unwrap_or(false);
-            Self::new(disk, &dir.join(name), is_separate.then_some(&wal_dir))
+            let mut places = datadir::old_wal_dirs(&self.wal_dir, name).into_iter();
+            let separate = places.find(|place| disk.exists(place).unwrap_or(false));
+            Self::new(disk, &dir.join(name), separate.as_deref())
         });
         set_aside.collect()
     }

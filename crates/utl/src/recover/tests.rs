@@ -310,7 +310,12 @@ fn separate_logs_and_directories_that_were_set_aside_are_read() {
         recover(&disk, &RecoverOptions { wal_dirs, ..options(&["/m1", "/m2"]) }, true);
     assert!(report.contains("old-20260101 is from a member that was joining"), "{report}");
     assert_eq!(lost(&member, &acknowledged), [0; 0]);
-    disk.rename(Path::new("/log1.old-20260101"), &old.join("wal")).unwrap();
+    let with_log = "recover /m1 --source-wal-dir /m1=/log1";
+    disk.create_dir_all(Path::new("/log1")).unwrap();
+    let with_log_beside = run(&disk, with_log);
+    disk.rename(Path::new("/log1.old-20260101"), Path::new("/log1/old-20260101")).unwrap();
+    assert_eq!(run(&disk, with_log), with_log_beside);
+    disk.rename(Path::new("/log1/old-20260101"), &old.join("wal")).unwrap();
     let (code, text) = run(&disk, "recover /m1/member/pintle/old-20260101");
     assert!(code == 0 && text.contains("and revision 36"), "{text}");
     let (code, text) = run(&disk, "salvage /m1/member/pintle/old-20260101 /salvaged");

@@ -250,6 +250,34 @@ fn a_log_in_use_is_locked_but_can_be_read() {
 }
 
 #[test]
+fn other_files_survive_the_creation_and_the_purge_of_a_log() {
+    let disk = disk(1);
+    let beside = dir().with_added_extension("tmp").join("notes");
+    let others = [dir().join("backups/monday.db"), dir().join("0.wal"), beside];
+    for path in &others {
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        disk.open(path, env::Access::Create).unwrap();
+    }
+    let mut wal = create(&disk, small(1000));
+    let _ = wal.append(&[entry(1, 1, &[1; 1000])], None).unwrap();
+    drop(wal);
+    assert_eq!(purge(&disk, dir(), 1).unwrap(), ["0000000000000000-0000000000000000.wal"]);
+    assert!(others.iter().all(|path| disk.exists(path).unwrap()));
+}
+
+#[test]
+fn a_link_to_the_directory_stays_also_while_its_target_is_missing() {
+    let root = testkit::TempDir::new("linked-log");
+    let (link, target) = (root.join("link"), root.join("target"));
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    let create = || Wal::create_with(Arc::new(env::RealDisk), &link, METADATA, small(1000));
+    create().unwrap_err();
+    std::fs::create_dir(&target).unwrap();
+    create().unwrap();
+    assert!(link.is_symlink() && Wal::exists(&env::RealDisk, &target).unwrap());
+}
+
+#[test]
 fn create_fails_where_a_log_exists() {
     let disk = disk(1);
     drop(create(&disk, Options::default()));

@@ -1,7 +1,8 @@
 //! The files of a member that replaces itself: its marker, and the old copies of its data.
 //!
 //! An old copy is the directory `member/pintle/old-TIME`, with the layout of `member`. A separate
-//! log stays on its file system, as `WAL_DIR.old-TIME`.
+//! log stays on its file system, as `WAL_DIR/old-TIME`. `WAL_DIR` itself is never moved: it may be
+//! a mount point or a link, or have other files.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,8 +46,7 @@ impl Files {
     pub(super) fn new(environment: &Environment, options: &Options) -> Self {
         let disk = Arc::clone(&environment.disk);
         let member_dir = MemberDir::of(&options.data_dir);
-        // Without a slash at the end, so that a suffix can be added.
-        let wal_dir = options.wal_dir.as_ref().map(|dir| dir.components().collect());
+        let wal_dir = options.wal_dir.clone();
         let separate_wal_dir = wal_dir.filter(|dir| *dir != member_dir.wal_dir(None));
         Self { disk, member_dir, separate_wal_dir }
     }
@@ -113,10 +113,25 @@ impl Files {
         env::remove_file(&*self.disk, &path).map_err(Fatal::io("remove", &path))
     }
 
-    fn old_wal_dir(&self, time: u64) -> Option<PathBuf> {
-        let mut path = self.separate_wal_dir.clone()?.into_os_string();
-        path.push(format!(".{OLD_PREFIX}{time}"));
-        Some(path.into())
+    fn old_wal_dirs(&self, time: u64) -> Option<[PathBuf; 2]> {
+        let name = format!("{OLD_PREFIX}{time}");
+        Some(datadir::old_wal_dirs(self.separate_wal_dir.as_ref()?, &name))
+    }
+
+    /// Returns the names in a directory, which need not exist.
+    fn list(&self, dir: &Path) -> Result<Vec<String>, Fatal> {
+        match self.disk.list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            names => names.map_err(Fatal::io("list", dir)),
+        }
+    }
+
+    /// Returns the files of a separate log in their order, with their places in an old copy.
+    fn log_moves(&self, time: u64) -> Result<Vec<(PathBuf, PathBuf)>, Fatal> {
+        let Some([old_dir, _]) = self.old_wal_dirs(time) else { return Ok(Vec::new()) };
+        let dir = self.wal_dir();
+        let names = self.list(&dir)?.into_iter().filter(|name| wal::is_log_file(name));
+        Ok(names.map(|name| (dir.join(&name), old_dir.join(&name))).collect())
     }
 
     /// Moves the files of the old id aside, durably. It continues an interrupted move.
@@ -127,22 +142,21 @@ impl Files {
         db.iter().try_for_each(|db| db.try_lock_db()).map_err(Fatal::io("lock", &db_path))?;
         let dirs = [(member.wal_dir(None), old.wal_dir(None)), (member.snap_dir(), old.snap_dir())];
         let files = OLD_FILES.map(|file| (member.own_file(file), old.own_file(file)));
-        let wal_move = self.separate_wal_dir.clone().zip(self.old_wal_dir(time));
-        for (from, to) in dirs.into_iter().chain(files).chain(wal_move) {
+        for (from, to) in dirs.into_iter().chain(files).chain(self.log_moves(time)?) {
             if !self.has_content(&from)? {
                 continue;
             }
-            let parent = to.parent().filter(|_| to.starts_with(old_dir)).unwrap_or(old_dir);
-            disk.create_dir_all(parent).map_err(Fatal::io("create", parent))?;
-            self.sync_parent(old_dir)?;
-            self.sync_parent(parent)?;
+            for dir in [old_dir, datadir::parent(&to)] {
+                disk.create_dir_all(dir).map_err(Fatal::io("create", dir))?;
+                self.sync_parent(dir)?;
+            }
             disk.rename(&from, &to).map_err(Fatal::io("move", &from))?;
             self.sync_parent(&to)?;
         }
         // Also for the moves of an interrupted run.
-        [self.wal_dir(), self.marker_path(), member.snap_dir()]
-            .iter()
-            .try_for_each(|path| self.sync_parent(path))
+        let old_logs = self.old_wal_dirs(time).into_iter().flatten();
+        let mut moved = old_logs.chain([self.marker_path(), member.snap_dir()]);
+        moved.try_for_each(|path| self.sync_parent(&path))
     }
 
     /// Returns whether there is a file, or a directory that is not empty.
@@ -161,24 +175,49 @@ impl Files {
 
     /// Returns the times of the old copies, in ascending order.
     pub(super) fn old_copies(&self) -> Result<Vec<u64>, Fatal> {
-        let dir = self.member_dir.own_dir();
-        let names = match self.disk.list(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(Fatal::io("list", &dir))?,
-        };
+        let names = self.list(&self.member_dir.own_dir())?;
         let times = names.iter().filter_map(|name| name.strip_prefix(OLD_PREFIX)?.parse().ok());
         let mut times: Vec<u64> = times.collect();
         times.sort_unstable();
         Ok(times)
     }
 
-    /// Deletes all old copies but that of this time. If there is none, the newest one stays.
+    /// Returns a file in an old copy that no member has written, such as `snap/db.bak`.
+    fn find_other_file(&self, time: u64) -> Result<Option<PathBuf>, Fatal> {
+        let old = self.member_dir.old_copy(time);
+        let mut dirs =
+            vec![old.path().to_owned(), old.snap_dir(), old.wal_dir(None), old.own_dir()];
+        dirs.extend(self.old_wal_dirs(time).into_iter().flatten());
+        let own_files = OLD_FILES.map(|file| old.own_file(file));
+        for dir in &dirs {
+            for name in self.list(dir)? {
+                let path = dir.join(&name);
+                let is_known =
+                    dirs.contains(&path) || own_files.contains(&path) || path == old.db();
+                if !is_known && !wal::is_log_file(&name) && !wal::snap::is_snapshot_file(&name) {
+                    return Ok(Some(path));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Deletes all old copies but that of this time. If there is none, the newest one stays. So do
+    /// copies with other files.
     pub(super) fn delete_older_copies(&self, time: u64) -> Result<(), Fatal> {
         let copies = self.old_copies()?;
         let kept = copies.iter().find(|copy| **copy == time).or(copies.last());
         for &time in copies.iter().filter(|copy| Some(*copy) != kept) {
+            if let Some(path) = self.find_other_file(time)? {
+                tracing::warn!(
+                    path = %path.display(),
+                    remedy = "delete the copy when you no longer need this file",
+                    "keeping an old copy of the data, because it has a file of another program"
+                );
+                continue;
+            }
             let old_dir = self.member_dir.old_copy(time).path().to_owned();
-            for dir in self.old_wal_dir(time).into_iter().chain([old_dir]) {
+            for dir in self.old_wal_dirs(time).into_iter().flatten().chain([old_dir]) {
                 if self.disk.exists(&dir).map_err(Fatal::io("look for", &dir))? {
                     self.disk.remove_dir_all(&dir).map_err(Fatal::io("remove", &dir))?;
                 }

@@ -685,3 +685,22 @@ fn a_member_that_no_other_one_reaches_forms_no_cluster() {
     let Action::Wait(reason) = case.act_without_quorum() else { panic!("it does not wait") };
     assert!(reason.contains("none has reached this one"), "{reason}");
 }
+
+#[test]
+fn files_of_other_programs_survive_repeated_replacements() {
+    let case = Case::new();
+    let options = Options { wal_dir: Some("/log/".into()), ..Case::options() };
+    let files = Files::new(&case.environment(), &options);
+    for dir in ["/log/backups", "/data/member/snap/db.bak", "/log.old-2/backups", "/log.old-3"] {
+        case.disk.create_dir_all(Path::new(dir)).unwrap();
+    }
+    for time in 1..=4 {
+        case.start(&options).unwrap().close().unwrap();
+        files.move_aside(time).unwrap();
+        assert!(!files.has_log().unwrap());
+        files.delete_older_copies(time).unwrap();
+    }
+    assert_eq!(case.disk.list(Path::new("/log")).unwrap(), ["backups", "old-1", "old-2", "old-4"]);
+    assert!(case.has("/data/member/pintle/old-1/snap/db.bak") && case.has("/log.old-2/backups"));
+    assert!(!case.has("/log.old-3") && !case.has("/data/member/pintle/old-3"));
+}

@@ -233,6 +233,19 @@ fn a_second_restore_leaves_the_files_of_a_running_one_alone() {
 }
 
 #[test]
+fn files_that_no_restore_has_prepared_stay() {
+    let fixture = Fixture::new();
+    let options = options(&fixture.snapshot);
+    let moved_aside = options.data_dir.join("member.tmp/snap");
+    fixture.disk.create_dir_all(&moved_aside).unwrap();
+    for _ in 0..2 {
+        let error = restore(&fixture.disk, &options).unwrap_err().to_string();
+        assert!(error.contains("member.tmp\" not empty"), "{error}");
+    }
+    assert!(fixture.disk.exists(&moved_aside).unwrap());
+}
+
+#[test]
 fn checks_the_checksum() {
     let fixture = Fixture::new();
     let restore_file = |path: PathBuf, skip_hash_check| {
