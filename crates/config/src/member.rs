@@ -24,7 +24,7 @@ use crate::options::feature_gates::FeatureGates;
 use crate::options::{Finding, Settings, Source};
 
 pub use auto_compaction::AutoCompaction;
-pub use backups::{Backups, loggable_backup_urls};
+pub use backups::Backups;
 pub use healing::Healing;
 pub use tls::{DiscoveryTls, Tls};
 

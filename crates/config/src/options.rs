@@ -25,12 +25,14 @@ mod finding;
 pub mod help;
 pub(crate) mod old_settings;
 mod removed;
+mod secrets;
 pub mod settings;
 mod table;
 pub mod value;
 mod yaml;
 
 pub use finding::Finding;
+pub use secrets::loggable;
 pub use settings::{ClientCertSettings, Settings, Source};
 pub use table::OPTIONS;
 pub use value::{Value, ValueKind};

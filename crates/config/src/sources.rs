@@ -6,7 +6,7 @@ use std::ffi::{OsStr, OsString};
 use goformat::os_error_text;
 
 use crate::options::environment::{self, Notice};
-use crate::options::{Finding, Settings, config_file, old_settings};
+use crate::options::{Finding, Settings, config_file, loggable, old_settings};
 use crate::{log_options, member};
 
 /// Some tools that load variables from a file keep its quotes and carriage returns in the values.
@@ -79,15 +79,6 @@ impl Sources {
                 tracing::info!("{name} increased to minimum value: 5s");
             }
         }
-    }
-}
-
-fn loggable<'a>(variable: &str, value: &'a str) -> &'a str {
-    match variable {
-        "ETCD_BACKUP_URL" | "ETCD_INITIAL_BACKUP" => member::loggable_backup_urls(value),
-        "ETCD_DISCOVERY_PROXY" => net::loggable_proxy_url(value),
-        "ETCD_DISCOVERY_PASSWORD" => "***",
-        _ => value,
     }
 }
 

@@ -8,7 +8,9 @@ use config::check::check;
 use config::log_options;
 use config::options::command_line::{Parsed, parse, unexpected_argument};
 use config::options::environment::Notice;
-use config::options::{Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind};
+use config::options::{
+    Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind, loggable,
+};
 use config::sources::{QUOTED_VALUE, Sources};
 use pintle_server::program::{
     certificate_problems, check_backups, check_certificates, check_healing_files,
@@ -61,7 +63,9 @@ pub(crate) fn run(
         format!("{}{value}", warning.message)
     });
     let quoted_values = sources.notices.iter().filter_map(|notice| match notice {
-        Notice::QuotedValue { name, value } => Some(format!("{QUOTED_VALUE}: {name}={value:?}")),
+        Notice::QuotedValue { name, value } => {
+            Some(format!("{QUOTED_VALUE}: {name}={:?}", loggable(name, value)))
+        }
         _ => None,
     });
     let warnings = quoted_values.chain(warnings).chain(certificate_warnings);
@@ -177,8 +181,7 @@ fn effective_value(settings: &Settings, name: &str) -> String {
             config().map(|config| Value::Urls(config.advertise.client).to_string())
         }
         "auto-promote" => config().map(|config| config.healing.auto_promote.to_string()),
-        "discovery-password" if settings.is_set(name) => Some("***".to_owned()),
         _ => None,
     };
-    computed.unwrap_or_else(|| settings.value(name).to_string())
+    computed.unwrap_or_else(|| loggable(name, &settings.value(name).to_string()))
 }

@@ -9,7 +9,7 @@ use cli::program_name;
 use config::check::{ADVERTISE_MISSING, CheckResult, check};
 use config::log_options;
 use config::options::command_line::{Parsed, parse, unexpected_argument};
-use config::options::{Finding, Settings, help};
+use config::options::{Finding, Settings, help, loggable};
 use config::sources::Sources;
 use env::RealClock;
 use logging::{LogConfig, Logger};
@@ -102,20 +102,16 @@ fn run_with_logger(logger: &Logger, invocation: &Invocation) -> ExitCode {
 
 /// Logs the version, and the arguments without secrets. Invalid UTF-8 is replaced.
 pub(crate) fn log_command_line(arguments: &[OsString]) {
-    let loggable = |flag: &str, value: &str| match flag.trim_start_matches('-') {
-        "backup-url" | "initial-backup" => Some(config::loggable_backup_urls(value).to_owned()),
-        "discovery-proxy" => Some(net::loggable_proxy_url(value).to_owned()),
-        "discovery-password" => Some("***".to_owned()),
-        _ => None,
-    };
     let mut previous = String::new();
     let arguments = arguments.iter().map(|argument| {
         let text = argument.display().to_string();
         let previous = std::mem::replace(&mut previous, text.clone());
-        let pair = text.split_once('=');
-        let pair =
-            pair.and_then(|(flag, value)| Some(format!("{flag}={}", loggable(flag, value)?)));
-        pair.or_else(|| loggable(&previous, &text)).unwrap_or(text)
+        let follows_flag = previous.starts_with('-') && !previous.contains('=');
+        let text = if follows_flag { loggable(&previous, &text) } else { text };
+        match text.split_once('=').filter(|(flag, _)| flag.starts_with('-')) {
+            Some((flag, value)) => format!("{flag}={}", loggable(flag, value)),
+            None => text,
+        }
     });
     tracing::info!(args = ?logging::list(arguments), "Running: ");
     tracing::info!(

@@ -128,7 +128,36 @@ fn logs_variables_in_etcds_order() {
         ]
     );
     assert_eq!(logged(&output, "variable-name"), ["ETCD_LOG_FORMAT", "ETCD_NAME"]);
-    assert_eq!(logged(&output, "environment-variable"), ["ETCD_ZZZ=1"]);
+    assert_eq!(logged(&output, "environment-variable"), ["ETCD_ZZZ=***"]);
+}
+
+#[test]
+fn shows_no_value_that_may_be_a_secret() {
+    let check = |flags: &[&str], variables: &[(&str, &str)]| {
+        // The first one ends a start after the settings are logged.
+        for first in ["--election-timeout=1", "--check-config"] {
+            let output = run(&[&[first], flags].concat(), variables);
+            let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            assert!(!text.is_empty() && !text.contains("hunter2"), "{text}");
+        }
+    };
+    for (name, value) in [
+        ("ETCD_DISCOVERY_PASWORD", "hunter2"),
+        ("ETCD_ROOT_LOGIN", "hunter2"),
+        ("etcd_discovery_password", "hunter2"),
+        ("ETCD_DISCOVERY_PASSWORD", "'hunter2'"),
+        ("ETCD_DISCOVERY_USER", "root:hunter2"),
+        ("ETCD_DISCOVERY_PROXY", "http://root:hunter2@127.0.0.1:1"),
+    ] {
+        check(&[], &[(name, value)]);
+    }
+    check(&["--discovery-pasword=hunter2"], &[]);
+    check(&["--discovery-usr", "root:hunter2"], &[]);
+    check(&["--discovery-user", "root:hunter2"], &[]);
+    check(&["stray", "--discovery-pasword", "hunter2"], &[]);
+    let text = "election-timeout: 1\ndiscovery-password: hunter2\nkey-pass: hunter2\n";
+    let file = TempFile::new("secrets.yml", text);
+    check(&["--config-file", file.path.to_str().unwrap()], &[]);
 }
 
 /// A file that is removed when this is dropped.

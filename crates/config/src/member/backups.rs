@@ -73,12 +73,6 @@ pub(super) fn out_of_range(settings: &Settings) -> Option<String> {
         .then(|| format!("--backup-buffer-bytes must be at least {MIN_BUFFER_BYTES}, not {bytes}"))
 }
 
-/// Returns a value of `--backup-url` for the log. One that is refused may have a secret.
-pub fn loggable_backup_urls(value: &str) -> &str {
-    let mut urls = value.split(',').filter(|url| !url.trim().is_empty());
-    if urls.all(|url| TargetUrl::parse(url).is_ok()) { value } else { "(hidden)" }
-}
-
 pub(super) fn urls(settings: &Settings) -> Result<Vec<TargetUrl>, String> {
     let mut urls: Vec<TargetUrl> = Vec::new();
     for (number, text) in

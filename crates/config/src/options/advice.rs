@@ -5,8 +5,9 @@ use goformat::{GoDuration, parse_bool};
 
 use super::feature_gates::FEATURE_GATES;
 use super::removed::Replacement;
+use super::secrets::HIDDEN;
 use super::yaml::YamlDocument;
-use super::{FileKey, Group, OPTIONS, OptionRow, Settings, Source, ValueKind, find};
+use super::{FileKey, Group, OPTIONS, OptionRow, Settings, Source, ValueKind, find, loggable};
 
 /// Returns the replacement of an unknown option: its successor, or the option with the most similar
 /// name.
@@ -21,6 +22,10 @@ pub(crate) fn for_option(name: &str, value: Option<&str>, source: Source) -> Opt
     let known =
         OPTIONS.iter().filter(|row| row.group != Group::Hidden || row.name == "config-file");
     let row = find(&name).or_else(|| most_similar(&name, known.map(|row| (row.name, row))))?;
+    let is_unknown_variable = source == Source::Environment && row.name != name;
+    let value =
+        value.map(|it| if is_unknown_variable { HIDDEN.into() } else { loggable(&name, it) });
+    let value = value.as_deref();
     Some(match (source, row.file) {
         (Source::File, FileKey::None) => {
             format!("--{} has no key in the config file", row.name)
@@ -33,7 +38,7 @@ pub(crate) fn for_option(name: &str, value: Option<&str>, source: Source) -> Opt
 pub(crate) fn for_key(key: &str, value: &str) -> Option<String> {
     let keys: Vec<_> = OPTIONS.iter().filter_map(|row| Some((row.key()?, row))).collect();
     let row = most_similar(key, keys.iter().map(|(key, row)| (key.as_str(), *row)))?;
-    Some(format!("did you mean {}?", setting_text(row, Some(value), Source::File)))
+    Some(format!("did you mean {}?", setting_text(row, Some(&loggable(key, value)), Source::File)))
 }
 
 /// Returns a valid value to write instead of an invalid one.
@@ -103,7 +108,8 @@ impl Replacement {
 /// Formats an option and value as written on the command line, in the environment or in a config
 /// file.
 pub(super) fn setting_text(row: &OptionRow, value: Option<&str>, source: Source) -> String {
-    match (source, value) {
+    let value = value.map(|value| loggable(row.name, value));
+    match (source, value.as_deref()) {
         (Source::Environment, value) => format!("{}={}", row.variable(), value.unwrap_or_default()),
         (Source::File, value) => file_setting(row, value.unwrap_or_default()),
         (_, Some(value)) => format!("--{}={value}", row.name),

@@ -10,6 +10,7 @@ use goformat::quoted;
 
 use super::old_settings::OldSetting;
 use super::removed::Replacement;
+use super::secrets::quoted_loggable;
 use super::{Finding, Settings, Source, ValueKind, advice, find};
 
 /// The result of parsing a command line.
@@ -135,7 +136,10 @@ fn missing_value(name: &str) -> Finding {
 
 fn invalid_value(name: &str, kind: ValueKind, value: &OsStr, reason: &str) -> Finding {
     let (what, flag) = if kind.is_switch() { ("boolean value", "") } else { ("value", "flag ") };
-    Finding::new(format!("invalid {what} {} for {flag}-{name}: {reason}", quoted(value)))
+    Finding::new(format!(
+        "invalid {what} {} for {flag}-{name}: {reason}",
+        quoted_loggable(name, value)
+    ))
 }
 
 /// The advice for an unknown command.

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 
-use goformat::quoted;
-
 use super::old_settings::OldSetting;
 use super::removed::Replacement;
+use super::secrets::{HIDDEN, quoted_loggable};
 use super::{Finding, OPTIONS, OptionRow, Settings, Source, advice};
 
 /// A message about a variable. They are logged in this order, as in etcd.
@@ -18,7 +17,8 @@ pub enum Notice {
     Used { name: String, value: String },
     /// A variable has set an option to a value with white space or quotes around it.
     QuotedValue { name: String, value: String },
-    /// A variable with the prefix `ETCD_` that sets no option, as `NAME=VALUE`.
+    /// A variable with the prefix `ETCD_` that sets no option, as `NAME=***`. Its value may be a
+    /// secret, also of another program.
     Unknown { variable: String, advice: Option<String> },
 }
 
@@ -65,7 +65,7 @@ pub fn apply(
         } else if let Some(old) = old_setting(&key, value) {
             settings.old.push(old);
         } else if let Some(name) = option_name(&key) {
-            let variable = format!("{key}={}", value.display());
+            let variable = format!("{key}={}", if value.is_empty() { "" } else { HIDDEN });
             let value = value.to_str().map(advice::trim_quotes);
             let advice = advice::for_option(&name, value, Source::Environment);
             notices.push(Notice::Unknown { variable, advice: advice.filter(|_| row.is_none()) });
@@ -88,7 +88,7 @@ fn set_from_variable(
     notices: &mut Vec<Notice>,
 ) {
     if let Err(reason) = settings.set(row, value, Source::Environment) {
-        let text = format!("invalid value {} for {name}: {reason}", quoted(value));
+        let text = format!("invalid value {} for {name}: {reason}", quoted_loggable(&name, value));
         let advice = value.to_str().and_then(|it| advice::for_value(row, it, Source::Environment));
         settings.reject(row, Finding::new(text).with_advice(advice));
         return;

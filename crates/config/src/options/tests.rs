@@ -337,7 +337,7 @@ fn variables_set_options_without_a_flag() {
             Notice::Special { key: "ETCD_VERSION".into(), value: "3.7".into() },
             used("ETCD_NAME", "a"),
             used("ETCD_WAL_DIR", "w"),
-            unknown("ETCD_FOO=1", None),
+            unknown("ETCD_FOO=***", None),
             unknown("ETCD_DATA_DIR=", None),
         ]
     );
@@ -395,9 +395,9 @@ fn warns_of_quotes_and_white_space_in_variables() {
         [
             surrounded("ETCD_DATA_DIR", "'d'"),
             surrounded("ETCD_INITIAL_CLUSTER_TOKEN", "t\r"),
-            unknown("\u{feff}ETCD_NAME=a", Some("did you mean ETCD_NAME=a?")),
-            unknown("etcd_wal_dir=w", Some("did you mean ETCD_WAL_DIR=w?")),
-            unknown("ETCD_DEBUG='true'", Some("use ETCD_LOG_LEVEL=debug")),
+            unknown("\u{feff}ETCD_NAME=***", Some("did you mean ETCD_NAME=a?")),
+            unknown("etcd_wal_dir=***", Some("did you mean ETCD_WAL_DIR=w?")),
+            unknown("ETCD_DEBUG=***", Some("use ETCD_LOG_LEVEL=debug")),
         ]
     );
 }
