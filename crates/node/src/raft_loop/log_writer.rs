@@ -10,6 +10,7 @@ use proto::{raftpb, walpb};
 use wal::{EntryRef, NextSegmentJob, Wal};
 
 use crate::context::Context;
+use crate::observability::slow_sync_log::SlowSyncLog;
 
 /// A log entry in the form in which it is stored.
 #[derive(Debug)]
@@ -34,6 +35,7 @@ pub(crate) struct LogWriter {
     /// Never locked while the disk works. Raft's limits on entries in flight bound its size.
     queue: Mutex<Vec<Record>>,
     wal: Mutex<Wal>,
+    slow_syncs: Mutex<SlowSyncLog>,
 }
 
 /// The work of the thread `sync`: it writes the queued records.
@@ -45,7 +47,12 @@ pub(crate) struct LogJob {
 
 impl LogWriter {
     pub(crate) fn new(context: Arc<Context>, wal: Wal) -> Arc<Self> {
-        Arc::new(Self { context, queue: Mutex::default(), wal: Mutex::new(wal) })
+        Arc::new(Self {
+            context,
+            queue: Mutex::default(),
+            wal: Mutex::new(wal),
+            slow_syncs: Mutex::default(),
+        })
     }
 
     /// Queues entries and a hard state. They share one write with those that are queued already.
@@ -100,6 +107,7 @@ impl LogWriter {
         let took = self.context.now().saturating_sub(begun);
         self.context.metrics.wal_fsync.observe(took.as_secs_f64());
         self.context.member_status.record_sync(took);
+        lock(&self.slow_syncs).record(begun + took, took);
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The same requests produce the same log lines as in etcd, which operators may match.
 
-use e2e::{Client, Member, Server, TempDir};
+use e2e::{Client, Cluster, Files, Member, Server, TempDir};
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{
@@ -32,6 +32,18 @@ fn slow_requests_are_logged_like_in_etcd() {
         assert!(!theirs.is_empty(), "etcd has not logged {message:?}");
         assert_eq!(ours, theirs, "{message}");
     }
+}
+
+#[test]
+fn a_warning_names_the_disk_if_syncs_are_slow() {
+    let cluster = Cluster::start_with_sync_faults("slow-syncs", &[&Server::pintle()], &[]).unwrap();
+    cluster.slow_syncs(0, Files::Log, std::time::Duration::from_millis(300));
+    let client = Client::connect(cluster.member(0)).unwrap();
+    let warned = e2e::wait_until(crate::timing::TIMEOUT, || {
+        client.call(&PutRequest { key: "k".into(), ..Default::default() }).ok()?;
+        cluster.member(0).log().contains("disk is slow").then_some(())
+    });
+    assert!(warned.is_some(), "{}", cluster.member(0).log());
 }
 
 fn send_requests(client: &Client) {
