@@ -31,8 +31,8 @@ use std::sync::Arc;
 use http::{Response, StatusCode};
 use node::Node;
 use prometheus::Registry;
-use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
+use tokio::sync::{Mutex, Semaphore};
 use urltext::unescape_valid;
 use v2store::auth::Reply;
 use v2store::{HttpRequest, KeysRequest, RejectedRequest};
@@ -59,6 +59,8 @@ pub(crate) struct V2Api {
     event_lines: Arc<EventLines>,
     /// Permits to encode large directories. Each keeps a core busy, which other connections need.
     large_reads: Arc<Semaphore>,
+    /// Held during the first write of a key that is not UTF-8.
+    new_key: Mutex<()>,
 }
 
 impl V2Api {
@@ -82,6 +84,7 @@ impl V2Api {
             metrics: KeysMetrics::new(registry),
             event_lines: Arc::default(),
             large_reads,
+            new_key: Mutex::default(),
         }
     }
 }

@@ -141,17 +141,17 @@ impl V2Client {
         body: String,
     ) -> Result<V2Response, V2Error> {
         let body = Some(("application/json", body.into()));
-        self.send_request(Request { body, ..Request::new(method, path, &[]) }).await
+        self.send_request(Request { body, ..Request::new(method, path.as_bytes(), &[]) }).await
     }
 
     /// Returns a command line that makes the request of [`V2Client::send`] with curl.
     pub fn curl_command(
         endpoint: &str,
         method: &Method,
-        path: &str,
+        path: impl AsRef<[u8]>,
         parameters: &[(&str, &str)],
     ) -> String {
-        let Request { target, body, .. } = Request::new(method.clone(), path, parameters);
+        let Request { target, body, .. } = Request::new(method.clone(), path.as_ref(), parameters);
         let mut command = format!("curl -X {method} '{endpoint}{target}'");
         if let Some((_, form)) = body.filter(|(_, form)| !form.is_empty()) {
             command.push_str(&format!(" -d '{}'", String::from_utf8_lossy(&form)));
@@ -172,10 +172,10 @@ impl V2Client {
     pub async fn send(
         &self,
         method: Method,
-        path: &str,
+        path: &(impl AsRef<[u8]> + ?Sized),
         parameters: &[(&str, &str)],
     ) -> Result<V2Response, V2Error> {
-        self.send_request(Request::new(method, path, parameters)).await
+        self.send_request(Request::new(method, path.as_ref(), parameters)).await
     }
 
     async fn send_request(&self, request: Request) -> Result<V2Response, V2Error> {
@@ -275,8 +275,12 @@ impl V2Client {
 }
 
 impl Request {
-    fn new(method: Method, path: &str, parameters: &[(&str, &str)]) -> Request {
-        let mut target = encode(path, b"/");
+    fn new(method: Method, path: &[u8], parameters: &[(&str, &str)]) -> Request {
+        let mut target = String::new();
+        for chunk in path.utf8_chunks() {
+            target.push_str(&encode(chunk.valid(), b"/"));
+            target.extend(chunk.invalid().iter().map(|byte| format!("%{byte:02X}")));
+        }
         let pairs =
             parameters.iter().map(|(name, value)| encode(name, b"") + "=" + &encode(value, b""));
         let encoded = pairs.collect::<Vec<_>>().join("&");

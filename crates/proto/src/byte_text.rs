@@ -21,7 +21,7 @@ fn has_escapes(text: &str) -> bool {
 
 /// Returns the text for any bytes. Different bytes have different texts, because the private-use
 /// characters themselves are escaped as well.
-fn escape(bytes: &[u8]) -> Cow<'_, str> {
+pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(bytes)
         && !has_escapes(text)
     {
@@ -43,7 +43,7 @@ fn escape(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 /// Returns the bytes that `escape` was called with.
-fn unescape(text: &str) -> Cow<'_, [u8]> {
+pub fn unescape(text: &str) -> Cow<'_, [u8]> {
     if !has_escapes(text) {
         return Cow::Borrowed(text.as_bytes());
     }

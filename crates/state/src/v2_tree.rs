@@ -78,7 +78,9 @@ pub(crate) fn apply(
         store.continue_from(log_index * 2);
     }
     let is_utf8 = |bytes| str::from_utf8(bytes).is_ok();
-    if is_write && !(is_utf8(request.path()) && is_utf8(request.prev_value())) {
+    let hits_other_key =
+        || !is_utf8(request.path()) && store.reader().check_original_key(request).is_err();
+    if is_write && (hits_other_key() || !is_utf8(request.prev_value())) {
         tracing::warn!(
             index = log_index,
             path = request.path().escape_ascii().to_string(),

@@ -120,7 +120,8 @@ pub enum RejectedRequest {
 impl KeysRequest {
     /// Checks a request. `now` is the wall clock of this member, from which TTLs are counted.
     pub fn parse(http: &HttpRequest<'_>, now: UnixTime) -> Result<Self, RejectedRequest> {
-        let key = parse_path(http)?;
+        let raw_key = parse_path(http)?;
+        let key = String::from_utf8_lossy(&raw_key).into_owned();
         if !METHODS.contains(&http.method) {
             return Err(RejectedRequest::MethodNotAllowed);
         }
@@ -128,40 +129,41 @@ impl KeysRequest {
         let form = Form::parse(http, PARAMETERS)?;
         let (mut request, without_nodes) = parse_parameters(form, http.method, now)?;
         check_depth(http.method, &path)?;
-        check_encoding(http)?;
 
         let is_recursive = request.recursive();
         let operation = match http.method {
             "GET" if request.quorum() => {
                 request.method = Some("QGET".to_owned());
-                replicated(request, &path)
+                replicated(request, &raw_key)
             }
             "GET" if request.wait() => {
                 Operation::Watch { is_stream: request.stream(), wait_index: request.since() }
             }
             "GET" | "HEAD" => Operation::Read,
-            _ => replicated(request, &path),
+            _ => replicated(request, &raw_key),
         };
         Ok(Self { key, path, is_recursive, without_nodes, operation })
     }
 }
 
-fn replicated(request: Request, path: &str) -> Operation {
-    let path = Some(Bytes::copy_from_slice(path.as_bytes()));
+/// As in etcd, the log has the bytes of the key, also if they are not UTF-8.
+fn replicated(request: Request, key: &[u8]) -> Operation {
+    let key = key.strip_suffix(b"/").unwrap_or(key);
+    let path = Some(Bytes::from([KEYS_DIRECTORY.as_bytes(), key].concat()));
     Operation::Replicated(Box::new(Request { path, ..request }))
 }
 
-/// Returns the decoded path below `/v2/keys`. Invalid UTF-8 is replaced, as in the store.
-fn parse_path(http: &HttpRequest<'_>) -> Result<String, RejectedRequest> {
+/// Returns the decoded path below `/v2/keys`.
+fn parse_path(http: &HttpRequest<'_>) -> Result<Vec<u8>, RejectedRequest> {
     let path = unescape(http.path.as_bytes(), UrlPart::Path);
     let path = path.map_err(|_| RejectedRequest::MalformedPath)?;
-    let path = String::from_utf8_lossy(&path);
-    if let Some(location) = redirect_location(&path, http.query) {
+    if let Some(location) = redirect_location(&String::from_utf8_lossy(&path), http.query) {
         let has_link = matches!(http.method, "GET" | "HEAD");
         return Err(RejectedRequest::Redirect { location, has_link });
     }
-    let key = path.strip_prefix(URL_PREFIX).filter(|key| key.is_empty() || key.starts_with('/'));
-    key.map(str::to_owned).ok_or(RejectedRequest::NotFound)
+    let key = path.strip_prefix(URL_PREFIX.as_bytes());
+    let key = key.filter(|key| key.is_empty() || key.starts_with(b"/"));
+    key.map(<[u8]>::to_vec).ok_or(RejectedRequest::NotFound)
 }
 
 /// Returns the request without its path, and `noValueOnSuccess`. The first invalid parameter in
@@ -262,19 +264,6 @@ fn invalid(code: ErrorCode, name: &str) -> Error {
 /// lies in the past, and a new node with it is permanent.
 fn expiration(ttl: u64, now: UnixTime) -> i64 {
     now.0.wrapping_add(ttl.cast_signed().wrapping_mul(SECOND))
-}
-
-/// Refuses writes to a path that is not UTF-8. The store replaces the invalid bytes, as etcd does
-/// in its snapshots, so the write could change another key.
-fn check_encoding(http: &HttpRequest<'_>) -> Result<(), Error> {
-    let path = unescape(http.path.as_bytes(), UrlPart::Path);
-    let is_read = matches!(http.method, "GET" | "HEAD");
-    if is_read || path.is_ok_and(|path| str::from_utf8(&path).is_ok()) {
-        return Ok(());
-    }
-    let cause = "the key is not UTF-8 and could overwrite another one; convert it, or write \
-                 %EF%BF%BD for each invalid sequence to reach a key that is stored already";
-    Err(Error::in_request(ErrorCode::InvalidField, cause))
 }
 
 /// Limits the depth of new nodes. Existing ones from etcd can still be read and deleted.

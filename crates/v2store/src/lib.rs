@@ -26,7 +26,8 @@
 //!
 //! Files in reading order: `time`, `path`, `error`; `node`, `directory`, `walk`; `event`, `json`;
 //! `reader`, `history`, `watch`, `hub`, `expiry`, `stats`; `store`, `request`; `json_reader`,
-//! `snapshot`. For HTTP: `url`, `media_type`, `form`; `keys_request`, `keys_reply`; `auth`.
+//! `snapshot`, `original_key`. For HTTP: `url`, `media_type`, `form`; `keys_request`, `keys_reply`;
+//! `auth`.
 
 pub mod auth;
 mod directory;
@@ -42,6 +43,7 @@ mod keys_reply;
 mod keys_request;
 mod media_type;
 mod node;
+mod original_key;
 mod path;
 mod reader;
 mod request;
@@ -60,6 +62,7 @@ pub use keys_reply::{KeysReply, MemberState, event_line};
 pub use keys_request::{
     HttpRequest, KEYS_DIRECTORY, KeysRequest, MAX_PATH_DEPTH, Operation, RejectedRequest,
 };
+pub use original_key::WriteTarget;
 pub use reader::{Found, Reader};
 pub use request::Applied;
 pub use snapshot::{Snapshot, SnapshotError};

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use proto::etcdserverpb::Request;
 
 use crate::store::WriteResult;
-use crate::{Condition, DeleteScope, Error, Found, NewNode, Store, Ttl, UnixTime};
+use crate::{Condition, DeleteScope, Error, Found, NewNode, Store, Ttl, UnixTime, original_key};
 
 /// The result of a replicated request.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Store {
             prev_value: String::from_utf8_lossy(request.prev_value()),
         };
         let path = &*strings.path;
-        match request.method() {
+        let applied = match request.method() {
             "PUT" => self.apply_put(request, &strings, now),
             "POST" => {
                 let (node, ttl) = (new_node(request, &strings), ttl(request));
@@ -56,7 +56,11 @@ impl Store {
                 Applied::Expired
             }
             _ => Applied::UnknownMethod,
+        };
+        if let (Cow::Owned(_), Applied::Write(Ok(event))) = (&strings.path, &applied) {
+            original_key::record(&mut self.root, &event.node.key, request);
         }
+        applied
     }
 
     fn apply_put(&mut self, request: &Request, strings: &Strings<'_>, now: UnixTime) -> Applied {

@@ -72,7 +72,7 @@ pub enum DeleteScope {
 /// `now` is the wall clock of this member. It only determines the `ttl` in events.
 #[derive(Debug)]
 pub struct Store {
-    root: Arc<Node>,
+    pub(crate) root: Arc<Node>,
     index: u64,
     history: History,
     hub: Hub,

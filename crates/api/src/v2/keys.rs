@@ -7,10 +7,11 @@ use http::{Response, request};
 use http_body_util::BodyExt as _;
 use node::Node;
 use proto::Message as _;
+use tokio::sync::MutexGuard;
 use v2store::auth::KeyRequest;
 use v2store::{
     Error, ErrorCode, Found, HttpRequest, KeysReply, KeysRequest, MAX_FORM_LEN, Operation,
-    RejectedRequest, WatchRequest,
+    RejectedRequest, WatchRequest, WriteTarget,
 };
 
 use super::response;
@@ -91,6 +92,7 @@ async fn run(
             Ok(head.map(|()| HttpBody::Stream(body.boxed_unsync())))
         }
         Operation::Replicated(write) if write.method() != "QGET" => {
+            let _new_key = check_original_key(api, &write).await?;
             let client = || ClientId::of_connection(caller);
             let turn = WriteTurn::take(node, caller.account.as_ref(), client, write.encoded_len());
             let turn = turn.await.map_err(internal_error)?;
@@ -107,6 +109,24 @@ async fn run(
             reply_to_read(api, caller, found, keys.is_recursive).await
         }
     }
+}
+
+/// Refuses a write whose key is not UTF-8 if it would overwrite another key. For a new key, returns
+/// a lock to hold until the write is applied, so that the check of the next new key sees it.
+async fn check_original_key<'a>(
+    api: &'a V2Api,
+    write: &proto::etcdserverpb::Request,
+) -> Result<Option<MutexGuard<'a, ()>>, Error> {
+    if str::from_utf8(write.path()).is_ok() {
+        return Ok(None);
+    }
+    api.node.read_barrier().await.map_err(internal_error)?;
+    let check = || api.node.v2().reader().check_original_key(write);
+    if check()? == WriteTarget::Own {
+        return Ok(None);
+    }
+    let lock = api.new_key.lock().await;
+    check().map(|_| Some(lock))
 }
 
 /// Encodes the reply to a read. That of a large directory waits for a share of the budget, and

@@ -51,15 +51,32 @@ impl Client<'_> {
 }
 
 #[tokio::test]
-async fn a_write_to_a_name_that_is_not_utf_8_is_refused() {
+async fn only_one_of_two_concurrent_keys_with_the_same_stored_name_is_written() {
+    let member = TestMember::new().await;
+    let client = Client { member: &member, user: None };
+    let replies = tokio::join!(client.run("PUT /v2/keys/%FC"), client.run("PUT /v2/keys/%F6"));
+    assert_ne!(replies.0.starts_with("400"), replies.1.starts_with("400"), "{replies:?}");
+}
+
+#[tokio::test]
+async fn a_key_that_is_not_utf_8_is_refused_only_if_it_would_overwrite_another() {
     let member = TestMember::new().await;
     let client = Client { member: &member, user: None };
     for (request, expected) in [
+        // Earlier versions and etcd's snapshots store the next key like this.
         ("PUT /v2/keys/m%EF%BF%BDller?value=first", "201"),
-        ("PUT /v2/keys/m%FCller?value=second", "400"),
-        ("POST /v2/keys/%FE/queue?value=second", "400"),
+        ("PUT /v2/keys/m%FCller?value=second", "200"),
+        ("PUT /v2/keys/m%F6ller?value=other", "400"),
         ("DELETE /v2/keys/m%F6ller", "400"),
+        ("PUT /v2/keys/m%FCller/?value=third&prevValue=second", "200"),
         ("GET /v2/keys/m%FCller", "200"),
+        ("DELETE /v2/keys/m%FCller", "200"),
+        ("PUT /v2/keys/m%F6ller?value=other", "201"),
+        ("POST /v2/keys/%FE/queue?value=job", "201"),
+        ("PUT /v2/keys/%FF/k?value=other", "201"),
+        ("DELETE /v2/keys/%FF?recursive=true", "400"),
+        ("DELETE /v2/keys/%EF%BF%BD/k", "200"),
+        ("DELETE /v2/keys/%FE?recursive=true", "200"),
         (r#"PUT /v2/auth/roles/%EF%BF%BD {"role":"\ufffd"}"#, "201"),
         ("DELETE /v2/auth/roles/%FE", "400"),
     ] {

@@ -44,7 +44,7 @@ struct Refusal {
     message: String,
 }
 
-/// The reply to a request about keys.
+/// The reply to a request about a key, in which bytes that are not UTF-8 are escaped.
 #[derive(Debug)]
 pub(super) struct KeysReply {
     pub(super) event: V2Event,
@@ -136,10 +136,10 @@ impl Client {
         &self,
         context: &mut Context,
         method: Method,
-        path: &str,
+        path: &(impl AsRef<[u8]> + ?Sized),
         parameters: &[(&str, &str)],
     ) -> Result<Result<V2Response, V2Error>, Error> {
-        self.show(context, &method, path, parameters, "")?;
+        self.show(context, &method, path.as_ref(), parameters, "")?;
         let sending = self.api.send(method, path, parameters);
         if parameters.contains(&("wait", "true")) {
             return Ok(sending.await);
@@ -172,11 +172,11 @@ impl Client {
     ) -> Result<Bytes, Error> {
         let path = canonical_path(path);
         let response = match body {
-            None => self.send(context, method, &path, &[]).await?,
+            None => self.send(context, method, path.as_bytes(), &[]).await?,
             Some(body) => {
                 let body = body.to_string();
                 let options = format!(" -H 'Content-Type: application/json' -d '{body}'");
-                self.show(context, &method, &path, &[], &options)?;
+                self.show(context, &method, path.as_bytes(), &[], &options)?;
                 self.limit(self.api.send_json(method, &path, body)).await
             }
         };
@@ -198,6 +198,7 @@ impl Client {
         parameters: &[(&str, &str)],
     ) -> Result<KeysReply, Error> {
         let path = canonical_path(&format!("/v2/keys/{key}")).into_owned();
+        let path = proto::byte_text::unescape(&path);
         let is_watch = parameters.contains(&("wait", "true"));
         loop {
             let reply = match self.send(context, method.clone(), &path, parameters).await? {
@@ -228,7 +229,7 @@ impl Client {
         &self,
         context: &mut Context,
         method: &Method,
-        path: &str,
+        path: &[u8],
         parameters: &[(&str, &str)],
         options: &str,
     ) -> Result<(), Error> {

@@ -167,7 +167,7 @@ async fn get(context: &mut Context) -> Result<(), Error> {
 }
 
 async fn ls(context: &mut Context) -> Result<(), Error> {
-    let key = context.arguments().text(0).unwrap_or_default().into_owned();
+    let key = key(context).unwrap_or_default();
     let reply = read(context, &key, &["recursive", "quorum"]).await?;
     if !reply::is_simple(context) {
         return reply::print(context, &reply);
@@ -259,8 +259,8 @@ fn ttl_parameter(ttl: &str) -> Vec<(&'static str, &str)> {
     is_set.then_some(("ttl", ttl)).into_iter().collect()
 }
 
-/// Returns the first argument. It must be UTF-8, because a conversion gives two keys one name.
+/// Returns the first argument. Bytes that are not UTF-8 are escaped; the client restores them.
 pub(super) fn key(context: &Context) -> Result<String, Error> {
     let key = context.arguments().bytes(0).ok_or_else(|| failed(1, "key required"))?;
-    String::from_utf8(key).map_err(|_| failed(1, "the key is not UTF-8; convert it"))
+    Ok(proto::byte_text::escape(&key).into_owned())
 }

@@ -163,6 +163,20 @@ fn log_entries_are_those_of_etcd() {
 }
 
 #[test]
+fn a_snapshot_keeps_the_original_of_a_key_that_is_not_utf_8() {
+    let mut client = Client::new();
+    run(&mut client, &parse("PUT /v2/keys/m%FCller | value=1"));
+    let snapshot = v2store::Snapshot::decode(&client.store.snapshot().encode());
+    client.store.restore(snapshot.expect("the snapshot is valid"));
+    let check = |path: &'static [u8]| {
+        let write = proto::etcdserverpb::Request { path: Some(path.into()), ..Default::default() };
+        client.store.reader().check_original_key(&write).ok()
+    };
+    assert_eq!(check(b"/1/m\xfcller"), Some(v2store::WriteTarget::Own));
+    assert_eq!(check(b"/1/m\xf6ller"), None);
+}
+
+#[test]
 fn permissions_see_the_key_as_the_client_wrote_it() {
     let parse = |line| KeysRequest::parse(&parse(line), Client::new().now).expect("valid");
     let found = ["GET /v2/keys", "GET /v2/keys/", "GET /v2/keys/a%62/", "GET /v2/keys/%C3%A9"]

@@ -25,10 +25,14 @@ fn a_command_gets_the_revision_and_the_value_of_each_event() {
 }
 
 #[test]
-fn v2_keys_and_user_names_in_latin_1_are_refused() {
+fn v2_keys_in_latin_1_work_and_such_user_names_are_refused() {
     let shell = Shell::new();
     let one = r#""$(printf 'm\374ller')""#;
-    for command in ["ctl2 mkdir", "ctl2 user remove", "ctl2 role add", "ctl role add"] {
+    shell.ok(&format!("ctl2 set {one} 1"));
+    let other = shell.run(r#"ctl2 set "$(printf 'm\366ller')" 2"#);
+    assert!(other.stderr.contains("would overwrite another"), "{other:?}");
+    assert_eq!(shell.ok(&format!("ctl2 get {one}")), "1\n");
+    for command in ["ctl2 user remove", "ctl2 role add", "ctl role add"] {
         let output = shell.run(&format!("{command} {one}"));
         assert!(output.code != 0 && output.stderr.contains("is not UTF-8"), "{output:?}");
     }
