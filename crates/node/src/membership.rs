@@ -82,7 +82,10 @@ impl<'a> Membership<'a> {
 
     /// Returns when this member has synced and applied a new entry, which has no effect.
     pub async fn sync_new_entry(self) -> Result<(), Error> {
-        self.driver.propose(crate::raft_loop::no_op_request()).await.map(drop)
+        match self.driver.propose(crate::raft_loop::no_op_request()).await {
+            Ok(_) | Err(Error::Rejected(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Adds a member with these peer URLs. Returns it, and all members.

@@ -261,7 +261,7 @@ impl RaftLoop {
         if let Some(compaction) = &request.compaction {
             self.compaction_applied(compaction.revision, &applied.outcome);
         }
-        if is_new {
+        if is_new && !super::propose::is_no_op(request) {
             self.record_applied(timings.committed, request, &applied.outcome, lease_keys);
         }
         if is_auth_change(&applied.effect) {

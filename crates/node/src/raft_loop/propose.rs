@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest};
+use proto::etcdserverpb::{
+    AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, LeaseRevokeRequest,
+};
 use raft::{ConfChange, DropReason, Message, StateRole, StepError};
 
 use super::{PendingRequest, RaftLoop};
@@ -289,10 +291,18 @@ fn proposal_error(failure: &StepError) -> Error {
     }
 }
 
-/// Returns a request that every version of etcd applies without an effect.
+/// Returns a request that every version of etcd rejects when it applies it, without an effect: the
+/// revoke of lease 0, which cannot be granted.
+///
+/// etcd's robustness suite reads the log, and stops at most other kinds, such as alarms and ranges.
+/// An empty transaction would make an old etcd that is over its quota raise the NOSPACE alarm.
 pub fn no_op_request() -> InternalRaftRequest {
-    let list_alarms = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
-    InternalRaftRequest { alarm: Some(list_alarms), ..Default::default() }
+    InternalRaftRequest { lease_revoke: Some(LeaseRevokeRequest { id: 0 }), ..Default::default() }
+}
+
+/// Returns whether this is a [`no_op_request`], whose rejection is no failure.
+pub(super) fn is_no_op(request: &InternalRaftRequest) -> bool {
+    request.lease_revoke.is_some_and(|revoke| revoke.id == 0)
 }
 
 /// Returns the request that activates the NOSPACE alarm of a member.

@@ -123,6 +123,30 @@ fn a_second_member_on_the_same_directory_is_refused() {
     assert!(!in_progress.exists());
 }
 
+#[test]
+fn an_entry_without_an_effect_is_synced_also_with_auth_and_alarms() {
+    use proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+
+    // etcd's robustness suite reads only a few kinds of entries, among them this one.
+    assert!(node::no_op_request().lease_revoke.is_some());
+    let directory = TempDir::new("no-op");
+    let running = start(directory.path());
+    runtime().block_on(async {
+        running.publish().await.expect("a single member becomes leader");
+        enable_auth(&running).await;
+        let node = running.node();
+        assert_eq!(node.membership().sync_new_entry().await, Ok(()));
+        for alarm in [AlarmType::Nospace, AlarmType::Corrupt] {
+            let action = AlarmAction::Activate.into();
+            let alarm = Some(AlarmRequest { action, member_id: 1, alarm: alarm.into() });
+            let raised = node.propose(InternalRaftRequest { alarm, ..Default::default() }).await;
+            assert_eq!(raised.map(|(_, revision)| revision), Ok(1));
+            assert_eq!(node.membership().sync_new_entry().await, Ok(()));
+        }
+    });
+    running.stop().expect("the member stops cleanly");
+}
+
 /// Creates the user `root` with the role `root`, and enables auth.
 async fn enable_auth(running: &Running) {
     let root = || "root".to_owned();

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 
 use node::{Member, MemberId};
-use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use proto::raftpb::{Entry, EntryType, Message, MessageType};
 use raft::StateRole;
@@ -172,15 +171,14 @@ impl CommittedState {
                 format!("entry {index} is {plain:?}, proposed was {proposed:?}")
             })?,
             // The leader itself proposes the revocation of expired leases, what is left of others,
-            // and the removal of expired keys of the v2 API. Members list the alarms as a probe.
+            // and the removal of expired keys of the v2 API. Members revoke lease 0 as a probe.
             None => {
                 let revoke = plain.lease_revoke.as_ref();
                 let lease = revoke.is_some() || plain.lease_checkpoint.is_some();
                 let sync = plain.v2.as_ref().filter(|v2| v2.method() == "SYNC");
                 let until = sync.map_or(0, |sync| sync.time());
                 self.v2_expired_until = self.v2_expired_until.max(until);
-                let probe = plain.alarm.is_some_and(|alarm| alarm.action() == AlarmAction::Get);
-                ensure(lease || sync.is_some() || probe, Checker::Log, || {
+                ensure(lease || sync.is_some(), Checker::Log, || {
                     format!("entry {index} was never proposed: {plain:?}")
                 })?;
                 if reply.is_ok() {
