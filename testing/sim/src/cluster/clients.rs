@@ -222,11 +222,12 @@ impl Cluster {
         }
         let incarnation = self.hosts[host].incarnation;
         for (id, end) in ends {
-            self.end_call(
-                host,
-                id,
-                !matches!(end, RequestResult::Refused | RequestResult::Unknown),
-            );
+            let has_succeeded = match end {
+                RequestResult::Refused => self.committed_state.is_committed_no_op(id),
+                RequestResult::Unknown => false,
+                _ => true,
+            };
+            self.end_call(host, id, has_succeeded);
             let is_waiting = |client: &Client| {
                 client.pending.as_ref().is_some_and(|pending| {
                     (pending.host, pending.incarnation, pending.id) == (host, incarnation, Some(id))

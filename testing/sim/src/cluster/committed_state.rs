@@ -193,6 +193,12 @@ impl CommittedState {
         })
     }
 
+    /// Returns whether a request is in the log, and is one whose rejection counts as a success.
+    pub(super) fn is_committed_no_op(&self, id: u64) -> bool {
+        self.expected_answer.contains_key(&id)
+            && self.proposals.get(&id) == Some(&node::no_op_request())
+    }
+
     /// Checks the votes in a message.
     pub(super) fn check_vote(&mut self, message: &Message) -> CheckResult {
         let (member, term, to) = (message.from(), message.term(), message.to());
