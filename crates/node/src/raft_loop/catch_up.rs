@@ -5,6 +5,10 @@
 //! Earlier, a write could land in the log of a deposed leader, or inside a snapshot that the member
 //! is about to get. Either way its caller would never learn the result.
 //!
+//! A follower whose own messages are held up still gets heartbeats. It has lost contact too if the
+//! leader confirms none of its reads for two election timeouts. A late write causes such a read.
+//! That write alone is no evidence: with slow disks, all writes are late, and none should wait.
+//!
 //! This delays the first writes after such an outage by one linearizable read.
 
 use std::time::Duration;
@@ -21,11 +25,14 @@ pub(super) struct CatchUp {
     /// The time of the last message between this member and its leader or one of its followers.
     contact_at: Duration,
     read: Option<oneshot::Receiver<Result<(), Error>>>,
+    /// The read that shows whether the leader hears this member, and the time for the next one.
+    probe: Option<oneshot::Receiver<Result<(), Error>>>,
+    next_probe_at: Duration,
 }
 
 impl CatchUp {
     pub(super) fn new(now: Duration) -> Self {
-        Self { contact_at: now, read: None }
+        Self { contact_at: now, read: None, probe: None, next_probe_at: now }
     }
 
     /// Notes a message of another member.
@@ -51,15 +58,41 @@ impl RaftLoop {
         self.now >= self.catch_up.contact_at + self.options.election_timeout * election_timeouts
     }
 
+    /// Starts a read if a forwarded write has waited for an election timeout.
+    fn probe_leader_if_due(&mut self) {
+        if self.now < self.catch_up.next_probe_at || self.leads() {
+            return;
+        }
+        let timeout = self.options.election_timeout;
+        self.catch_up.next_probe_at = self.now + timeout / 2;
+        self.catch_up.probe.take_if(|read| read.try_recv() != Err(TryRecvError::Empty));
+        let mut awaited = self.pending_requests.values().filter(|it| !it.answer.is_closed());
+        if self.catch_up.probe.is_none() && awaited.any(|it| self.now >= it.since + timeout) {
+            self.catch_up.probe = Some(self.start_own_read());
+        }
+    }
+
+    fn start_own_read(&mut self) -> oneshot::Receiver<Result<(), Error>> {
+        let (read, result) = oneshot::channel();
+        self.pending_reads.add(&mut vec![read]);
+        result
+    }
+
+    fn has_lost_contact(&self) -> bool {
+        let is_overdue = |since| self.now >= since + self.options.election_timeout * 2;
+        let is_unheard = self.pending_reads.unconfirmed_since().is_some_and(is_overdue);
+        self.has_had_no_contact_for(1) || (is_unheard && !self.leads())
+    }
+
     /// Begins to catch up if the contact is lost. Call it before the messages of a step, which may
     /// have waited during a suspension.
     pub(super) fn check_contact(&mut self) {
         if !self.has_other_voters() {
             self.catch_up = CatchUp::new(self.now);
-        } else if self.has_had_no_contact_for(1) && !self.catch_up.is_pending() {
-            let (read, result) = oneshot::channel();
-            self.catch_up.read = Some(result);
-            self.pending_reads.add(&mut vec![read]);
+        } else if self.has_lost_contact() && !self.catch_up.is_pending() {
+            self.catch_up.read = Some(self.start_own_read());
+        } else {
+            self.probe_leader_if_due();
         }
         self.context.member_status.catches_up.set(self.catch_up.is_pending());
     }

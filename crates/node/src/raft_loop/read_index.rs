@@ -78,6 +78,11 @@ impl PendingReads {
         is_due && !was_due
     }
 
+    /// Returns the start of the oldest round that is not confirmed.
+    pub(super) fn unconfirmed_since(&self) -> Option<Duration> {
+        self.rounds.first().map(|round| round.requested_at)
+    }
+
     fn can_start_round(&self) -> bool {
         self.needs_repetition || (!self.waiting.is_empty() && self.rounds.len() < MAX_ROUNDS)
     }

@@ -5,18 +5,25 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
 use super::cluster::{Cluster, TESTED};
+use crate::raft_loop::AppliedRequest;
 use crate::raft_loop::queue::Proposal;
 use crate::{Error, Node};
 
-/// Queues a put at the tested member, brings that back into the cluster, and returns the result.
-fn put_at_return(cluster: &mut Cluster) -> Result<(), Error> {
+/// Queues a put at the tested member.
+fn queue_put(cluster: &Cluster) -> oneshot::Receiver<Result<AppliedRequest, Error>> {
     let Node { context, driver } = &cluster.members[TESTED].node;
     let put = Some(PutRequest { key: "k".into(), ..Default::default() });
     let request = InternalRaftRequest { put, ..Default::default() };
     let mut proposal = Proposal::new(context.request_ids.next(), request, || None).unwrap();
-    let (answer, mut result) = oneshot::channel();
+    let (answer, result) = oneshot::channel();
     proposal.answer = Some(answer);
     assert!(driver.queue.push_proposal(proposal, usize::MAX));
+    result
+}
+
+/// Queues a put at the tested member, brings that back into the cluster, and returns the result.
+fn put_at_return(cluster: &mut Cluster) -> Result<(), Error> {
+    let mut result = queue_put(cluster);
     (cluster.isolated, cluster.is_suspended) = (None, false);
     cluster.settle();
     result.try_recv().expect("the put is answered").map(drop)
@@ -42,6 +49,27 @@ fn a_write_at_a_member_that_returns_gets_its_result() {
             assert_eq!(result, Ok(()), "leader {leader}, suspended {is_suspended}, {puts} puts");
         }
     }
+}
+
+#[test]
+fn a_write_at_a_follower_that_is_not_heard_stays_out_of_its_snapshot() {
+    let mut cluster = Cluster::new(1);
+    cluster.make_leader(1);
+    cluster.settle();
+    (cluster.isolated, cluster.delayed_proposals) = (Some(TESTED), Some(Default::default()));
+    let mut early = queue_put(&cluster);
+    (0..200).for_each(|_| cluster.tick());
+    let mut late = queue_put(&cluster);
+    (0..10).for_each(|_| _ = cluster.put());
+
+    let delayed = cluster.delayed_proposals.take().unwrap().into_inner().unwrap();
+    cluster.leader().peer_events().deliver(delayed).unwrap();
+    cluster.tick();
+    cluster.isolated = None;
+    (0..2).for_each(|_| cluster.settle());
+    // The first one was sent before the follower could know.
+    assert_eq!(early.try_recv().unwrap().map(drop), Err(Error::Timeout));
+    assert_eq!(late.try_recv().unwrap().map(drop), Ok(()));
 }
 
 #[test]

@@ -166,6 +166,8 @@ pub(in crate::driver) struct Cluster {
     pub(in crate::driver) clock: ManualClock,
     network: Arc<Network>,
     pub(super) isolated: Option<usize>,
+    /// If set, the isolated member still gets heartbeats, and its proposals are collected here.
+    pub(super) delayed_proposals: Option<Mutex<Vec<raftpb::Message>>>,
     /// Whether the raft loop of the tested member runs no steps.
     pub(super) is_suspended: bool,
     /// Whether the other members finish their compactions, or send snapshots with unfinished ones.
@@ -191,6 +193,7 @@ impl Cluster {
             clock,
             network,
             isolated: None,
+            delayed_proposals: None,
             is_suspended: false,
             others_compact: true,
             keeps_snapshot: false,
@@ -241,7 +244,15 @@ impl Cluster {
         let messages = std::mem::take(&mut *self.network.messages.lock().unwrap());
         for message in &messages {
             let [from, to] = [message.from(), message.to()].map(|id| self.number_of(id));
-            if self.isolated != Some(from) && self.isolated != Some(to) {
+            let mut arrives = self.isolated != Some(from) && self.isolated != Some(to);
+            match (&self.delayed_proposals, message.r#type()) {
+                (Some(_), raftpb::MessageType::MsgHeartbeat) => arrives = true,
+                (Some(delayed), raftpb::MessageType::MsgProp) if !arrives => {
+                    delayed.lock().unwrap().push(message.clone());
+                }
+                _ => {}
+            }
+            if arrives {
                 self.members[to].node.peer_events().deliver([message.clone()]).unwrap();
                 self.members[to].step_log();
             }
