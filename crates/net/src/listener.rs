@@ -415,7 +415,7 @@ mod tests {
         let directory = testkit::TempDir::new("unix");
         let path = directory.join("socket");
         std::fs::write(&path, b"data").expect("the write succeeds");
-        assert!(bind_unix(&path.to_string_lossy()).is_err() && path.is_file());
+        assert!(super::bind_unix(&path.to_string_lossy()).is_err() && path.is_file());
         std::fs::write(&path, b"").expect("the write succeeds");
         let listener = listen(&format!("unix://{}", path.display()), 1);
         assert_eq!(

@@ -241,7 +241,7 @@ fn check_config_prints_the_options_without_a_start() {
     let beginning = "Settings:\n  name=a  (--name)\n  metrics=x  (ETCD_METRICS)\nDefaults:\n";
     assert!(messages.starts_with(beginning), "{messages}");
     assert!(
-        messages.contains("  data-dir=a.etcd\n") && messages.contains("Ignored:\n  ETCD_X=1\n")
+        messages.contains("  data-dir=a.etcd\n") && messages.contains("Ignored:\n  ETCD_X=***\n")
     );
     let output = run(&["--check-config", "--name=a", "--config-file", file.path()], &[]);
     assert_eq!(output.status.code(), Some(0));
