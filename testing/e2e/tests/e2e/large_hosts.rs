@@ -102,7 +102,7 @@ fn a_member_starts_within_a_limit_of_processes_or_names_it() {
 fn offline_tools_fit_a_container_that_is_smaller_than_the_data() {
     let dir = TempDir::new("large-host");
     let check = run(Command::new("unshare").args(["--mount", "true"]), "", dir.path());
-    e2e::require("mount namespaces", check.is_ok_and(|output| output.code == 0));
+    testkit::require("mount namespaces", check.is_ok_and(|output| output.code == 0));
     let server = on_large_host(dir.path(), SMALL_CONTAINER, &Server::pintle().path);
     let target = dir.join("backup").display().to_string();
     let flags = ["--unsafe-no-fsync", &format!("--backup-url={target}")];
