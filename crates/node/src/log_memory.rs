@@ -15,9 +15,8 @@ pub(crate) const SMALL_LOG_BYTES: u64 = 128 << 10;
 pub(crate) struct LogMemory {
     /// The limit of all entries. Those that are not applied yet may use all of it.
     pub(crate) total_bytes: u64,
-    /// The size of the unapplied entries from which on the member's own clients wait. The rest is
-    /// for the requests of other members, which this one can only drop.
-    pub(crate) own_requests_bytes: u64,
+    /// The size of the unapplied entries from which on new requests wait.
+    pub(crate) backlog_bytes: u64,
     /// The limit of the applied entries that are kept for members that are behind, and of the
     /// entries on their way to one member.
     pub(crate) kept_bytes: u64,
@@ -26,7 +25,7 @@ pub(crate) struct LogMemory {
 impl LogMemory {
     pub(crate) fn new(options: &Options) -> Self {
         let total_bytes = options.log_memory_bytes;
-        Self { total_bytes, own_requests_bytes: total_bytes / 2, kept_bytes: total_bytes / 4 }
+        Self { total_bytes, backlog_bytes: total_bytes / 2, kept_bytes: total_bytes / 4 }
     }
 }
 

@@ -6,7 +6,7 @@
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
 //! `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`,
 //! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`,
-//! `v2`, `serving_learner`.
+//! `held_forwarded`, `v2`, `serving_learner`.
 
 mod apply;
 mod backlog;
@@ -14,6 +14,7 @@ pub(crate) mod batch;
 mod catch_up;
 mod failover;
 mod heartbeats;
+mod held_forwarded;
 mod history;
 mod history_marker;
 mod install_snapshot;
@@ -59,6 +60,7 @@ use batch::Batch;
 use catch_up::CatchUp;
 use failover::FastCampaign;
 use heartbeats::HeartbeatTimes;
+use held_forwarded::HeldForwarded;
 use history::History;
 pub(crate) use install_snapshot::ReceivedSnapshot;
 use leases::LeaseSchedule;
@@ -188,8 +190,7 @@ pub(crate) struct RaftLoop {
     held_proposals: Vec<Proposal>,
     /// Changes of the members that wait for a leader.
     held_changes: Vec<MemberChangeProposal>,
-    /// Requests forwarded by other members that wait for a leader, each with its time of arrival.
-    held_forwarded: Vec<(Duration, raft::Message<Payload>)>,
+    held_forwarded: HeldForwarded,
     /// The time at which requests of earlier terms fail as lost.
     give_up_at: Option<Duration>,
     marker: Option<Marker>,
@@ -267,7 +268,7 @@ impl RaftLoop {
             age_check: AgeCheck::default(),
             held_proposals: Vec::new(),
             held_changes: Vec::new(),
-            held_forwarded: Vec::new(),
+            held_forwarded: HeldForwarded::new(&options),
             give_up_at: None,
             marker: None,
             pending_reads: PendingReads::default(),
@@ -328,7 +329,7 @@ impl RaftLoop {
         self.context.member_status.delays_proposals.set(false);
         self.held_proposals.clear();
         self.held_changes.clear();
-        self.held_forwarded.clear();
+        self.held_forwarded = HeldForwarded::new(&self.options);
         self.pending_reads.clear();
         self.pending_applies = PendingApplies::default();
     }
@@ -357,10 +358,6 @@ impl RaftLoop {
         self.serve_as_learner();
         self.process_ready_states()?;
         if self.propose_held() | self.supervise() {
-            self.process_ready_states()?;
-        }
-        // A sole member may have applied the requests by now, which makes room for the next ones.
-        while self.propose_held() {
             self.process_ready_states()?;
         }
         let role = self.parts.raft.status().soft_state.role;

@@ -6,6 +6,10 @@
 
 use crate::options::{Settings, Source};
 
+/// The memory that is not divided, because it does not shrink with the limit: the program, and the
+/// copies of a large value on its way through the member.
+const RESERVED_BYTES: u64 = 64 << 20;
+
 /// The most memory that each part of a member uses, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryBudget {
@@ -32,7 +36,9 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     /// Divides a limit. An option that the user has set keeps its value.
     pub(super) fn new(settings: &Settings, limit: Option<u64>, backup_targets: usize) -> Self {
-        let share = |divisor: u64, max: u64| limit.map_or(max, |all| (all / divisor).clamp(1, max));
+        let divided = limit.map(|all| all - RESERVED_BYTES.min(all / 2));
+        let share =
+            |divisor: u64, max: u64| divided.map_or(max, |all| (all / divisor).clamp(1, max));
         let option = |divisor: u64, name: &str| match settings.source(name) {
             Source::Default => share(divisor, settings.uint(name)),
             _ => settings.uint(name),

@@ -7,17 +7,20 @@
 //! |---|---|
 //! | the write buffers of the db file are full | no entry is applied until a commit ends |
 //! | over 5000 committed entries wait | the member's clients get "too many requests", as in etcd |
-//! | unapplied entries take half of the log's memory | the requests of its clients wait |
-//! | they take all of it | a leader drops forwarded requests, and a follower drops appends |
+//! | unapplied entries take half of the log's memory | new requests wait, also forwarded ones |
+//! | they take all of it | a follower drops appends |
 //!
 //! Raft sends dropped appends again. The requests of the raft loop itself, such as the expiry of a
 //! lease, and changes of the members are never held back.
+//!
+//! A leader cannot refuse a forwarded request. But each member forwards only a window of requests
+//! at a time, so it slows down while these wait.
 
 use proto::etcdserverpb::InternalRaftRequest;
-use raft::{Body, EntryBody, LogIndex, Message, StateRole};
+use raft::{Body, LogIndex, Message, StateRole};
 
 use super::RaftLoop;
-use crate::log_memory::{ENTRY_OVERHEAD_BYTES, memory_after};
+use crate::log_memory::memory_after;
 use crate::wire::Payload;
 
 /// The number of waiting committed entries above which requests are refused. It is etcd's.
@@ -27,15 +30,8 @@ const MAX_COMMITTED_ENTRIES: u64 = 5000;
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     committed_entries: u64,
-    /// The memory of all unapplied entries, including those that raft has been given since.
+    /// The memory of all unapplied entries.
     bytes: u64,
-}
-
-impl Backlog {
-    /// Counts a new entry with this much data.
-    pub(super) fn add(&mut self, data_bytes: u64) {
-        self.bytes += data_bytes + ENTRY_OVERHEAD_BYTES;
-    }
 }
 
 impl RaftLoop {
@@ -66,32 +62,21 @@ impl RaftLoop {
 
     /// Returns whether the requests of callers wait until more entries are applied.
     pub(super) fn backlog_delays_callers(&self) -> bool {
-        self.backlog.bytes >= self.options.log_memory.own_requests_bytes
+        self.backlog.bytes >= self.options.log_memory.backlog_bytes
     }
 
-    /// Returns whether there is room for the entries of another member's message, and counts them.
-    pub(super) fn backlog_admits(&mut self, message: &Message<Payload>) -> bool {
+    /// Returns whether this leader lets forwarded requests wait.
+    pub(super) fn backlog_delays_forwarded(&self) -> bool {
+        self.backlog_delays_callers()
+            && self.parts.raft.status().soft_state.role == StateRole::Leader
+    }
+
+    /// Returns whether a message is an append for which there is no room.
+    pub(super) fn backlog_drops(&self, message: &Message<Payload>) -> bool {
         let is_full = self.backlog.bytes >= self.options.log_memory.total_bytes;
-        match &message.body {
-            Body::Propose { entries } => {
-                let is_leader = self.parts.raft.status().soft_state.role == StateRole::Leader;
-                if is_full && is_leader && !entries.iter().any(EntryBody::is_conf_change) {
-                    return false;
-                }
-                entries.iter().for_each(|body| self.backlog.add(body.payload_size()));
-            }
-            Body::Append { entries, .. } => {
-                // Entries that only wait for their commit may need further ones for that, such as
-                // the first entry of a new leader.
-                let is_busy =
-                    self.backlog.committed_entries > 0 || self.pending_appends.is_syncing();
-                if is_full && is_busy {
-                    return false;
-                }
-                entries.iter().for_each(|entry| self.backlog.add(entry.size()));
-            }
-            _ => {}
-        }
-        true
+        // Entries that only wait for their commit may need further ones for that, such as the first
+        // entry of a new leader.
+        let is_busy = self.backlog.committed_entries > 0 || self.pending_appends.is_syncing();
+        is_full && is_busy && matches!(message.body, Body::Append { .. })
     }
 }

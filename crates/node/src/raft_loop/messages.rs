@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
+use raft::{Body, EntryBody, Message, NodeId, ProgressState, SnapshotStatus, StepError};
 use state::{Image, SnapshotInfo};
 use tokio::sync::oneshot;
 
@@ -91,10 +91,19 @@ impl RaftLoop {
         if views.members.is_removed(state::MemberId(message.from.get())) {
             return;
         }
-        if matches!(message.body, Body::Propose { .. }) && !self.accepts_proposals() {
-            return self.hold_forwarded(message);
+        if let Body::Propose { entries } = &message.body {
+            // Once the client has got a timeout, the request must not be applied any more.
+            if !self.accepts_proposals() {
+                // A failed transfer of the leadership ends after one election timeout.
+                let max_age = self.options.election_timeout * 2;
+                return self.held_forwarded.push(self.now, max_age, message);
+            }
+            if self.backlog_delays_forwarded() && !entries.iter().any(EntryBody::is_conf_change) {
+                let max_age = self.context.limits.request_timeout;
+                return self.held_forwarded.push(self.now, max_age, message);
+            }
         }
-        if !self.backlog_admits(&message) {
+        if self.backlog_drops(&message) {
             return;
         }
         if matches!(message.body, Body::TransferLeader) {

@@ -7,7 +7,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, LeaseRevokeRequest,
 };
-use raft::{ConfChange, DropReason, Message, StateRole, StepError};
+use raft::{ConfChange, DropReason, StateRole, StepError};
 
 use super::{PendingRequest, RaftLoop};
 use crate::observability::lifecycle_log;
@@ -89,7 +89,6 @@ impl RaftLoop {
         }
         // An entry in an older format is decoded from the log, as on other members.
         let request = Some(request).filter(|request| !version_compat::has_v2_form(request));
-        self.backlog.add(encoded.len() as u64);
         let payload = Payload { encoded, request };
         match self.parts.raft.propose(payload) {
             Ok(()) => {
@@ -115,8 +114,6 @@ impl RaftLoop {
 
     /// Frees the memory of the requests for which nobody waits any more.
     pub(super) fn drop_abandoned_requests(&mut self) {
-        let (now, limit) = (self.now, self.forwarded_hold_limit());
-        self.held_forwarded.retain(|(since, _)| now < *since + limit);
         self.held_proposals.retain(|held| !held.is_abandoned());
         self.pending_requests.retain(|_, pending| !pending.answer.is_closed());
     }
@@ -126,31 +123,6 @@ impl RaftLoop {
     pub(super) fn accepts_proposals(&self) -> bool {
         let status = self.parts.raft.status();
         status.soft_state.leader.is_some() && status.transferee.is_none()
-    }
-
-    /// Keeps a request that another member has forwarded to this one as the leader, until there is
-    /// a leader that accepts it. If it were dropped, its caller would wait until it times out.
-    pub(super) fn hold_forwarded(&mut self, message: Message<Payload>) {
-        if self.held_forwarded.len() < HELD_LIMIT {
-            self.held_forwarded.push((self.now, message));
-        }
-    }
-
-    /// Returns the time for which a forwarded request is kept. A failed transfer of the leadership
-    /// ends after one election timeout. Much later, the client has got a timeout, and the request
-    /// must not be applied any more.
-    fn forwarded_hold_limit(&self) -> Duration {
-        self.options.election_timeout * 2
-    }
-
-    fn propose_forwarded(&mut self) {
-        let limit = self.forwarded_hold_limit();
-        for (since, message) in std::mem::take(&mut self.held_forwarded) {
-            if self.now < since + limit && self.backlog_admits(&message) {
-                // A refused message is lost, which raft allows for any message.
-                let _ = self.parts.raft.step(message);
-            }
-        }
     }
 
     /// Keeps a request until there is a leader, and this member has caught up and has room.
@@ -178,12 +150,17 @@ impl RaftLoop {
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
         let has_proposals = !self.held_proposals.is_empty() && !self.must_callers_wait();
-        let nothing_held =
-            !has_proposals && self.held_changes.is_empty() && self.held_forwarded.is_empty();
+        let has_forwarded = !self.held_forwarded.is_empty() && !self.backlog_delays_forwarded();
+        let nothing_held = !has_proposals && self.held_changes.is_empty() && !has_forwarded;
         if nothing_held || !self.accepts_proposals() {
             return false;
         }
-        self.propose_forwarded();
+        if has_forwarded {
+            for message in self.held_forwarded.take(self.now) {
+                // A refused message is lost, which raft allows for any message.
+                let _ = self.parts.raft.step(message);
+            }
+        }
         for change in std::mem::take(&mut self.held_changes) {
             if !change.answer.is_closed() {
                 self.propose_member_change(change);

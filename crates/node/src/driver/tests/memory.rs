@@ -72,8 +72,7 @@ fn a_member_whose_db_file_is_stalled_stays_within_its_memory_and_goes_on_afterwa
         assert!(entries_in_memory(&cluster) <= LOG_VALUES + 1, "leader {leader}, called {called}");
         assert_all_catch_up(&mut cluster);
         let is_ok = |answer: &mut Answer| matches!(answer.try_recv(), Ok(Ok(_)));
-        let were_forwarded_to_it = leader == TESTED && called != TESTED;
-        assert_eq!(answers.iter_mut().all(is_ok), !were_forwarded_to_it);
+        assert!(answers.iter_mut().all(is_ok), "leader {leader}, called {called}");
     }
 }
 
