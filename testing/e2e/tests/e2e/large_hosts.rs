@@ -99,7 +99,7 @@ fn a_member_starts_within_a_limit_of_processes_or_names_it() {
 
 #[test]
 #[ignore = "needs root and mount namespaces"]
-fn offline_tools_fit_a_container_that_is_smaller_than_the_data() {
+fn a_restart_and_offline_tools_fit_a_container_that_is_smaller_than_the_data() {
     let dir = TempDir::new("large-host");
     let check = run(Command::new("unshare").args(["--mount", "true"]), "", dir.path());
     testkit::require("mount namespaces", check.is_ok_and(|output| output.code == 0));
@@ -128,4 +128,10 @@ fn offline_tools_fit_a_container_that_is_smaller_than_the_data() {
     fits("utl snapshot restore snapshot.db --data-dir=from-snapshot");
     fits(&format!("utl backup restore {target} --to-name=last --data-dir=from-backup"));
     fits("utl defrag --data-dir=data");
+    fits("utl check data");
+    // The log has all values too, since there was no raft snapshot.
+    member.restart(&server).unwrap();
+    let field = |name| status_field(member.pid().unwrap(), name).unwrap();
+    let peak_kib = field("VmHWM:") - field("RssFile:");
+    assert!(peak_kib < 64 << 10, "the restart: {peak_kib} KiB");
 }
