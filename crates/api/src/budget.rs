@@ -38,6 +38,7 @@ mod write_window;
 use std::hash::RandomState;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use prometheus::Registry;
 use tokio::sync::Semaphore;
@@ -93,6 +94,9 @@ pub(crate) struct Budget {
     writes: Writes,
     /// The places for connections that may send large requests before their turns.
     eager_connections: Arc<Semaphore>,
+    /// The number of turns of requests that have ended within `request_timeout`.
+    passed_turns: AtomicU64,
+    request_timeout: Duration,
     is_fair: bool,
     hasher: RandomState,
     next_connection: AtomicU64,
@@ -100,7 +104,11 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// Creates the budget; `None` if the limits turn all of it off.
-    pub(crate) fn new(limits: &ClientLimits, registry: &Registry) -> Option<Arc<Self>> {
+    pub(crate) fn new(
+        limits: &ClientLimits,
+        request_timeout: Duration,
+        registry: &Registry,
+    ) -> Option<Arc<Self>> {
         let ClientLimits { memory_bytes, fair_scheduling: is_fair, .. } = *limits;
         if memory_bytes.is_none() && !is_fair {
             return None;
@@ -124,7 +132,16 @@ impl Budget {
             "Always 0: no connection is closed for its memory.",
         );
         let (hasher, next_connection) = (RandomState::new(), AtomicU64::new(0));
-        Some(Arc::new(Self { lanes, writes, eager_connections, is_fair, hasher, next_connection }))
+        Some(Arc::new(Self {
+            lanes,
+            writes,
+            eager_connections,
+            passed_turns: AtomicU64::new(0),
+            request_timeout,
+            is_fair,
+            hasher,
+            next_connection,
+        }))
     }
 
     /// Returns the account of a new connection.

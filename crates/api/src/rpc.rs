@@ -15,7 +15,7 @@ use proto::Message as _;
 use proto::etcdserverpb::RangeRequest;
 use proto::opentelemetry::KeyValue;
 
-use crate::budget::Account;
+use crate::budget::{Account, RequestTurn, SMALL_BYTES};
 use crate::metrics::{RpcFamilies, RpcMetrics};
 use crate::status::Status;
 use crate::stream_reply::StreamReply;
@@ -175,6 +175,15 @@ enum LearnerAccess {
 }
 
 impl<H> Rpc<H> {
+    /// Queues a request of this size before it is received. Returns `None` if it needs no turn.
+    pub(crate) fn queue_request(&self, caller: &Caller, bytes: usize) -> Option<RequestTurn> {
+        // Calls of other services, such as a campaign, may wait for another client.
+        if bytes <= SMALL_BYTES || self.service != "etcdserverpb.KV" {
+            return None;
+        }
+        RequestTurn::request(caller.account.as_ref()?, caller.remote.map(|it| it.ip()), bytes)
+    }
+
     /// Returns whether a learner serves this call with this request.
     pub(crate) fn is_served_by_learner(&self, request: Option<&Bytes>) -> bool {
         match self.learners {

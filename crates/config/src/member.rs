@@ -339,8 +339,7 @@ impl MemberConfig {
         let name = settings.text("name");
         let wal_dir = settings.path("wal-dir");
         let (listen, advertise) = (listen(settings), advertise(settings, host));
-        let backups = backups::backups(settings).map_err(Finding::new)?;
-        let memory = MemoryBudget::new(settings, env::memory_limit(), backups.urls.len());
+        let memory = MemoryBudget::new(settings, env::memory_limit());
         Ok(MemberConfig {
             data_dir: data_dir(settings),
             wal_dir: (!wal_dir.is_empty()).then(|| wal_dir.into()),
@@ -349,7 +348,7 @@ impl MemberConfig {
             bootstrap: bootstrap(settings, &name, &advertise.peer),
             advertise,
             healing: healing::healing(settings),
-            backups,
+            backups: backups::backups(settings).map_err(Finding::new)?,
             raft: raft(settings),
             storage: storage(settings),
             limits: limits(settings),

@@ -88,6 +88,11 @@ impl Node {
         self.driver.read_barrier()
     }
 
+    /// Returns the time limit of a request.
+    pub fn request_timeout(&self) -> std::time::Duration {
+        self.context.limits.request_timeout
+    }
+
     /// Runs work within the time limit of a request.
     pub fn within_request_timeout<T>(
         &self,

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::task::{Context, Poll};
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -16,11 +17,13 @@ use super::{Budget, Stage};
 pub struct Account {
     pub(super) budget: Arc<Budget>,
     id: u64,
+    /// The bytes of large requests that have arrived during their turns.
+    pub(super) received_bytes: AtomicU64,
 }
 
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, id: u64) -> Self {
-        Self { budget, id }
+        Self { budget, id, received_bytes: AtomicU64::new(0) }
     }
 
     /// Returns whether calls wait for this stage.

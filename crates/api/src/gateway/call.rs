@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::Response;
 use http::header::CONTENT_LENGTH;
+use http::{Response, Version, request};
 use proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +16,7 @@ use super::json_values::JsonValues;
 use super::paths::Route;
 use super::stream::{self, RequestSource, StreamCall};
 use super::{headers, large_reply, reply};
-use crate::budget::RequestTurn;
+use crate::budget::{RequestTurn, SMALL_BYTES};
 use crate::error;
 use crate::http_body::{HttpBody, Request};
 use crate::rpc::{Caller, Kind, Rpc, Unary};
@@ -45,14 +45,11 @@ pub(super) async fn answer<H: GatewayHost>(
     let mut values = JsonValues::new(request.body, route.request, host.message_bytes());
     let (handler, source) = match rpc.kind {
         Kind::Unary(handler) => {
-            let length = request.parts.headers.get(CONTENT_LENGTH);
-            let bytes = match length.and_then(|length| length.to_str().ok()?.parse::<usize>().ok())
-            {
-                _ if request.is_endless => 0,
-                Some(bytes) => bytes.min(host.message_bytes()),
-                None => poll_fn(|cx| values.poll_size(cx)).await?,
+            let bytes = match request.is_endless {
+                true => 0,
+                false => body_size(&request.parts, &mut values).await?,
             };
-            let mut turn = RequestTurn::request(&rpc, &caller, bytes);
+            let mut turn = rpc.queue_request(&caller, bytes.min(host.message_bytes()));
             let message = single_message(&mut values, request.is_endless, &mut turn).await?;
             let client_gone = async {
                 match request.client_gone {
@@ -80,20 +77,34 @@ pub(super) async fn answer<H: GatewayHost>(
     Ok(response.unwrap_or_else(|status| reply::stream_error_response(&status)))
 }
 
+/// Returns the size with which a body counts in the budget. Its beginning is read first, so that a
+/// client that sends nothing takes no turn. Over HTTP/2, that would open the window for the rest.
+async fn body_size(parts: &request::Parts, values: &mut JsonValues) -> Result<usize, Status> {
+    let length = parts.headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+    match length {
+        Some(bytes) if bytes <= SMALL_BYTES || parts.version == Version::HTTP_2 => Ok(bytes),
+        _ => Ok(length.unwrap_or(poll_fn(|cx| values.poll_size(cx)).await?)),
+    }
+}
+
 /// Returns the first message of a body, and discards the rest of the body.
 async fn single_message(
     values: &mut JsonValues,
     endless: bool,
     turn: &mut Option<RequestTurn>,
 ) -> Result<Bytes, Status> {
-    let mut poll_turn = |cx: &mut Context<'_>, values: &JsonValues| {
-        turn.as_mut().map_or(Poll::Ready(()), |turn| turn.poll_receive(cx, values.received_bytes()))
+    let poll_turn = |turn: &mut Option<RequestTurn>, cx: &mut Context<'_>, values: &JsonValues| {
+        turn.as_mut()
+            .map_or(Poll::Ready(Ok(())), |turn| turn.poll_receive(cx, values.received_bytes()))
     };
     let next = poll_fn(|cx| {
-        ready!(poll_turn(cx, values));
+        ready!(poll_turn(turn, cx, values))?;
         values.poll_next(cx)
     });
     let message = next.await.transpose();
+    if message.is_err() {
+        *turn = None;
+    }
     if !endless {
         // Many clients read the error response only after they have sent their whole request.
         let mut max_bytes = match &message {
@@ -101,7 +112,7 @@ async fn single_message(
             _ => usize::MAX,
         };
         let rest = poll_fn(|cx| {
-            ready!(poll_turn(cx, values));
+            ready!(poll_turn(turn, cx, values))?;
             values.drain(&mut max_bytes, cx)
         })
         .await;

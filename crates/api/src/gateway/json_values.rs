@@ -63,8 +63,8 @@ impl JsonValues {
         self.text.len()
     }
 
-    /// Returns the size of a body without a `Content-Length` if it is small, and otherwise that of
-    /// the largest message.
+    /// Reads the beginning of the body. Returns its size if it is small, and otherwise that of the
+    /// largest message.
     pub(super) fn poll_size(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Status>> {
         while !self.ended && self.text.len() <= SMALL_BYTES {
             ready!(self.poll_text(cx))?;

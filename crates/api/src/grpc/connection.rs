@@ -120,8 +120,8 @@ struct ConnectionLoop<IO, H> {
     host: Arc<H>,
     info: ConnectionInfo,
     http2: Connection,
-    /// Set while the client may send large requests before their turns.
-    eager_permit: Option<OwnedSemaphorePermit>,
+    /// Set while the client may send large requests before their turns, with the end of that.
+    eager: Option<(OwnedSemaphorePermit, Instant)>,
     /// Input that is not parsed yet: an incomplete frame, or more while the output is full.
     unparsed: Vec<u8>,
     /// Whether the time slice ended before the input was processed.
@@ -184,7 +184,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
             host,
             info: start.info,
             http2: Connection::new(config),
-            eager_permit: None,
+            eager: None,
             unparsed: start.first_bytes.to_vec(),
             has_input_left: false,
             time_slice: TimeSlice::default(),
@@ -390,6 +390,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
                 self.deadline_reached(key);
             }
         }
+        if self.eager_until().is_some_and(|until| until <= now) {
+            self.end_eagerness();
+        }
         match self.keepalive.action_at(now) {
             KeepaliveAction::Disconnect => ControlFlow::Break(()),
             KeepaliveAction::SendPing => {
@@ -404,7 +407,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
     /// reset when a call ends.
     fn set_timer(&mut self) {
         let deadline = self.deadlines.first().map(|(at, _)| *at);
-        let mut first = deadline.into_iter().chain(self.close_at).min();
+        let mut first = deadline.into_iter().chain(self.close_at).chain(self.eager_until()).min();
         // The keepalive's time only moves later while the timer runs.
         if self.timer.at.is_none() {
             first = first.into_iter().chain(self.keepalive.next_action()).min();

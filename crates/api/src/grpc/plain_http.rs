@@ -30,6 +30,7 @@ pub(super) fn answer<H: Host>(
 
 fn parts(head: &Head) -> Option<request::Parts> {
     let mut request = Request::new(());
+    *request.version_mut() = http::Version::HTTP_2;
     *request.method_mut() = Method::from_bytes(&head.method).ok()?;
     *request.uri_mut() = http::Uri::from_maybe_shared(head.path.clone()).ok()?;
     for field in &head.fields {

@@ -70,13 +70,14 @@ impl Services {
         };
         let table = Table::new(rows, registry);
         table.metrics.show_bytes();
+        let budget = Budget::new(&limits.clients, node.request_timeout(), registry);
         Arc::new(Self {
             node,
             table,
             limits,
             auth,
             authorizer,
-            budget: Budget::new(&limits.clients, registry),
+            budget,
             pipeline,
             router,
             client_metrics: ClientMetrics::new(registry),

@@ -35,7 +35,7 @@ pub struct MemoryBudget {
 
 impl MemoryBudget {
     /// Divides a limit. An option that the user has set keeps its value.
-    pub(super) fn new(settings: &Settings, limit: Option<u64>, backup_targets: usize) -> Self {
+    pub(super) fn new(settings: &Settings, limit: Option<u64>) -> Self {
         let divided = limit.map(|all| all - RESERVED_BYTES.min(all / 2));
         let share =
             |divisor: u64, max: u64| divided.map_or(max, |all| (all / divisor).clamp(1, max));
@@ -53,7 +53,8 @@ impl MemoryBudget {
             requests: option(16, "request-memory-bytes"),
             recent_events: option(64, "recent-events-bytes"),
             watches: share(16, node::Options::MAX_WATCH_MEMORY_BYTES as u64),
-            backup_buffer: option(16 * backup_targets.max(1) as u64, "backup-buffer-bytes"),
+            // The targets and the log have the same entries, which are in memory only once.
+            backup_buffer: option(4, "backup-buffer-bytes"),
         }
     }
 }

@@ -31,21 +31,16 @@ fn config(line: &[&str]) -> MemberConfig {
 
 #[test]
 fn by_default_caches_and_buffers_leave_a_quarter_of_the_memory() {
-    let total = |limit, targets: u64| {
-        let it = MemoryBudget::new(&settings(&[]), limit, targets as usize);
+    let total = |limit| {
+        let it = MemoryBudget::new(&settings(&[]), limit);
         let caches = it.values + it.page_cache + it.recent_events;
         let buffers = it.log_entries + it.write_buffers + it.requests + it.watches;
-        caches + buffers + it.backup_buffer * targets
+        caches + buffers + it.backup_buffer
     };
-    for limit in [32 << 20, 128 << 20, 2 << 30] {
-        for targets in [0, 1, 5] {
-            assert!(
-                total(Some(limit), targets) < limit / 4 * 3,
-                "{limit} bytes, {targets} targets"
-            );
-        }
+    for limit in (1..200).map(|it| it * (16 << 20)) {
+        assert!(total(Some(limit)) < limit / 4 * 3, "{limit} bytes");
     }
-    assert_eq!(total(Some(1 << 40), 1), total(None, 1));
+    assert_eq!(total(Some(1 << 40)), total(None));
 }
 
 #[test]
@@ -57,7 +52,7 @@ fn sizes_that_the_user_has_set_win_over_the_memory_limit() {
         "--backup-buffer-bytes=512MiB",
         "--request-memory-bytes=0",
     ]);
-    let it = MemoryBudget::new(&settings, Some(128 << 20), 2);
+    let it = MemoryBudget::new(&settings, Some(128 << 20));
     assert_eq!([it.values, it.page_cache, it.recent_events, it.backup_buffer], [512 << 20; 4]);
     assert_eq!(super::protections::client_limits(&settings, &it).memory_bytes, None);
 }
@@ -66,7 +61,7 @@ fn sizes_that_the_user_has_set_win_over_the_memory_limit() {
 fn the_default_protections_are_those_of_the_libraries() {
     let settings = settings(&[]);
     assert_eq!(super::protections::of_member(&settings), node::Protections::default());
-    let memory = MemoryBudget::new(&settings, None, 0);
+    let memory = MemoryBudget::new(&settings, None);
     assert_eq!(super::protections::client_limits(&settings, &memory), api::ClientLimits::default());
 }
 

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the write buffers of the db file are full | no entry is applied until a commit ends |
 //! | over 5000 committed entries wait | the member's clients get "too many requests", as in etcd |
-//! | unapplied entries take half of the log's memory | new requests wait, also forwarded ones |
+//! | unapplied entries take half of the log's memory | new requests wait, also large forwarded ones |
 //! | they take all of it | a follower drops appends |
 //!
 //! Raft sends dropped appends again. The requests of the raft loop itself, such as the expiry of a
@@ -17,7 +17,7 @@
 //! at a time, so it slows down while these wait.
 
 use proto::etcdserverpb::InternalRaftRequest;
-use raft::{Body, LogIndex, Message, StateRole};
+use raft::{Body, EntryBody, LogIndex, Message, StateRole};
 
 use super::RaftLoop;
 use crate::log_memory::memory_after;
@@ -25,6 +25,8 @@ use crate::wire::Payload;
 
 /// The number of waiting committed entries above which requests are refused. It is etcd's.
 const MAX_COMMITTED_ENTRIES: u64 = 5000;
+/// The size up to which a forwarded request is small.
+const SMALL_REQUEST_BYTES: u64 = 64 << 10;
 
 /// The entries that were left when the raft loop had last applied all that it could.
 #[derive(Debug, Default)]
@@ -69,6 +71,16 @@ impl RaftLoop {
     pub(super) fn backlog_delays_forwarded(&self) -> bool {
         self.backlog_delays_callers()
             && self.parts.raft.status().soft_state.role == StateRole::Leader
+    }
+
+    /// Returns whether forwarded requests pass those that wait. Their member answers them without
+    /// waiting for the leader to apply them, so small ones may use the memory of the waiting ones.
+    pub(super) fn may_overtake_backlog(&self, entries: &[EntryBody<Payload>]) -> bool {
+        let bytes = self.backlog.bytes + self.held_forwarded.bytes();
+        let has_room =
+            bytes < self.options.log_memory.backlog_bytes + self.options.log_memory.total_bytes;
+        let are_small = entries.iter().all(|body| body.payload_size() <= SMALL_REQUEST_BYTES);
+        (has_room && are_small) || entries.iter().any(EntryBody::is_conf_change)
     }
 
     /// Returns whether a message is an append for which there is no room.

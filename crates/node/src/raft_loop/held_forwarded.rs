@@ -26,6 +26,10 @@ impl HeldForwarded {
         self.messages.is_empty()
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Keeps a message for at most `max_age`, if there is room for it.
     pub(super) fn push(&mut self, now: Duration, max_age: Duration, message: Message<Payload>) {
         self.drop_outdated(now);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::{Body, EntryBody, Message, NodeId, ProgressState, SnapshotStatus, StepError};
+use raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
 use state::{Image, SnapshotInfo};
 use tokio::sync::oneshot;
 
@@ -92,13 +92,13 @@ impl RaftLoop {
             return;
         }
         if let Body::Propose { entries } = &message.body {
-            // Once the client has got a timeout, the request must not be applied any more.
+            // A request must not be proposed long after its client has got a timeout.
             if !self.accepts_proposals() {
                 // A failed transfer of the leadership ends after one election timeout.
                 let max_age = self.options.election_timeout * 2;
                 return self.held_forwarded.push(self.now, max_age, message);
             }
-            if self.backlog_delays_forwarded() && !entries.iter().any(EntryBody::is_conf_change) {
+            if self.backlog_delays_forwarded() && !self.may_overtake_backlog(entries) {
                 let max_age = self.context.limits.request_timeout;
                 return self.held_forwarded.push(self.now, max_age, message);
             }

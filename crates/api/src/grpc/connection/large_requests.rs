@@ -2,18 +2,25 @@
 //!
 //! A stream begins with a window for a small request, and gets the full one with its turn. That
 //! would cost each large request a round trip. So a few connections that have sent one become
-//! *eager*: their streams begin with the full window, until one of them has to wait.
+//! *eager*: their streams begin with the full window, until one of them has to wait, or no large
+//! request has come for a while. After such a pause, TCP needs several round trips anyway.
 
 use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
 
 use http2::StreamKey;
+use tokio::time::Instant;
 
 use super::ConnectionLoop;
-use crate::budget::{RequestTurn, SMALL_BYTES, Stage};
+use crate::budget::{SMALL_BYTES, Stage};
 use crate::connection_info::ConnectionInfo;
 use crate::grpc::call::{Call, CallState};
 use crate::grpc::message::PREFIX_BYTES;
 use crate::host::Host;
+
+/// The time after its last large request for which a connection stays eager.
+const EAGER_TIME: Duration = Duration::from_secs(2);
 
 /// Returns the window with which the streams of a connection begin; `None` for the full one.
 pub(super) fn narrow_window_bytes(info: &ConnectionInfo) -> Option<u32> {
@@ -29,18 +36,14 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
         let CallState::Reading { caller, turn, unreleased_bytes } = state else { return };
         let len = body.announced_bytes();
         if turn.is_none() {
-            *turn = RequestTurn::request(rpc, caller, len).map(Box::new);
+            *turn = rpc.queue_request(caller, len).map(Box::new);
         }
-        let must_wait = turn.as_mut().is_some_and(|turn| {
-            poller
-                .poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes())))
-                .is_pending()
-        });
-        if must_wait {
-            if self.eager_permit.take().is_some() {
-                self.http2.set_narrow_windows(true);
+        if let Some(turn) = turn {
+            match poller.poll(&mut poll_fn(|cx| turn.poll_receive(cx, body.received_bytes()))) {
+                Poll::Pending => return self.end_eagerness(),
+                Poll::Ready(Err(error)) => return self.end_call(key, error.into()),
+                Poll::Ready(Ok(())) => {}
             }
-            return;
         }
         if len > SMALL_BYTES {
             self.http2.widen_window(key);
@@ -50,11 +53,23 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
 
     /// Spares the next large requests of this connection a round trip, if the budget allows it.
     pub(super) fn expect_large_requests(&mut self) {
-        if let (None, Some(account)) = (&self.eager_permit, &self.info.account)
-            && let Some(permit) = account.try_become_eager()
+        let until = Instant::now() + EAGER_TIME;
+        if let Some((_, end)) = &mut self.eager {
+            *end = until;
+        } else if let Some(permit) = self.info.account.as_ref().and_then(|it| it.try_become_eager())
         {
-            self.eager_permit = Some(permit);
+            self.eager = Some((permit, until));
             self.http2.set_narrow_windows(false);
+        }
+    }
+
+    pub(super) fn eager_until(&self) -> Option<Instant> {
+        self.eager.as_ref().map(|(_, until)| *until)
+    }
+
+    pub(super) fn end_eagerness(&mut self) {
+        if self.eager.take().is_some() {
+            self.http2.set_narrow_windows(true);
         }
     }
 }

@@ -288,7 +288,7 @@ async fn calls_that_are_larger_than_the_budget_succeed_on_one_connection() {
 async fn large_requests_wait_at_their_clients_and_small_ones_pass() {
     let mut server = Server::new().await;
     let client = server.connect(1).await;
-    // The connection is eager after this.
+    // The connection is eager for a while after this.
     call(&client, "Put", put("p", 900_000).encode_to_vec()).await;
     let account = server.member.services.open_account().expect("there is a budget");
     let held = [1, 2].map(|other| account.request(Stage::Requests, &other, BUDGET));
@@ -297,19 +297,20 @@ async fn large_requests_wait_at_their_clients_and_small_ones_pass() {
         let (response, mut body) = open_call(&client, "Put", "identity").await;
         body.reserve_capacity(request.len());
         call(&client, "Put", put("small", 10).encode_to_vec()).await;
-        assert_eq!(body.capacity() > 70_000, waiting == 1);
+        assert!(waiting == 1 || (1..70_000).contains(&body.capacity()));
         body.send_data(request.clone(), true).expect("the stream is open");
         calls.push(response);
         server.until_waiting(waiting).await;
         call(&client, "Put", put("small", 10).encode_to_vec()).await;
     }
     let mut json = server.begin_http("POST /v3/kv/put", r#"{"key":"aw=="}"#, 900_000).await;
+    json.write_all(&vec![b' '; 70_000]).await.expect("the server reads");
     server.until_waiting(6).await;
     drop(held);
     for response in calls {
         assert_eq!(status(&finish(response).await.1), ("0", ""));
     }
-    json.write_all(&vec![b' '; 900_000]).await.expect("the server reads");
+    json.write_all(&vec![b' '; 830_000]).await.expect("the server reads");
     let mut reply = String::new();
     json.read_to_string(&mut reply).await.expect("the reply is text");
     assert!(reply.starts_with("HTTP/1.1 200"), "{reply}");

@@ -63,13 +63,18 @@ fn assert_all_catch_up(cluster: &mut Cluster) {
 fn a_member_whose_db_file_is_stalled_stays_within_its_memory_and_goes_on_afterwards() {
     for (leader, called) in [(TESTED, TESTED), (TESTED, 1), (1, TESTED), (1, 1)] {
         let (mut cluster, mut answers) = (start(leader, with_little_memory), Vec::new());
-        for _ in 0..LOG_VALUES + 2 * BUFFER_VALUES {
+        for _ in 0..2 * LOG_VALUES {
             answers.push(call(&cluster, called, put(VALUE_BYTES)));
             cluster.tick();
         }
         let buffered = cluster.members[TESTED].store().backend().uncommitted_bytes();
         assert!(buffered <= (BUFFER_VALUES + 1) * VALUE_BYTES, "{buffered} bytes");
-        assert!(entries_in_memory(&cluster) <= LOG_VALUES + 1, "leader {leader}, called {called}");
+        // A leader has further room for small requests of other members.
+        let room = if leader == TESTED && called != TESTED { LOG_VALUES / 2 } else { 1 };
+        assert!(
+            entries_in_memory(&cluster) <= LOG_VALUES + room,
+            "leader {leader}, called {called}"
+        );
         assert_all_catch_up(&mut cluster);
         let is_ok = |answer: &mut Answer| matches!(answer.try_recv(), Ok(Ok(_)));
         assert!(answers.iter_mut().all(is_ok), "leader {leader}, called {called}");
