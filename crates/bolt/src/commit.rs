@@ -262,10 +262,14 @@ impl<'a> PageWriter<'a> {
         if self.gathered_bytes.is_empty() {
             return Ok(());
         }
-        let (file, at) = (&self.shared.pager.file, self.gathered.start * page_size);
-        file.write_all_at(&self.gathered_bytes, at).map_err(Error::io("write pages to"))?;
+        self.write_at(self.gathered.start, &self.gathered_bytes)?;
         self.gathered_bytes.clear();
         Ok(())
+    }
+
+    fn write_at(&self, page: u64, bytes: &[u8]) -> Result<(), Error> {
+        let at = page * self.page_size() as u64;
+        self.shared.pager.file.write_all_at(bytes, at).map_err(Error::io("write pages to"))
     }
 }
 
@@ -298,8 +302,13 @@ impl PageSink for PageWriter<'_> {
             self.flush()?;
             self.gathered = PageRun { start: run.start, len: 0 };
         }
-        self.gathered_bytes.extend_from_slice(page.bytes());
-        self.gathered.len += run.len;
+        if page.bytes().len() > WRITE_BYTES {
+            // A copy would take megabytes for a leaf with large values.
+            self.write_at(run.start, page.bytes())?;
+        } else {
+            self.gathered_bytes.extend_from_slice(page.bytes());
+            self.gathered.len += run.len;
+        }
         if let Some(checksums) = &self.shared.pager.checksums {
             checksums.set(run.start, page.bytes().chunks_exact(self.page_size()));
         }
