@@ -16,13 +16,19 @@ pub fn memory_limit() -> Option<u64> {
     resource_limits.into_iter().flatten().chain(read_memory_limit(Path::new("/"))).min()
 }
 
+/// Returns the bytes of this process that count towards [`memory_limit`], and that the kernel
+/// cannot take back without swap.
+pub fn anonymous_memory() -> Option<u64> {
+    read_size(Path::new("/proc/self/status"), "RssAnon:")
+}
+
 /// Returns whether a control group limits the CPU time of this process.
 pub fn has_cpu_quota() -> bool {
     read_cpu_quota(Path::new("/"))
 }
 
 fn read_memory_limit(root: &Path) -> Option<u64> {
-    let mut limits = Vec::from_iter(machine_memory(root));
+    let mut limits = Vec::from_iter(read_size(&root.join("proc/meminfo"), "MemTotal:"));
     for group in control_groups(root, "memory") {
         let read = |file| fs::read_to_string(group.join(file)).unwrap_or_default();
         // A group without a limit has the word "max" or a very large number.
@@ -35,10 +41,11 @@ fn read_memory_limit(root: &Path) -> Option<u64> {
     limits.into_iter().min()
 }
 
-fn machine_memory(root: &Path) -> Option<u64> {
-    let memory = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kilobytes: u64 = total.trim().strip_suffix(" kB")?.parse().ok()?;
+/// Returns the bytes in a line such as `MemTotal: 8000 kB`.
+fn read_size(file: &Path, label: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let size = text.lines().find_map(|line| line.strip_prefix(label))?;
+    let kilobytes: u64 = size.trim().strip_suffix(" kB")?.parse().ok()?;
     Some(kilobytes * 1024)
 }
 

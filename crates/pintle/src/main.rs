@@ -6,8 +6,10 @@
 //! Invariant: every failed start has a log line and an exit code that users of etcd know.
 //!
 //! Files in reading order: `main`, `command_line/`, `programs`, `run`, `member`, `greeting`,
-//! `signals`, `systemd`, `check_config`, `misplaced_data`, `command/`, `gateway/`, `grpc_proxy/`.
+//! `signals`, `systemd`, `allocator`, `check_config`, `misplaced_data`, `command/`, `gateway/`,
+//! `grpc_proxy/`.
 
+mod allocator;
 mod check_config;
 mod command;
 mod command_line;
@@ -23,17 +25,8 @@ mod systemd;
 
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// The time after which the allocator returns freed memory to the system. With its default of a
-/// second, a burst of large writes takes twice the memory.
-const PURGE_DELAY_MS: std::ffi::c_long = 10;
-
 fn main() -> ExitCode {
-    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
-        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
-    }
+    allocator::configure();
     let arguments: Vec<_> = std::env::args_os().collect();
     if let Some(exit_code) = command_line::run(arguments.get(1..).unwrap_or_default()) {
         return exit_code;

@@ -8,7 +8,7 @@ use logging::Logger;
 use pintle_server::{Member, StopReason, program};
 
 use crate::signals::{Signals, exit_by_signal};
-use crate::{greeting, systemd};
+use crate::{allocator, greeting, systemd};
 
 /// Runs a member until it stops. The member logs its failures.
 pub(crate) fn run(logger: &Logger, settings: Settings) -> ExitCode {
@@ -24,6 +24,7 @@ pub(crate) fn run(logger: &Logger, settings: Settings) -> ExitCode {
 async fn supervise(logger: &Logger, settings: Settings) -> io::Result<ExitCode> {
     let mut signals = Signals::listen()?;
     let Ok(member) = program::start(settings.clone()) else { return Ok(ExitCode::FAILURE) };
+    allocator::start_returning_memory();
     let reason = tokio::select! {
         biased;
         reason = notify_and_wait(logger, &member, &settings) => reason,
