@@ -59,7 +59,7 @@ pub(crate) struct V2Api {
     event_lines: Arc<EventLines>,
     /// Permits to encode large directories. Each keeps a core busy, which other connections need.
     large_reads: Arc<Semaphore>,
-    /// Held during the first write of a key that is not UTF-8.
+    /// Held during the first write of a key that is stored with U+FFFD.
     new_key: Mutex<()>,
 }
 

@@ -1,7 +1,9 @@
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use proto::etcdserverpb::Request;
-use v2store::{Applied, Reader, Snapshot, Stats, Store, UnixTime, WatchRequest, Watcher};
+use v2store::{
+    Applied, Reader, Snapshot, Stats, Store, UnixTime, WatchRequest, Watcher, WriteTarget,
+};
 
 use crate::Version;
 
@@ -78,9 +80,10 @@ pub(crate) fn apply(
         store.continue_from(log_index * 2);
     }
     let is_utf8 = |bytes| str::from_utf8(bytes).is_ok();
-    let hits_other_key =
-        || !is_utf8(request.path()) && store.reader().check_original_key(request).is_err();
-    if is_write && (hits_other_key() || !is_utf8(request.prev_value())) {
+    let may_hit_other_key = is_write
+        && v2store::is_ambiguous_key(request.path())
+        && matches!(store.reader().check_original_key(request), Ok(WriteTarget::Unknown) | Err(_));
+    if may_hit_other_key || (is_write && !is_utf8(request.prev_value())) {
         tracing::warn!(
             index = log_index,
             path = request.path().escape_ascii().to_string(),

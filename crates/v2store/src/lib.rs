@@ -62,7 +62,7 @@ pub use keys_reply::{KeysReply, MemberState, event_line};
 pub use keys_request::{
     HttpRequest, KEYS_DIRECTORY, KeysRequest, MAX_PATH_DEPTH, Operation, RejectedRequest,
 };
-pub use original_key::WriteTarget;
+pub use original_key::{WriteTarget, is_ambiguous_key};
 pub use reader::{Found, Reader};
 pub use request::Applied;
 pub use snapshot::{Snapshot, SnapshotError};

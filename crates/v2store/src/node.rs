@@ -10,9 +10,9 @@ use crate::{ErrorCode, UnixTime};
 pub(crate) struct Node {
     /// The last element of the path, empty for the root.
     pub(crate) name: Box<str>,
-    /// The whole path as it was written, with escapes such as `\xfc`, if it is not UTF-8. That is
+    /// The name as it was first written, with escapes such as `\xfc`, if it has U+FFFD. That is
     /// rare, so the field has the size of one pointer.
-    pub(crate) original_key: Option<Arc<String>>,
+    pub(crate) original_name: Option<Arc<String>>,
     pub(crate) created_index: u64,
     pub(crate) modified_index: u64,
     /// `None` if the node is permanent.
@@ -40,7 +40,7 @@ impl Node {
     pub(crate) fn directory(name: &str, index: u64) -> Self {
         Self {
             name: name.into(),
-            original_key: None,
+            original_name: None,
             created_index: index,
             modified_index: index,
             expiration: None,

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use proto::etcdserverpb::Request;
 
+use crate::original_key::OriginalNames;
 use crate::store::WriteResult;
-use crate::{Condition, DeleteScope, Error, Found, NewNode, Store, Ttl, UnixTime, original_key};
+use crate::{Condition, DeleteScope, Error, Found, NewNode, Store, Ttl, UnixTime};
 
 /// The result of a replicated request.
 #[derive(Debug)]
@@ -40,6 +41,7 @@ impl Store {
             prev_value: String::from_utf8_lossy(request.prev_value()),
         };
         let path = &*strings.path;
+        let original_names = OriginalNames::before(&self.root, request);
         let applied = match request.method() {
             "PUT" => self.apply_put(request, &strings, now),
             "POST" => {
@@ -57,8 +59,8 @@ impl Store {
             }
             _ => Applied::UnknownMethod,
         };
-        if let (Cow::Owned(_), Applied::Write(Ok(event))) = (&strings.path, &applied) {
-            original_key::record(&mut self.root, &event.node.key, request);
+        if let (Some(names), Applied::Write(Ok(_))) = (original_names, &applied) {
+            names.record(&mut self.root, request);
         }
         applied
     }

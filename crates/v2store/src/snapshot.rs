@@ -98,9 +98,9 @@ fn write_tree(root: &Node, out: &mut Vec<u8>) {
         is_root = false;
         out.push(b'{');
         write_string(out, "Path", path);
-        if let Some(key) = &node.original_key {
+        if let Some(name) = &node.original_name {
             // etcd and earlier versions of pintle skip this field.
-            write_string(out, "OriginalKey", key);
+            write_string(out, "OriginalName", name);
         }
         write_number(out, "CreatedIndex", node.created_index);
         write_number(out, "ModifiedIndex", node.modified_index);
@@ -175,7 +175,7 @@ impl OpenNode {
                 let time = UnixTime::parse(&reader.value::<String>()?);
                 self.node.expiration = time.map_err(|error| reader.error(error))?;
             }
-            "OriginalKey" => self.node.original_key = Some(Arc::new(reader.value()?)),
+            "OriginalName" => self.node.original_name = Some(Arc::new(reader.value()?)),
             "Value" => self.value = reader.value()?,
             "Children" => {
                 self.reads_children = reader.begin_object()?;

@@ -111,13 +111,13 @@ async fn run(
     }
 }
 
-/// Refuses a write whose key is not UTF-8 if it would overwrite another key. For a new key, returns
+/// Refuses a write whose key is ambiguous if it would overwrite another key. For a new key, returns
 /// a lock to hold until the write is applied, so that the check of the next new key sees it.
 async fn check_original_key<'a>(
     api: &'a V2Api,
     write: &proto::etcdserverpb::Request,
 ) -> Result<Option<MutexGuard<'a, ()>>, Error> {
-    if str::from_utf8(write.path()).is_ok() {
+    if !v2store::is_ambiguous_key(write.path()) {
         return Ok(None);
     }
     api.node.read_barrier().await.map_err(internal_error)?;

@@ -63,9 +63,12 @@ async fn a_key_that_is_not_utf_8_is_refused_only_if_it_would_overwrite_another()
     let member = TestMember::new().await;
     let client = Client { member: &member, user: None };
     for (request, expected) in [
-        // Earlier versions and etcd's snapshots store the next key like this.
         ("PUT /v2/keys/m%EF%BF%BDller?value=first", "201"),
-        ("PUT /v2/keys/m%FCller?value=second", "200"),
+        ("PUT /v2/keys/m%FCller?value=other", "400"),
+        ("DELETE /v2/keys/m%EF%BF%BDller", "200"),
+        ("PUT /v2/keys/m%FCller?value=first", "201"),
+        ("PUT /v2/keys/m%EF%BF%BDller?value=other", "400"),
+        ("PUT /v2/keys/m%EF%BF%BDller?value=second&prevExist=true", "200"),
         ("PUT /v2/keys/m%F6ller?value=other", "400"),
         ("DELETE /v2/keys/m%F6ller", "400"),
         ("PUT /v2/keys/m%FCller/?value=third&prevValue=second", "200"),
@@ -73,7 +76,9 @@ async fn a_key_that_is_not_utf_8_is_refused_only_if_it_would_overwrite_another()
         ("DELETE /v2/keys/m%FCller", "200"),
         ("PUT /v2/keys/m%F6ller?value=other", "201"),
         ("POST /v2/keys/%FE/queue?value=job", "201"),
-        ("PUT /v2/keys/%FF/k?value=other", "201"),
+        ("PUT /v2/keys/%FF/k?value=other", "400"),
+        ("POST /v2/keys/%FF?value=other", "400"),
+        ("PUT /v2/keys/%FE/k?value=own", "201"),
         ("DELETE /v2/keys/%FF?recursive=true", "400"),
         ("DELETE /v2/keys/%EF%BF%BD/k", "200"),
         ("DELETE /v2/keys/%FE?recursive=true", "200"),

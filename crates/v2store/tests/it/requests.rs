@@ -166,6 +166,8 @@ fn log_entries_are_those_of_etcd() {
 fn a_snapshot_keeps_the_original_of_a_key_that_is_not_utf_8() {
     let mut client = Client::new();
     run(&mut client, &parse("PUT /v2/keys/m%FCller | value=1"));
+    // A member of etcd may accept this write.
+    run(&mut client, &parse("PUT /v2/keys/m%F6ller | value=2"));
     let snapshot = v2store::Snapshot::decode(&client.store.snapshot().encode());
     client.store.restore(snapshot.expect("the snapshot is valid"));
     let check = |path: &'static [u8]| {
@@ -174,6 +176,7 @@ fn a_snapshot_keeps_the_original_of_a_key_that_is_not_utf_8() {
     };
     assert_eq!(check(b"/1/m\xfcller"), Some(v2store::WriteTarget::Own));
     assert_eq!(check(b"/1/m\xf6ller"), None);
+    assert_eq!(check(b"/1/m\xf6ller/below"), None);
 }
 
 #[test]
