@@ -8,13 +8,13 @@
 //! | change | effect |
 //! |---|---|
 //! | an authority is added | It is trusted at once. |
-//! | authorities are only removed | They are withdrawn, unless an own certificate needs them. |
+//! | authorities are only removed | They are withdrawn, once no own peer certificate needs them. |
 //! | an authority is replaced | Both are trusted: others may still have certificates of the old. |
 //! | a certificate or its key | The pair is used once both match. |
 //! | a peer certificate of an unknown authority | It waits while the previous one is valid. |
 //!
-//! An authority that is kept stays until the process ends, or until it is added and withdrawn
-//! again. A new own certificate does not end it, since it says nothing about those of others. Only
+//! A replaced authority stays until the process ends, or until it is added and withdrawn again. A
+//! new own certificate does not end it, since it says nothing about those of others. Only
 //! authorities of the start and of own certificates are kept, so one that was added by mistake goes
 //! with the next change.
 //!
@@ -96,7 +96,7 @@ pub(super) struct Credentials {
 }
 
 struct State {
-    /// The pair of `cert_file`, and that of `client_cert_file`, as far as they are set.
+    /// The pair of `cert_file`, and that of `client_cert_file`, as far as they are loaded.
     pairs: Vec<Pair>,
     trust: Option<Trust>,
 }
@@ -117,6 +117,8 @@ struct Trust {
     /// The encoded authorities in use that were there at the start, or have issued an own
     /// certificate.
     established: HashSet<Vec<u8>>,
+    /// The encoded authorities that are withdrawn, but that an own peer certificate still needs.
+    withdrawn: HashSet<Vec<u8>>,
 }
 
 fn paths(info: &TlsInfo) -> [OsString; 6] {
@@ -126,14 +128,14 @@ fn paths(info: &TlsInfo) -> [OsString; 6] {
 }
 
 impl Credentials {
-    /// Loads the certificates, keys and authorities.
+    /// Loads the authorities, and the certificate and key of a dialer.
     pub(super) fn load(info: &TlsInfo) -> Result<Self, TlsError> {
         let mut pairs = Vec::new();
         if !info.is_empty() {
-            pairs.push(Pair::new(load_pair(&info.cert_file, &info.key_file)?));
-            if !info.client_cert_file.is_empty() {
-                pairs.push(Pair::new(load_pair(&info.client_cert_file, &info.client_key_file)?));
-            }
+            pairs.push(Pair::new(match info.client_cert_file.is_empty() {
+                true => load_pair(&info.cert_file, &info.key_file)?,
+                false => load_pair(&info.client_cert_file, &info.client_key_file)?,
+            }));
         }
         let trust = load_optional(&info.trusted_ca_file, Authorities::read)?.map(Trust::new);
         Ok(Self {
@@ -144,9 +146,13 @@ impl Credentials {
         })
     }
 
-    /// Loads the revocation list, if there is one.
-    pub(super) fn load_revocation_list(&self, path: &OsStr) -> Result<(), TlsError> {
-        if let Some(list) = load_optional(path, RevocationList::read)? {
+    /// Loads the files that only a server needs: a pair of its own, and the revocation list.
+    pub(super) fn load_for_server(&self, info: &TlsInfo) -> Result<(), TlsError> {
+        let pairs = &mut self.state().pairs;
+        if !info.client_cert_file.is_empty() && pairs.len() == 1 {
+            pairs.insert(0, Pair::new(load_pair(&info.cert_file, &info.key_file)?));
+        }
+        if let Some(list) = load_optional(&info.crl_file, RevocationList::read)? {
             self.revoked.get_or_init(|| list);
         }
         Ok(())
@@ -169,6 +175,7 @@ impl Credentials {
     pub(super) fn reload(&self) -> (InUse, bool) {
         let State { pairs, trust } = &mut *self.state();
         let in_file = trust.as_ref().map(|trust| trust.file.current());
+        let mut has_new_pair = false;
         for pair in pairs.iter_mut() {
             let next = pair.files.current();
             if Arc::ptr_eq(&next, &pair.in_use) {
@@ -179,10 +186,17 @@ impl Credentials {
                 trust.note_issuers(&pair.in_use);
                 must_wait = self.must_wait(&pair.in_use, &next, [&trust.in_use, in_file]);
             }
+            has_new_pair |= !must_wait;
             if must_wait { pair.wait() } else { pair.replace(next) }
         }
         let has_changed =
             trust.as_mut().zip(in_file).is_some_and(|(trust, next)| trust.update(next, pairs));
+        if let Some(trust) = trust.as_mut().filter(|_| has_changed || has_new_pair) {
+            trust.withdraw(if self.is_for_peers { pairs } else { &[] });
+            if has_changed {
+                trust.log_use();
+            }
+        }
         let in_use = InUse {
             server_pair: pairs.first().map(|pair| Arc::clone(&pair.in_use)),
             client_pair: pairs.last().map(|pair| Arc::clone(&pair.in_use)),
@@ -273,7 +287,7 @@ impl Trust {
     fn new(file: Reloading<Authorities>) -> Self {
         let in_file = file.current();
         let established = in_file.certs.iter().map(|cert| cert.der.clone()).collect();
-        Self { file, in_use: Arc::clone(&in_file), in_file, established }
+        Self { file, in_use: Arc::clone(&in_file), in_file, established, withdrawn: HashSet::new() }
     }
 
     /// Returns the trusted authorities that have left the file.
@@ -292,12 +306,34 @@ impl Trust {
             return false;
         }
         pairs.iter().for_each(|pair| self.note_issuers(&pair.in_use));
+        let only_removes = next.certs.iter().all(|it| self.in_file.contains(&it.der));
+        if only_removes {
+            self.withdrawn.extend(self.in_file.certs.iter().map(|cert| cert.der.clone()));
+        }
+        self.withdrawn.retain(|der| !next.contains(der));
         let removed = self.in_use.certs.iter().filter(|cert| !next.contains(&cert.der));
         let kept = removed.filter(|cert| self.keeps(cert, &next, pairs));
         let certs = next.certs.iter().chain(kept).flat_map(|cert| Certificate::parse(&cert.der));
         self.in_use = Arc::new(Authorities { certs: certs.collect() });
         self.in_file = next;
+        true
+    }
+
+    /// Stops trusting the withdrawn authorities that none of these pairs needs.
+    fn withdraw(&mut self, pairs: &[Pair]) {
+        let stays = |cert: &&Certificate| {
+            !self.withdrawn.contains(&cert.der) || is_needed(cert, &self.in_file, pairs)
+        };
+        let certs = self.in_use.certs.iter().filter(stays);
+        let certs: Vec<_> = certs.flat_map(|cert| Certificate::parse(&cert.der)).collect();
+        if certs.len() < self.in_use.certs.len() {
+            self.in_use = Arc::new(Authorities { certs });
+        }
         self.established.retain(|der| self.in_use.contains(der));
+        self.withdrawn.retain(|der| self.in_use.contains(der));
+    }
+
+    fn log_use(&self) {
         self.file.log_use();
         for cert in self.kept() {
             tracing::warn!(
@@ -308,17 +344,13 @@ impl Trust {
                  still be in use"
             );
         }
-        true
     }
 
-    /// Returns whether an authority stays trusted although the `next` content of the file lacks it.
+    /// Returns whether an authority that the `next` content lacks stays until it is withdrawn.
     fn keeps(&self, cert: &Certificate, next: &Authorities, pairs: &[Pair]) -> bool {
-        let mut own = pairs.iter().map(|pair| &pair.in_use);
-        if own.any(|pair| has_issued(cert, pair) && verify(pair, &next.certs).is_err()) {
+        if is_needed(cert, next, pairs) {
             return true;
         }
-        let only_removes = next.certs.iter().all(|it| self.in_file.contains(&it.der));
-        let is_withdrawn = only_removes && self.in_file.contains(&cert.der);
         let now = super::now_seconds();
         // An authority with the same name and key verifies the same certificates.
         let is_renewed = next.certs.iter().any(|it| {
@@ -326,7 +358,7 @@ impl Trust {
             is_usable && it.subject == cert.subject && it.key == cert.key
         });
         let has_expired = cert.not_after < now;
-        self.established.contains(&cert.der) && !is_withdrawn && !is_renewed && !has_expired
+        self.established.contains(&cert.der) && !is_renewed && !has_expired
     }
 }
 
@@ -335,6 +367,12 @@ fn verify(pair: &CertificateAndKey, trusted: &[Certificate]) -> Result<(), Refus
     let (leaf, others) = pair.key.cert.split_first().expect("a pair has a certificate");
     let (chain, now) = (Chain::parse(leaf, others)?, super::now_seconds());
     chain.verify(trusted, Usage::Server, now).or_else(|_| chain.verify(trusted, Usage::Client, now))
+}
+
+/// Returns whether an authority has issued an own certificate that the `others` do not verify.
+fn is_needed(authority: &Certificate, others: &Authorities, pairs: &[Pair]) -> bool {
+    let mut own = pairs.iter().map(|pair| &pair.in_use);
+    own.any(|pair| has_issued(authority, pair) && verify(pair, &others.certs).is_err())
 }
 
 fn has_issued(authority: &Certificate, pair: &CertificateAndKey) -> bool {

@@ -153,7 +153,7 @@ impl ServerTls {
     pub fn new(info: &TlsInfo, endpoint: Endpoint) -> Result<Arc<ServerTls>, TlsError> {
         info.check()?;
         let credentials = info.files.load(info)?;
-        credentials.load_revocation_list(&info.crl_file)?;
+        credentials.load_for_server(info)?;
         let (pair, authorities) = current_files(info, &credentials);
         let acceptor = acceptor(info, endpoint, &pair, authorities.as_ref())?;
         let current = Mutex::new(CurrentConfig { pair, authorities, acceptor });

@@ -119,19 +119,33 @@ async fn a_replaced_authority_of_clients_stays_until_it_is_withdrawn() {
 }
 
 #[tokio::test]
-async fn the_authority_of_the_own_certificate_is_not_withdrawn() {
-    let [old, new, _] = authorities();
-    for is_too_early in [false, true] {
-        let member = Member::start(&old, &old, true);
+async fn a_withdrawn_authority_stays_only_while_the_own_peer_certificate_needs_it() {
+    let [old, new, other] = authorities();
+    for is_for_peers in [false, true] {
+        let member = Member::start(&old, &old, is_for_peers);
         member.trust(&[&old, &new]);
-        if is_too_early {
-            member.trust(&[&new]);
-        }
-        member.renew(&new);
         member.trust(&[&new]);
-        assert_eq!(member.accepts(&old).await, is_too_early);
-        assert_eq!(member.outdated() == [KeptAuthority], is_too_early);
+        member.trust(&[&new, &other]);
+        assert_eq!(member.accepts(&old).await, is_for_peers);
+        assert_eq!(member.outdated() == [KeptAuthority], is_for_peers);
+        member.renew(&new);
+        assert!(!member.accepts(&old).await);
+        assert_eq!(member.outdated(), []);
     }
+}
+
+#[tokio::test]
+async fn a_dialer_with_a_pair_of_its_own_does_not_need_that_of_the_server() {
+    let authority = Authority::new("root");
+    let member = Member::start(&authority, &authority, true);
+    let info = TlsInfo {
+        cert_file: member.directory.path("missing"),
+        client_cert_file: member.info.cert_file.clone(),
+        client_key_file: member.info.key_file.clone(),
+        ..member.info.clone()
+    };
+    assert!(!is_refused(&member.server, &client(&info)).await);
+    assert!(ServerTls::new(&info, crate::Endpoint::Peer).is_err());
 }
 
 #[tokio::test]
