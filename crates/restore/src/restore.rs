@@ -80,7 +80,7 @@ pub struct Steps<'a> {
     /// The size of the segments of the log.
     pub segment_bytes: u64,
     pub on_copied: OnCopied<'a>,
-    /// Whether the data directory may have files that belong to no member.
+    /// Whether the directories of the data and the log may have files that belong to no member.
     pub allows_other_files: bool,
 }
 
@@ -202,8 +202,12 @@ impl Target {
         let has_wal_dir = disk.exists(&wal_dir).map_err(Error::file("stat", &wal_dir))?;
         // Earlier versions created a log in this directory.
         let half_created = inside_wal_dir.with_added_extension("tmp");
+        let is_wal_dir_free = || match steps.allows_other_files {
+            true => wal::Wal::exists(disk, &wal_dir).is_ok_and(|exists| !exists),
+            false => is_unused(disk, &wal_dir, &[&inside_wal_dir, &half_created]),
+        };
         if let Some(dir) = &options.wal_dir
-            && !is_unused(disk, &wal_dir, &[&inside_wal_dir, &half_created])
+            && !is_wal_dir_free()
         {
             return Err(RestoreError::WalDirExists(dir.clone()).into());
         }

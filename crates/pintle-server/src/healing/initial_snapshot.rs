@@ -64,7 +64,7 @@ pub(super) fn restore_options(
 }
 
 pub(super) fn restore_steps() -> Steps<'static> {
-    // `--auto-tls` has put certificates into the data directory.
+    // `--auto-tls` has put certificates into the data directory, and healing leaves old logs.
     Steps { allows_other_files: true, ..Steps::default() }
 }
 

@@ -234,6 +234,22 @@ fn a_second_restore_leaves_the_files_of_a_running_one_alone() {
 }
 
 #[test]
+fn a_member_restores_beside_other_files_but_not_beside_a_log() {
+    let fixture = Fixture::new();
+    let disk: Arc<dyn Disk> = Arc::new(fixture.disk.clone());
+    let old_log = PathBuf::from("/log/old-1");
+    disk.create_dir_all(&old_log).unwrap();
+    let options = RestoreOptions { wal_dir: Some("/log".into()), ..options(&fixture.snapshot) };
+    let steps =
+        Steps { segment_bytes: SEGMENT_BYTES, allows_other_files: true, ..Steps::default() };
+    restore::restore(&disk, &options, steps).unwrap();
+    assert!(disk.exists(&old_log).unwrap());
+    let options = RestoreOptions { data_dir: "/second".into(), ..options };
+    let error = restore::restore(&disk, &options, steps).unwrap_err();
+    assert!(matches!(error, Error::Restore(RestoreError::WalDirExists(_))), "{error}");
+}
+
+#[test]
 fn files_that_no_restore_has_prepared_stay() {
     let fixture = Fixture::new();
     let options = options(&fixture.snapshot);
