@@ -64,9 +64,12 @@ impl Healer {
         if !config.healing.is_on() {
             return Ok(None);
         }
+        directories::warn_of_linked_snap_dir(config);
+        let wal_dir = directories::separate_wal_dir(&config.data_dir, config.wal_path());
+        let options = node::Options { wal_dir, ..node_options(member, None) };
         Ok(Some(Self {
             admin: Admin::new(config, &member.listeners.peer_tls)?,
-            rejoin: Rejoin::open(environment, node_options(member, None))?,
+            rejoin: Rejoin::open(environment, options)?,
             process_id: member.process_id,
             seen_urls: Vec::new(),
             waiting_room: None,

@@ -2,7 +2,7 @@
 //!
 //! An old copy is the directory `member/pintle/old-TIME`, with the layout of `member`. A separate
 //! log stays on its file system, as `WAL_DIR/old-TIME`. `WAL_DIR` itself is never moved: it may be
-//! a mount point or a link, or have other files.
+//! a mount point or a link, or have other files. That also holds if the options name `member/wal`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -46,9 +46,7 @@ impl Files {
     pub(super) fn new(environment: &Environment, options: &Options) -> Self {
         let disk = Arc::clone(&environment.disk);
         let member_dir = MemberDir::of(&options.data_dir);
-        let wal_dir = options.wal_dir.clone();
-        let separate_wal_dir = wal_dir.filter(|dir| *dir != member_dir.wal_dir(None));
-        Self { disk, member_dir, separate_wal_dir }
+        Self { disk, member_dir, separate_wal_dir: options.wal_dir.clone() }
     }
 
     fn wal_dir(&self) -> PathBuf {
@@ -141,8 +139,9 @@ impl Files {
         let db = disk.open(&db_path, Access::ReadWrite).ok();
         db.iter().try_for_each(|db| db.try_lock_db()).map_err(Fatal::io("lock", &db_path))?;
         let dirs = [(member.wal_dir(None), old.wal_dir(None)), (member.snap_dir(), old.snap_dir())];
+        let dirs = dirs.into_iter().filter(|(dir, _)| Some(dir) != self.separate_wal_dir.as_ref());
         let files = OLD_FILES.map(|file| (member.own_file(file), old.own_file(file)));
-        for (from, to) in dirs.into_iter().chain(files).chain(self.log_moves(time)?) {
+        for (from, to) in dirs.chain(files).chain(self.log_moves(time)?) {
             if !self.has_content(&from)? {
                 continue;
             }
