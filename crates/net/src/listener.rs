@@ -140,6 +140,15 @@ fn release_port(socket: &SockRef<'_>) {
 }
 
 impl BoundSocket {
+    /// Fails if a file is in the way of the URL's unix socket. Binds nothing.
+    pub fn check_path(url: &Url) -> Result<(), BindError> {
+        if !url.scheme().is_unix() {
+            return Ok(());
+        }
+        let address = url.address();
+        check_unix_path(&address).map_err(|reason| BindError { network: "unix", address, reason })
+    }
+
     /// Binds the URL's address. TLS is added to accepted connections, so https is treated like
     /// http.
     pub fn bind(url: &Url, options: SocketOptions) -> Result<BoundSocket, BindError> {
@@ -278,11 +287,16 @@ pub fn set_tcp_options(stream: &tokio::net::TcpStream) {
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
 }
 
-fn bind_unix(path: &str) -> io::Result<StdListener> {
+fn check_unix_path(path: &str) -> io::Result<()> {
     if std::fs::symlink_metadata(path).is_ok_and(|found| found.is_file() && found.len() > 0) {
         let text = "the path is a file with data; move it, or choose another path";
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
     }
+    Ok(())
+}
+
+fn bind_unix(path: &str) -> io::Result<StdListener> {
+    check_unix_path(path)?;
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -20,6 +20,7 @@ pub fn file_problems(config: &MemberConfig) -> Vec<String> {
         text(load_tls_files(config, TlsSide::Peer)),
         text(load_tls_files(config, TlsSide::Client)),
         text(bootstrap::check_discovery_files(config)).filter(|_| !start::has_wal(config)),
+        text(check_socket_paths(config)),
         text(audit_log::check(config)),
         #[cfg(feature = "console")]
         config.http.console.then(|| crate::console_thread::connector(config)).and_then(text),
@@ -31,6 +32,14 @@ pub fn file_problems(config: &MemberConfig) -> Vec<String> {
 
 fn text<T>(result: Result<T, impl std::fmt::Display>) -> Option<String> {
     result.err().map(|error| format!("{error:#}"))
+}
+
+fn check_socket_paths(config: &MemberConfig) -> Result<(), net::BindError> {
+    let config::Listen { peer, client, client_http, metrics, .. } = &config.listen;
+    [peer, client, client_http, metrics]
+        .into_iter()
+        .flatten()
+        .try_for_each(net::BoundSocket::check_path)
 }
 
 fn load_tls_files(config: &MemberConfig, side: TlsSide) -> anyhow::Result<()> {

@@ -89,11 +89,26 @@ pub(crate) fn open_quota_file(config: &MemberConfig) -> Result<Option<QuotaFile>
 
 pub(crate) fn check_storage(config: &MemberConfig) -> Result<(), Error> {
     crate::backups::open_stores(config).map_err(Error::Config)?;
+    refuse_dangling_link(&config.wal_path())?;
     match config.healing.initial_snapshot.is_some() || config.healing.initial_backup.is_some() {
         // The member repeats its own restore.
         true => Ok(()),
         false => data_dir::refuse_unfinished_restore(&config.data_dir),
     }
+}
+
+/// Fails if the path of the log leads through a link without a target, such as a missing volume.
+fn refuse_dangling_link(wal_dir: &std::path::Path) -> Result<(), Error> {
+    for link in wal_dir.components().as_path().ancestors() {
+        if let (Ok(target), Ok(false)) = (link.read_link(), link.try_exists()) {
+            return Err(Error::Config(format!(
+                "{} is a link to {}, which does not exist: mount or create that directory",
+                link.display(),
+                target.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn bind(config: &MemberConfig) -> Result<MemberListeners, Error> {
@@ -202,8 +217,7 @@ fn warn_of_large_request_limit(config: &MemberConfig) {
 
 /// Returns whether the member has a WAL, which makes its start a restart.
 pub(crate) fn has_wal(config: &MemberConfig) -> bool {
-    let Ok(entries) = std::fs::read_dir(config.wal_path()) else { return false };
-    entries.flatten().any(|entry| entry.path().extension().is_some_and(|end| end == "wal"))
+    wal::Wal::exists(&env::RealDisk, &config.wal_path()).unwrap_or(false)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use e2e::{CertificateAuthority, Server, TempDir};
 
 const CLIENT_TLS: &str = "--listen-client-urls=https://127.0.0.1:0 --cert-file=own.crt \
     --key-file=own.key --client-cert-file=own.crt --client-key-file=own.key";
-/// A member loads these for its dialer, also without a listener with TLS.
+/// A member loads the second pair for its dialer, also without a listener with TLS.
 const PEER_TLS: &str = "--peer-cert-file=own.crt --peer-key-file=own.key \
     --peer-client-cert-file=own.crt --peer-client-key-file=own.key";
 
@@ -42,7 +42,7 @@ fn assert_both_refuse(dir: &Path, flags: &str, text: &str) {
 fn prerequisites(option: &str) -> String {
     match option.split('-').next().unwrap() {
         "cert" | "key" | "client" | "trusted" => CLIENT_TLS.to_owned(),
-        _ if option == "peer-crl-file" => {
+        _ if matches!(option, "peer-crl-file" | "peer-cert-file" | "peer-key-file") => {
             format!("{PEER_TLS} --listen-peer-urls=https://127.0.0.1:0")
         }
         "peer" => PEER_TLS.to_owned(),
@@ -82,6 +82,17 @@ fn the_check_and_the_start_refuse_bad_files_of_tokens_the_console_and_auto_tls()
         fs::write(dir.join("data/fixtures/peer").join(name), "").unwrap();
     }
     assert_both_refuse(dir.path(), "--peer-auto-tls", "cert.pem");
+}
+
+#[test]
+fn the_check_and_the_start_refuse_a_dangling_link_and_a_file_in_place_of_a_socket() {
+    let dir = files();
+    std::os::unix::fs::symlink("unmounted", dir.join("link")).unwrap();
+    for path in ["link", "link/", "link/wal"] {
+        assert_both_refuse(dir.path(), &format!("--wal-dir={path}"), "link to unmounted");
+    }
+    fs::write(dir.join("socket:1"), "data").unwrap();
+    assert_both_refuse(dir.path(), "--listen-client-urls=unix://socket:1", "file with data");
 }
 
 #[test]
