@@ -32,7 +32,7 @@ pub mod value;
 mod yaml;
 
 pub use finding::Finding;
-pub use secrets::loggable;
+pub use secrets::{loggable, loggable_argument, quoted_argument};
 pub use settings::{ClientCertSettings, Settings, Source};
 pub use table::OPTIONS;
 pub use value::{Value, ValueKind};

@@ -9,7 +9,7 @@ use cli::program_name;
 use config::check::{ADVERTISE_MISSING, CheckResult, check};
 use config::log_options;
 use config::options::command_line::{Parsed, parse, unexpected_argument};
-use config::options::{Finding, Settings, help, loggable};
+use config::options::{Finding, Settings, help, loggable, loggable_argument};
 use config::sources::Sources;
 use env::RealClock;
 use logging::{LogConfig, Logger};
@@ -108,10 +108,7 @@ pub(crate) fn log_command_line(arguments: &[OsString]) {
         let previous = std::mem::replace(&mut previous, text.clone());
         let follows_flag = previous.starts_with('-') && !previous.contains('=');
         let text = if follows_flag { loggable(&previous, &text) } else { text };
-        match text.split_once('=').filter(|(flag, _)| flag.starts_with('-')) {
-            Some((flag, value)) => format!("{flag}={}", loggable(flag, value)),
-            None => text,
-        }
+        loggable_argument(&text)
     });
     tracing::info!(args = ?logging::list(arguments), "Running: ");
     tracing::info!(

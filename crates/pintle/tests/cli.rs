@@ -151,7 +151,20 @@ fn shows_no_value_that_may_be_a_secret() {
     ] {
         check(&[], &[(name, value)]);
     }
-    check(&["--discovery-pasword=hunter2"], &[]);
+    for argument in [
+        "--discovery-pasword=hunter2",
+        "--discovery-password hunter2",
+        "--name a --discovery-password hunter2",
+        "---discovery-password=hunter2",
+        "discovery-password=hunter2",
+        "--join=http://u:hunter2@127.0.0.1:1",
+        "--join=http://u:hunter2@127.0.0.1",
+    ] {
+        check(&[argument], &[]);
+    }
+    let as_command = run(&["discovery-password=hunter2"], &[]);
+    assert!(String::from_utf8_lossy(&as_command.stderr).contains("discovery-password=***"));
+    check(&["--join-user=root:hunter2", "--join-password-file=/dev/null"], &[]);
     check(&["--discovery-usr", "root:hunter2"], &[]);
     check(&["--discovery-user", "root:hunter2"], &[]);
     check(&["stray", "--discovery-pasword", "hunter2"], &[]);

@@ -70,7 +70,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         || path("initial-snapshot").is_some()
         || !settings.text("initial-backup").is_empty();
     Healing {
-        join,
+        join: join.into_iter().map(without_credentials).collect(),
         auto_rejoin,
         auto_promote: match settings.source("auto-promote") {
             Source::Default => asks_others,
@@ -91,6 +91,14 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         initial_backup: TargetUrl::parse(&settings.text("initial-backup")).ok(),
         metrics_only_while_waiting: settings.flag("metrics-only-while-waiting"),
         asks_others,
+    }
+}
+
+/// Removes `user:password@`, which no request uses, so that messages can show the URL.
+fn without_credentials(url: Url) -> Url {
+    match url.as_str().contains('@') && !url.scheme().is_unix() {
+        true => url.with_host_port(url.hostname(), url.port()).unwrap_or(url),
+        false => url,
     }
 }
 

@@ -6,11 +6,10 @@
 use std::ffi::{OsStr, OsString};
 
 use cli::split_flag;
-use goformat::quoted;
 
 use super::old_settings::OldSetting;
 use super::removed::Replacement;
-use super::secrets::quoted_loggable;
+use super::secrets::{loggable_argument, quoted_argument, quoted_loggable};
 use super::{Finding, Settings, Source, ValueKind, advice, find};
 
 /// The result of parsing a command line.
@@ -54,7 +53,7 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
     let (flag, value) = split_flag(argument);
     let name = flag.strip_prefix("--").or(flag.strip_prefix('-')).unwrap_or(&flag);
     if name.is_empty() || name.starts_with('-') {
-        let text = format!("bad flag syntax: {}", argument.display());
+        let text = format!("bad flag syntax: {}", loggable_argument(&argument.to_string_lossy()));
         settings.problems.push(Finding::new(text));
         return Some(0);
     }
@@ -74,7 +73,8 @@ fn parse_flag(argument: &OsStr, following: &[OsString], settings: &mut Settings)
         let consumed = usize::from(value.is_none() && next.is_some());
         let given = value.or(next.map(OsString::as_os_str)).and_then(OsStr::to_str);
         let advice = advice::for_option(name, given, Source::Flag);
-        let text = format!("flag provided but not defined: -{name}");
+        let shown = loggable_argument(&format!("-{name}"));
+        let text = format!("flag provided but not defined: {shown}");
         settings.problems.push(Finding::new(text).with_advice(advice));
         return Some(consumed);
     };
@@ -157,5 +157,6 @@ pub fn unexpected_argument(arguments: &[OsString], rest: &[OsString]) -> Option<
     let advice = switch.and_then(|row| advice::for_value(row, argument.to_str()?, Source::Flag));
     let is_command = arguments.len() == rest.len() + 1;
     let advice = advice.or_else(|| is_command.then(|| COMMANDS.to_owned()));
-    Some(Finding::new(format!("{} is not a valid flag", quoted(argument))).with_advice(advice))
+    let shown = quoted_argument(argument);
+    Some(Finding::new(format!("{shown} is not a valid flag")).with_advice(advice))
 }

@@ -192,7 +192,8 @@ fn paths(text: &OsStr) -> Vec<OsString> {
 }
 
 fn urls(text: &str) -> Result<Vec<Url>, String> {
-    let mut urls = net::parse_urls(text).map_err(|error| error.to_string())?;
+    let mut urls = net::parse_urls(text)
+        .map_err(|error| super::secrets::hide_url_passwords(&error.to_string()))?;
     urls.dedup();
     Ok(urls)
 }

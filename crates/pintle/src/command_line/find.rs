@@ -7,7 +7,7 @@ use std::path::Path;
 use cli::program::similar_names;
 use cli::{Flag, FlagKind, most_similar, split_flag};
 use config::options::ValueKind;
-use goformat::quoted;
+use config::options::quoted_argument;
 
 use super::PROGRAM;
 use super::table::{Command, Runner};
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
                 flag.name
             )),
             (_, _, Some(word)) => {
-                Err(format!("put --data-dir or --endpoints before {}", quoted(word)))
+                Err(format!("put --data-dir or --endpoints before {}", quoted_argument(word)))
             }
             (true, ..) => Ok(of_utl),
             (false, ..) => Ok(of_ctl),
@@ -113,7 +113,7 @@ impl<'a> Call<'a> {
         let advice = similar.map(|name| format!("\nDid you mean \"{above} {name}\"?"));
         Err(format!(
             "unknown command {} for \"{above}\"{}",
-            quoted(word),
+            quoted_argument(word),
             advice.unwrap_or_default()
         ))
     }
