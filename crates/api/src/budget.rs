@@ -94,8 +94,8 @@ pub(crate) struct Budget {
     writes: Writes,
     /// The places for connections that may send large requests before their turns.
     eager_connections: Arc<Semaphore>,
-    /// The number of turns of requests that have ended within `request_timeout`.
-    passed_turns: AtomicU64,
+    /// A counter that rises while the turns of requests end in time, or slow ones make progress.
+    queue_progress: AtomicU64,
     request_timeout: Duration,
     is_fair: bool,
     hasher: RandomState,
@@ -136,7 +136,7 @@ impl Budget {
             lanes,
             writes,
             eager_connections,
-            passed_turns: AtomicU64::new(0),
+            queue_progress: AtomicU64::new(0),
             request_timeout,
             is_fair,
             hasher,

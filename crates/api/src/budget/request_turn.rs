@@ -34,8 +34,8 @@ pub(crate) struct RequestTurn {
 }
 
 enum Phase {
-    /// With the budget's count of passed turns at the last check.
-    Waiting { passed_turns: u64 },
+    /// With the budget's `queue_progress` at the last check.
+    Waiting { queue_progress: u64 },
     /// With the count of received bytes that the account must reach by the next check.
     Granted { since: Instant, due_bytes: u64 },
 }
@@ -49,7 +49,7 @@ impl RequestTurn {
     ) -> Option<Self> {
         Some(Self {
             share: Some(account.request(Stage::Requests, &client, bytes)?),
-            phase: Phase::Waiting { passed_turns: account.budget.passed_turns.load(Relaxed) },
+            phase: Phase::Waiting { queue_progress: account.budget.queue_progress.load(Relaxed) },
             check: Box::pin(sleep(account.budget.request_timeout)),
             account: Arc::clone(account),
             received_bytes: 0,
@@ -64,12 +64,12 @@ impl RequestTurn {
         received_bytes: usize,
     ) -> Poll<Result<(), node::Error>> {
         let Some(share) = &self.share else { return Poll::Ready(Ok(())) };
-        if let Phase::Waiting { passed_turns } = &mut self.phase {
+        if let Phase::Waiting { queue_progress } = &mut self.phase {
             if share.poll_granted(cx).is_pending() {
                 let budget = &self.account.budget;
                 while self.check.as_mut().poll(cx).is_ready() {
-                    let passed_by_now = budget.passed_turns.load(Relaxed);
-                    if std::mem::replace(passed_turns, passed_by_now) == passed_by_now {
+                    let current = budget.queue_progress.load(Relaxed);
+                    if std::mem::replace(queue_progress, current) == current {
                         return Poll::Ready(Err(node::Error::Timeout));
                     }
                     self.check.as_mut().reset(Instant::now() + budget.request_timeout);
@@ -84,13 +84,17 @@ impl RequestTurn {
     }
 
     fn check_progress(&mut self, cx: &mut Context<'_>, received_bytes: usize) {
-        let Phase::Granted { due_bytes, .. } = &mut self.phase else { return };
+        let Phase::Granted { since, due_bytes } = &mut self.phase else { return };
         let new_bytes = received_bytes.saturating_sub(self.received_bytes) as u64;
         self.received_bytes = received_bytes;
         let total_bytes = self.account.received_bytes.fetch_add(new_bytes, Relaxed) + new_bytes;
         if total_bytes >= *due_bytes {
             *due_bytes = total_bytes + MIN_PROGRESS_BYTES;
             self.check.as_mut().reset(Instant::now() + PROGRESS_INTERVAL);
+            // On a slow link, all turns may last longer than a timeout.
+            if since.elapsed() >= self.account.budget.request_timeout / 2 {
+                self.account.budget.queue_progress.fetch_add(1, Relaxed);
+            }
         }
         if self.check.as_mut().poll(cx).is_ready() {
             self.pass_on();
@@ -102,7 +106,7 @@ impl RequestTurn {
         if let (Some(_), Phase::Granted { since, .. }) = (self.share.take(), &self.phase)
             && since.elapsed() < budget.request_timeout
         {
-            budget.passed_turns.fetch_add(1, Relaxed);
+            budget.queue_progress.fetch_add(1, Relaxed);
         }
     }
 }
@@ -145,15 +149,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn requests_keep_their_turns_while_their_connection_makes_progress() {
         let mut turns = requests();
-        for step in 1..=20 {
+        for step in 1..=200 {
             sleep(PROGRESS_INTERVAL / 5).await;
             assert_eq!(count_ready(&mut turns, step * 30_000), 3);
         }
         for _ in 0..2 {
             sleep(PROGRESS_INTERVAL * 2).await;
-            count_ready(&mut turns, 600_000);
+            count_ready(&mut turns, 6_000_000);
         }
-        assert_eq!(count_ready(&mut turns, 600_000), 5);
+        assert_eq!(count_ready(&mut turns, 6_000_000), 5);
     }
 
     #[tokio::test(start_paused = true)]
