@@ -53,7 +53,7 @@ pub fn loggable_argument(argument: &str) -> String {
 }
 
 /// Hides the password of each `scheme://user:password@host` in a text.
-pub(super) fn hide_url_passwords(text: &str) -> String {
+fn hide_url_passwords(text: &str) -> String {
     let hide = |part: &str| {
         let (credentials, host) = part.rsplit_once('@')?;
         Some(format!("{}:{HIDDEN}@{host}", credentials.split_once(':')?.0))

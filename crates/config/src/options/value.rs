@@ -192,8 +192,11 @@ fn paths(text: &OsStr) -> Vec<OsString> {
 }
 
 fn urls(text: &str) -> Result<Vec<Url>, String> {
-    let mut urls = net::parse_urls(text)
-        .map_err(|error| super::secrets::hide_url_passwords(&error.to_string()))?;
+    let mut urls = net::parse_urls(text).map_err(|error| match text.contains('@') {
+        // The error could quote a part of the password, for example as a port.
+        true => "invalid URL; leave out the user and the password".to_owned(),
+        false => error.to_string(),
+    })?;
     urls.dedup();
     Ok(urls)
 }
