@@ -18,6 +18,8 @@ use crate::segment::Record;
 /// The number of entries that are kept although the target has them, so that the next run overlaps
 /// the previous one.
 const OVERLAP_ENTRIES: usize = 16;
+/// The size above which the member that uploads keeps fewer of them, but at least one.
+const OVERLAP_BYTES: usize = 2 << 20;
 /// The memory of an entry beside its data.
 const OVERHEAD_BYTES: usize = 128;
 /// The most by which the times of a run may be ahead of a clock. A clock that is set back by more
@@ -98,8 +100,7 @@ impl Buffer {
     pub(crate) fn note_segment_uploaded(&self) {
         let taken = &mut self.queue().taken;
         taken.drain(..taken.len().saturating_sub(OVERLAP_ENTRIES));
-        // Fewer large entries overlap, since these are in memory beside the queue.
-        while taken.len() > 1 && taken.iter().map(cost).sum::<usize>() > self.max_bytes / 2 {
+        while taken.len() > 1 && taken.iter().map(cost).sum::<usize>() > OVERLAP_BYTES {
             taken.pop_front();
         }
     }

@@ -54,7 +54,7 @@ impl MemoryBudget {
             recent_events: option(64, "recent-events-bytes"),
             watches: share(16, node::Options::MAX_WATCH_MEMORY_BYTES as u64),
             // The targets and the log have the same entries, which are in memory only once.
-            backup_buffer: option(4, "backup-buffer-bytes"),
+            backup_buffer: option(6, "backup-buffer-bytes"),
         }
     }
 }
