@@ -13,7 +13,7 @@ use sim::{
     BackupReport, Case, ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster,
 };
 
-use crate::recorded::reach_cluster_case;
+use crate::recorded::{reach_case, reach_cluster_case};
 
 /// The default number of seeds.
 const SEEDS: u64 = 32;
@@ -68,15 +68,18 @@ fn clusters_recover_from_random_faults() {
     }
 }
 
+#[test]
+fn a_cluster_restores_its_backups_around_a_gap() {
+    reach_case(43, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.gaps));
+}
+
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
-    let BackupReport { restores, crossings, refusals, gaps, compared_bases, pruned, .. } =
-        sum.backups;
+    let BackupReport { restores, crossings, refusals, compared_bases, pruned, .. } = sum.backups;
     let others = [
         ("restores", restores),
         ("restores across runs", crossings),
         ("refused restores", refusals),
-        ("gaps in backups", gaps),
         ("compared bases", compared_bases),
         ("pruned objects", pruned),
         ("lost objects", sum.backups.lost_objects),
