@@ -30,7 +30,7 @@ fn v2_keys_in_latin_1_work_and_such_user_names_are_refused() {
     let one = r#""$(printf 'm\374ller')""#;
     shell.ok(&format!("ctl2 set {one} 1"));
     let other = shell.run(r#"ctl2 set "$(printf 'm\366ller')" 2"#);
-    assert!(other.stderr.contains("would overwrite another"), "{other:?}");
+    assert!(other.stderr.contains(r#"would overwrite "m\xfcller""#), "{other:?}");
     assert_eq!(shell.ok(&format!("ctl2 get {one}")), "1\n");
     for command in ["ctl2 user remove", "ctl2 role add", "ctl role add"] {
         let output = shell.run(&format!("{command} {one}"));
