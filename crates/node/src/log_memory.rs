@@ -20,12 +20,19 @@ pub(crate) struct LogMemory {
     /// The limit of the applied entries that are kept for members that are behind, and of the
     /// entries on their way to one member.
     pub(crate) kept_bytes: u64,
+    /// See [`Options::stalled_log_memory_bytes`].
+    pub(crate) stalled_bytes: u64,
 }
 
 impl LogMemory {
     pub(crate) fn new(options: &Options) -> Self {
         let total_bytes = options.log_memory_bytes;
-        Self { total_bytes, backlog_bytes: total_bytes / 2, kept_bytes: total_bytes / 4 }
+        Self {
+            total_bytes,
+            backlog_bytes: total_bytes / 2,
+            kept_bytes: total_bytes / 4,
+            stalled_bytes: options.stalled_log_memory_bytes,
+        }
     }
 }
 

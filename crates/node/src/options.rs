@@ -89,6 +89,8 @@ pub struct Options {
     /// Bytes of memory for log entries: those that are not applied yet, and those that are kept
     /// for members that are behind.
     pub log_memory_bytes: u64,
+    /// The same for a follower that the quorum needs while its db file is stalled.
+    pub stalled_log_memory_bytes: u64,
     /// Bytes of memory for applied changes that are not in the db file yet.
     pub write_buffer_bytes: usize,
     /// Bytes of memory for events that wait for slow watchers.
@@ -264,6 +266,7 @@ impl Options {
             value_budget_bytes: 512 << 20,
             page_cache_bytes: 12 << 20,
             log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
+            stalled_log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
             write_buffer_bytes: Self::MAX_WRITE_BUFFER_BYTES,
             watch_memory_bytes: Self::MAX_WATCH_MEMORY_BYTES,
             simple_token_ttl: Some(Duration::from_secs(300)),

@@ -83,6 +83,8 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         page_cache_bytes: to_usize(config.memory.page_cache),
         recent_events_bytes: to_usize(config.memory.recent_events),
         log_memory_bytes: config.memory.log_entries,
+        // The alternative is that the whole cluster waits.
+        stalled_log_memory_bytes: config.memory.limit.map_or(0, |limit| limit / 2),
         write_buffer_bytes: to_usize(config.memory.write_buffers),
         watch_memory_bytes: to_usize(config.memory.watches),
         enable_v2: config.http.v2,

@@ -9,12 +9,15 @@
 //! | over 5000 committed entries wait | the member's clients get "too many requests", as in etcd |
 //! | unapplied entries take half of the log's memory | new requests wait, also large forwarded ones |
 //! | they take all of it | a follower drops appends |
+//! | its db file is stalled, and the quorum waits for it | it takes further ones, up to a reserve |
 //!
 //! Raft sends dropped appends again. The requests of the raft loop itself, such as the expiry of a
 //! lease, and changes of the members are never held back.
 //!
 //! A leader cannot refuse a forwarded request. But each member forwards only a window of requests
 //! at a time, so it slows down while these wait.
+
+use std::time::Duration;
 
 use proto::etcdserverpb::InternalRaftRequest;
 use raft::{Body, EntryBody, LogIndex, Message, StateRole};
@@ -34,6 +37,9 @@ pub(super) struct Backlog {
     committed_entries: u64,
     /// The memory of all unapplied entries.
     bytes: u64,
+    /// While that memory and the write buffers are full: the applied index, and the time since
+    /// which it has not changed.
+    stall: Option<(u64, Duration)>,
 }
 
 impl RaftLoop {
@@ -41,9 +47,13 @@ impl RaftLoop {
     pub(super) fn measure_backlog(&mut self) {
         let applied = self.parts.state.applied().index;
         let committed = self.parts.raft.status().hard_state.commit.0;
+        let bytes = memory_after(self.parts.raft.storage(), LogIndex(applied));
+        let is_full = bytes >= self.options.log_memory.total_bytes && self.are_write_buffers_full();
+        let stall = self.backlog.stall.filter(|(index, _)| *index == applied);
         self.backlog = Backlog {
             committed_entries: committed.saturating_sub(applied),
-            bytes: memory_after(self.parts.raft.storage(), LogIndex(applied)),
+            bytes,
+            stall: is_full.then(|| stall.unwrap_or((applied, self.now))),
         };
     }
 
@@ -85,10 +95,20 @@ impl RaftLoop {
 
     /// Returns whether a message is an append for which there is no room.
     pub(super) fn backlog_drops(&self, message: &Message<Payload>) -> bool {
+        let Body::Append { commit, .. } = message.body else { return false };
         let is_full = self.backlog.bytes >= self.options.log_memory.total_bytes;
         // Entries that only wait for their commit may need further ones for that, such as the first
         // entry of a new leader.
         let is_busy = self.backlog.committed_entries > 0 || self.pending_appends.is_syncing();
-        is_full && is_busy && matches!(message.body, Body::Append { .. })
+        is_full && is_busy && !self.may_use_reserve(commit)
+    }
+
+    /// Returns whether the cluster would stop unless this follower takes more entries: it has
+    /// dropped them for a while, and the leader has committed none of them without it.
+    fn may_use_reserve(&self, leader_commit: LogIndex) -> bool {
+        let patience = self.options.election_timeout / 2;
+        self.backlog.stall.is_some_and(|(_, since)| self.now >= since + patience)
+            && leader_commit <= self.parts.raft.status().last_index
+            && self.backlog.bytes < self.options.log_memory.stalled_bytes
     }
 }

@@ -21,6 +21,7 @@ type Answer = oneshot::Receiver<Result<AppliedRequest, Error>>;
 
 fn with_little_memory(options: &mut Options) {
     options.log_memory_bytes = (LOG_VALUES * VALUE_BYTES) as u64;
+    options.stalled_log_memory_bytes = 3 * options.log_memory_bytes;
     options.write_buffer_bytes = BUFFER_VALUES * VALUE_BYTES;
     (options.snapshot_count, options.catchup_entries) = (10_000, 5000);
     options.catch_up_log_bytes = None;
@@ -79,6 +80,21 @@ fn a_member_whose_db_file_is_stalled_stays_within_its_memory_and_goes_on_afterwa
         let is_ok = |answer: &mut Answer| matches!(answer.try_recv(), Ok(Ok(_)));
         assert!(answers.iter_mut().all(is_ok), "leader {leader}, called {called}");
     }
+}
+
+#[test]
+fn a_stalled_follower_that_the_quorum_needs_takes_entries_up_to_its_reserve() {
+    let (mut cluster, mut answers) = (start(1, with_little_memory), Vec::new());
+    cluster.isolated = Some(2);
+    for _ in 0..4 * LOG_VALUES {
+        answers.push(call(&cluster, 1, put(VALUE_BYTES)));
+        cluster.tick();
+    }
+    let written = answers.iter_mut().filter_map(|answer| answer.try_recv().ok()?.ok()).count();
+    assert!(written > 2 * LOG_VALUES, "{written} writes");
+    assert!(entries_in_memory(&cluster) <= 3 * LOG_VALUES + 1);
+    cluster.isolated = None;
+    assert_all_catch_up(&mut cluster);
 }
 
 #[test]
