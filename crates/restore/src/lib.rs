@@ -7,8 +7,8 @@
 //! This crate knows no flags and no terminal. `datadir` has the names of the files.
 //!
 //! Files in reading order: `error`, `dirs`, `checksum`, `db_opener`, `prepared_member`,
-//! `chown_advice`, `snapshot_copy`, `new_cluster`, `first_log`, `warnings`, `restore`. The tests of
-//! whole restores are in `utl`, which has a snapshot of etcd.
+//! `chown_advice`, `snapshot_copy`, `new_cluster`, `first_log`, `warnings`, `safe`, `restore`.
+//! The tests of whole restores are in `utl`, which has a snapshot of etcd.
 
 mod checksum;
 mod chown_advice;
@@ -19,6 +19,7 @@ mod first_log;
 mod new_cluster;
 mod prepared_member;
 mod restore;
+mod safe;
 mod snapshot_copy;
 mod warnings;
 
@@ -30,7 +31,7 @@ pub use error::{Error, RestoreError};
 pub use first_log::FirstLog;
 pub use prepared_member::write_member;
 pub use restore::{
-    RestoreOptions, SAFE_BUMP, Steps, check_destination, copy_db, restore, restore_with_db,
-    shared_revision,
+    RestoreOptions, Steps, check_destination, copy_db, restore, restore_with_db, shared_revision,
 };
+pub use safe::SAFE_BUMP;
 pub use snapshot_copy::{OnCopied, copy_snapshot};

@@ -30,12 +30,9 @@ use state::V2Tree;
 use crate::dirs::{missing_dirs, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::new_cluster::{self, NewCluster};
 use crate::prepared_member::PreparedMemberLock;
+use crate::safe::{SAFE_BUMP, bump_by_clock};
 use crate::{DbOpener, Error, OnCopied, RestoreError, chown_advice, copy_snapshot};
 use crate::{FirstLog, warnings};
-
-/// The amount by which `--safe` raises the revision. It is that of etcd's documentation: a cluster
-/// with 1500 writes per second does not reach it in the week after the backup.
-pub const SAFE_BUMP: u64 = 1_000_000_000;
 
 /// The only segment of a new log.
 const FIRST_SEGMENT: &str = "0000000000000000-0000000000000000.wal";
@@ -67,6 +64,24 @@ pub struct RestoreOptions {
 }
 
 impl RestoreOptions {
+    /// Chooses the revision and the ids for a snapshot with this revision. Returns a warning if an
+    /// earlier restore may have given the same.
+    fn make_safe(&mut self, revision: i64, now: Duration) -> Option<String> {
+        let (by_clock, mut warning) = (bump_by_clock(revision, now), None);
+        if self.bump_revision == 0 && self.initial_cluster.members().len() == 1 {
+            self.bump_revision = by_clock;
+        } else if self.bump_revision == 0 {
+            self.bump_revision = SAFE_BUMP;
+            warning = Some(format!(
+                "if the cluster was restored or recovered since this snapshot was saved, its \
+                 revision and its ids would repeat: in that case, restore all members with the \
+                 same --bump-revision {by_clock}"
+            ));
+        }
+        self.cluster_token += &format!("-{revision}-{}", self.bump_revision);
+        warning
+    }
+
     /// Returns the directory of the log, without a slash at the end, so that a suffix can be added.
     fn final_wal_dir(&self) -> PathBuf {
         let dir = MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref());
@@ -82,6 +97,9 @@ pub struct Steps<'a> {
     pub on_copied: OnCopied<'a>,
     /// Whether the directories of the data and the log may have files that belong to no member.
     pub allows_other_files: bool,
+    /// The Unix time, for `--safe`. The revision is then raised also without an amount in the
+    /// options, and the ids follow from it.
+    pub safe_at: Option<Duration>,
 }
 
 impl Default for Steps<'_> {
@@ -90,6 +108,7 @@ impl Default for Steps<'_> {
             segment_bytes: wal::Options::default().segment_bytes,
             on_copied: &|_, _| {},
             allows_other_files: false,
+            safe_at: None,
         }
     }
 }
@@ -112,7 +131,7 @@ pub fn restore_with_db<E: From<Error>>(
     steps: Steps<'_>,
     make_db: impl FnOnce(&Path) -> Result<(Backend, Option<V2Tree>), E>,
 ) -> Result<Vec<String>, E> {
-    let cluster = NewCluster::new(options, &new_cluster::resolve).map_err(Error::from)?;
+    let mut cluster = NewCluster::new(options, &new_cluster::resolve).map_err(Error::from)?;
     let target = Target::check(&**disk, options, steps)?;
     refuse_damaged_db(disk, &options.snapshot)?;
     log_progress(options, "restoring snapshot");
@@ -120,7 +139,12 @@ pub fn restore_with_db<E: From<Error>>(
     let lock = PreparedMemberLock::acquire(&**disk, &options.data_dir)?;
     let db_path = target.create_dirs(&**disk).map_err(E::from);
     let restored = db_path.and_then(|path| make_db(&path)).and_then(|db| {
-        let warnings = target.prepare(disk, options, &cluster, db, steps.segment_bytes)?;
+        let (mut options, mut warnings) = (options.clone(), Vec::new());
+        if let Some(now) = steps.safe_at {
+            warnings.extend(options.make_safe(db.0.latest_revision().map_err(Error::from)?, now));
+            cluster = NewCluster::new(&options, &new_cluster::resolve).map_err(Error::from)?;
+        }
+        warnings.extend(target.prepare(disk, &options, &cluster, db, steps.segment_bytes)?);
         target.publish(&**disk)?;
         Ok(warnings)
     });

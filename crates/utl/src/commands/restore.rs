@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use std::path::PathBuf;
 
 use cli::{FlagKind, Flags, flag};
+use env::{Clock as _, RealClock};
 use net::InitialCluster;
 use print::progress::{Progress, Unit};
-use restore::{RestoreOptions, SAFE_BUMP, Steps};
+use restore::{RestoreOptions, Steps};
 
 use super::{Command, Context, Failure};
 
@@ -59,7 +60,7 @@ pub(super) const COMMAND: Command = Command {
             FlagKind::Bool,
             "",
             "choose what Kubernetes and other clients need that watch or cache keys: \
-             --mark-compacted, and --bump-revision 1000000000 unless it is given",
+             --mark-compacted, a large --bump-revision unless it is given, and new IDs",
         ),
         flag(
             "skip-hash-check",
@@ -94,9 +95,10 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
             false => *line.borrow_mut() = None,
         }
     };
-    let steps = Steps { on_copied: &on_copied, ..Steps::default() };
+    let safe_at = flags.bool("safe").then(|| RealClock::new().unix());
+    let steps = Steps { on_copied: &on_copied, safe_at, ..Steps::default() };
     let warnings = restore::restore(&context.opener.disk, &options, steps)?;
-    if bump_revision == 0 {
+    if bump_revision == 0 && safe_at.is_none() {
         tracing::warn!(
             "the revision is that of the snapshot again: clients that watch or cache keys, such as \
              Kubernetes, can miss changes without noticing it. --safe prevents this"
@@ -108,11 +110,11 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the amount by which the revision is raised; 0 keeps it.
+/// Returns the amount by which the revision is raised; 0 keeps it, or leaves it to `--safe`.
 fn bump_revision(flags: &Flags) -> Result<u64, Failure> {
     let amount = flags.uint("bump-revision");
     if flags.bool("safe") {
-        return Ok(if amount > 0 { amount } else { SAFE_BUMP });
+        return Ok(amount);
     }
     if (amount > 0) != flags.bool("mark-compacted") {
         let text = "--mark-compacted required if --revision-bump > 0";

@@ -356,3 +356,39 @@ fn warns_of_the_state_that_the_new_cluster_inherits() {
         assert!(found.contains(text) && !usual.contains(text), "{text}: {found}");
     }
 }
+
+/// Restores with `--safe`, some seconds after a fixed time. Returns revision, first id and warnings.
+fn restore_safely(fixture: &Fixture, options: &RestoreOptions, seconds: u64) -> (i64, u64, String) {
+    let options = RestoreOptions { data_dir: format!("/at-{seconds}").into(), ..options.clone() };
+    let safe_at = Some(std::time::Duration::from_secs(1_800_000_000 + seconds));
+    let steps = Steps { segment_bytes: SEGMENT_BYTES, safe_at, ..Steps::default() };
+    let warnings = restore::restore(&fixture.opener().disk, &options, steps).unwrap().concat();
+    let state = open_state(&fixture.disk, &options.data_dir);
+    (state.views().reader.current_revision(), state.views().members.list()[0].id.0, warnings)
+}
+
+#[test]
+fn each_safe_restore_of_a_sole_member_gives_new_ids_and_a_higher_revision() {
+    let fixture = Fixture::new();
+    let old = options(&fixture.snapshot);
+    let newer =
+        RestoreOptions { skip_hash_check: true, ..options(Path::new("/at-0/member/snap/db")) };
+    let restores = [(&old, 0), (&newer, 1), (&old, 2)];
+    let [first, second, third] =
+        restores.map(|(options, at)| restore_safely(&fixture, options, at));
+    assert!(1_000_000_000 < first.0 && first.0 < second.0 && second.0 < third.0);
+    assert!(first.1 != second.1 && first.1 != third.1 && second.1 != third.1);
+}
+
+#[test]
+fn members_that_are_restored_safely_on_different_days_get_the_same_new_ids() {
+    let (fixture, urls) = (Fixture::new(), ["http://localhost:2380", "http://localhost:2381"]);
+    let initial_cluster = cluster(&format!("default={},b={}", urls[0], urls[1]));
+    let options = RestoreOptions { initial_cluster, ..options(&fixture.snapshot) };
+    let [first, second] = [0, 100_000].map(|at| restore_safely(&fixture, &options, at));
+    assert_eq!((first.0, first.1), (second.0, second.1));
+    assert!(urls.iter().all(|url| state::member_id(&[url], "etcd-cluster", None).0 != first.1));
+    assert!(first.2.contains("--bump-revision 3277439999991"), "{}", first.2);
+    let again = RestoreOptions { bump_revision: 3_277_439_999_991, ..options };
+    assert_ne!(restore_safely(&fixture, &again, 1).1, first.1);
+}
