@@ -42,6 +42,8 @@ pub enum OwnFile {
     Rejoin,
     /// The record that the snapshot files have keys of the v2 API.
     V2Keys,
+    /// The ids whose removal this member has seen a quorum commit.
+    Removals,
     /// The remaining times of leases at the stop of a sole voter.
     UnrenewedLeases,
     /// The directory with temporary files of continuous backups.
@@ -106,6 +108,7 @@ impl MemberDir {
             OwnFile::AnotherHistory => "another-history",
             OwnFile::Rejoin => "rejoin",
             OwnFile::V2Keys => "v2-keys",
+            OwnFile::Removals => "removals",
             OwnFile::UnrenewedLeases => "unrenewed-leases",
             OwnFile::BackupScratch => "backup.tmp",
         })

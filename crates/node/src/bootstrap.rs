@@ -26,9 +26,11 @@ use crate::observability::lifecycle_log::{self, MemberLog};
 use crate::observability::slow_apply_log::SlowApplyLog;
 use crate::raft_loop::log_writer::LogWriter;
 use crate::raft_loop::{Parts, RaftLoop, RaftLoopOptions};
+use crate::rejoin::PeerStatus;
 use crate::storage::auto_compactor::AutoCompactor;
 use crate::storage::damage::remove_checksums;
 use crate::storage::member_list::{self, node_id};
+use crate::storage::removals::Removals;
 use crate::storage::snapshot::Snapshots;
 use crate::storage::state_opener::StateOpener;
 use crate::storage::v2_keys_marker;
@@ -66,6 +68,7 @@ struct Bootstrapper<'a> {
     segment_bytes: u64,
     removed_files: Arc<RemovedFiles>,
     opener: StateOpener,
+    first_status: PeerStatus,
 }
 
 /// Opens the member in the data directory, or creates a new one.
@@ -82,7 +85,7 @@ pub(crate) fn bootstrap_with_segments(
     options: &Options,
     segment_bytes: u64,
 ) -> Result<Bootstrapped, Fatal> {
-    crate::rejoin::check_id_is_not_retired(environment, options)?;
+    let first_status = crate::rejoin::status_at_start(environment, options)?;
     let member_dir = MemberDir::of(&options.data_dir);
     let (snap_dir, wal_dir) =
         (member_dir.snap_dir(), member_dir.wal_dir(options.wal_dir.as_deref()));
@@ -98,6 +101,7 @@ pub(crate) fn bootstrap_with_segments(
         segment_bytes,
         removed_files,
         opener,
+        first_status,
     }
     .run();
     let Some(guard) = guard else { return started };
@@ -536,12 +540,12 @@ impl Bootstrapper<'_> {
         let bootstrap_peers = self.bootstrap_peers();
         let now = self.environment.clock.now();
         let (metrics, unix) = (Arc::default(), self.environment.clock.unix());
+        let commit = raft.status().hard_state.commit.0;
         let context = Arc::new(Context {
             environment: self.environment.clone(),
             start_time: StartTime { monotonic: now, unix },
             cluster_id,
             member_id,
-            process_id: self.options.process_id,
             leader_priority: self.options.leader_priority,
             member_dir: self.member_dir.clone(),
             limits: Limits::new(self.options),
@@ -560,7 +564,8 @@ impl Bootstrapper<'_> {
             metrics,
             peers: PeersHandle::default(),
             v2_members: V2Members::new(self.options.enable_v2),
-            vacancies: Default::default(),
+            first_status: PeerStatus { cluster_id: Some(cluster_id), ..self.first_status },
+            removals: Removals::read(&*self.environment.disk, &self.member_dir, commit),
             raft_thread: OnceLock::new(),
         });
         let random = Random::new(member_id ^ self.environment.clock.unix().as_nanos() as u64);

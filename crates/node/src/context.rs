@@ -9,7 +9,7 @@ pub(crate) mod tokens;
 pub(crate) mod v2_members;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ use crate::context::v2_members::V2Members;
 use crate::observability::lifecycle_log::MemberLog;
 use crate::observability::metrics::Metrics;
 use crate::observability::slow_apply_log::SlowApplyLog;
+use crate::storage::removals::Removals;
 use crate::storage::state_opener::StateOpener;
 use crate::supervisor::Supervisor;
-use crate::supervisor::rejoin::vacancies::Vacancies;
+use crate::supervisor::rejoin::{DataState, PeerStatus};
 use crate::transport::PeersHandle;
 use crate::{Environment, Fatal, Options};
 
@@ -36,7 +37,6 @@ pub(crate) struct Context {
     pub(crate) start_time: StartTime,
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
-    pub(crate) process_id: u64,
     pub(crate) leader_priority: i64,
     pub(crate) member_dir: MemberDir,
     pub(crate) limits: Limits,
@@ -53,7 +53,9 @@ pub(crate) struct Context {
     pub(crate) v2_members: V2Members,
     /// Its lock is never held while a disk or another member is awaited.
     pub(crate) supervisor: Mutex<Supervisor>,
-    pub(crate) vacancies: Mutex<Vacancies>,
+    /// The status for other members, as far as it is known at the start.
+    pub(crate) first_status: PeerStatus,
+    pub(crate) removals: Removals,
     /// The thread `raft`, once it runs.
     pub(crate) raft_thread: OnceLock<Thread>,
 }
@@ -70,8 +72,6 @@ pub(crate) struct Limits {
     pub(crate) strict_reconfig: bool,
     pub(crate) max_learners: usize,
     pub(crate) learner_serves_clients: bool,
-    /// Whether this member needs a free place for a learner after a loss of its data.
-    pub(crate) auto_rejoin: bool,
 }
 
 impl Limits {
@@ -84,7 +84,6 @@ impl Limits {
             strict_reconfig: options.strict_reconfig_check,
             max_learners: options.max_learners,
             learner_serves_clients: options.learner_serves_clients,
-            auto_rejoin: options.auto_rejoin,
         }
     }
 }
@@ -105,17 +104,18 @@ impl Context {
         self.member_dir.snap_dir()
     }
 
-    /// Locks the places that other members have given up.
-    pub(crate) fn vacancies(&self) -> MutexGuard<'_, Vacancies> {
-        self.vacancies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes that a member is about to remove its own id, if that is still listed.
-    pub(crate) fn announce_removal(&self, views: &state::Views, id: u64) {
-        // With the lock taken first, a removal at the same time is noted afterwards.
-        let mut vacancies = self.vacancies();
-        if let Some(member) = views.members.member(state::MemberId(id)) {
-            vacancies.announce(self.now(), member, views.members.membership().voters().count());
+    /// Returns the status that other members ask for. A fresh cluster has never had a leader.
+    pub(crate) fn peer_status(&self, views: &state::Views, is_fresh: bool) -> PeerStatus {
+        let membership = views.members.membership();
+        let voters = membership.voters().filter(|voter| voter.id.0 != self.member_id);
+        let limits = voters.map(|voter| self.peers.learner_limits().get(&voter.id.0).copied());
+        PeerStatus {
+            voters_max_learners: limits.min().flatten(),
+            state: if is_fresh { DataState::Fresh } else { DataState::Member },
+            has_keys: views.reader.current_revision() > 1,
+            wants_vote: self.member_status.wants_vote.is_set(),
+            removed_ids: self.removals.ids(),
+            ..self.first_status.clone()
         }
     }
 

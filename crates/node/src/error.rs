@@ -293,10 +293,22 @@ pub enum Fatal {
     #[error(
         "the cluster has another history: {0}. Were other members wiped or rolled back? This \
          member keeps its data, which may be the only copy of acknowledged writes. Copy its data \
-         directory, then either replace the member, or stop the others and start it with \
-         --force-new-cluster: see docs/operate/another-history.md"
+         directory, then either replace the member, or stop the others and run `pintle recover` on \
+         it: see docs/operate/another-history.md"
     )]
     AnotherHistory(String),
+    /// Another process with the id of this member answers at its peer URL.
+    #[error(
+        "this member already runs on another machine, so this one has a copy of its data. To test \
+         a copy, make it a cluster of its own with `pintle recover`"
+    )]
+    RunsElsewhere,
+    /// The log lacks entries that this id has acknowledged, and no member connects to this process.
+    #[error(
+        "this member has an old copy of its log, and no other member reaches it, so it may run on \
+         another machine. To test a copy, make it a cluster of its own with `pintle recover`"
+    )]
+    UnreachedWithOldLog,
     /// The options do not fit the data directory or the cluster.
     #[error("{0}")]
     Bootstrap(String),
@@ -315,6 +327,7 @@ impl Fatal {
             | Self::DbWithoutLog(_)
             | Self::LogBehindDb { .. }
             | Self::Metadata(_)
+            | Self::UnreachedWithOldLog
             | Self::State(state::Error::Record { .. }) => true,
             Self::Storage(error) | Self::State(state::Error::Storage(error)) => error.is_damage(),
             Self::Db(error) => error.is_damage(),

@@ -63,16 +63,6 @@ impl<'a> Membership<'a> {
         self.driver.views().members.is_removed(MemberId(id))
     }
 
-    /// Notes that a member is about to remove its own id in order to join again.
-    pub fn announce_removal(self, id: u64) {
-        self.context.announce_removal(&self.driver.views(), id);
-    }
-
-    /// Returns the ids whose removal was announced, and whose machines have no new id yet.
-    pub fn given_up_ids(self) -> Vec<u64> {
-        self.context.vacancies().given_up_ids(self.context.now())
-    }
-
     /// Returns the members that have connected to a peer URL of this one.
     pub fn callers(self) -> Vec<MemberId> {
         let has_called =

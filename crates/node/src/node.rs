@@ -125,6 +125,11 @@ impl Node {
         self.context.member_id
     }
 
+    /// The random number that tells this process from others with the same options and files.
+    pub fn process_id(&self) -> u64 {
+        self.context.first_status.process_id
+    }
+
     /// The id of the cluster.
     pub fn cluster_id(&self) -> u64 {
         self.context.cluster_id

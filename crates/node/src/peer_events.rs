@@ -77,6 +77,11 @@ impl<'a> PeerEvents<'a> {
         self.context.fail(crate::Fatal::Removed);
     }
 
+    /// Stops this member, as another one has found its original at its peer URL.
+    pub fn report_copy(self) {
+        self.context.fail(crate::Fatal::RunsElsewhere);
+    }
+
     fn report(self, id: u64, event: impl FnOnce(NodeId) -> PeerEvent) {
         if let Some(id) = NodeId::new(id) {
             self.driver.queue.push_peer_event(event(id), usize::MAX);

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::context::Context;
 use crate::driver::Driver;
-use crate::rejoin::{DataState, PeerStatus};
+use crate::rejoin::PeerStatus;
 use crate::supervisor::DiskState;
 use crate::{Error, PeerReport, SERVER_VERSION};
 
@@ -39,21 +39,7 @@ impl<'a> Status<'a> {
         let members = self.driver.views().members.list();
         let is_fresh = members.iter().all(|member| member.client_urls.is_empty())
             && self.driver.with_raft_loop(|raft_loop| raft_loop.has_only_initial_entries()).await?;
-        let voters =
-            members.iter().filter(|it| !it.is_learner && it.id.0 != self.context.member_id);
-        let limits =
-            voters.map(|voter| self.context.peers.learner_limits().get(&voter.id.0).copied());
-        Ok(PeerStatus {
-            voters_max_learners: limits.min().flatten(),
-            process_id: self.context.process_id,
-            state: if is_fresh { DataState::Fresh } else { DataState::Member },
-            cluster_id: Some(self.context.cluster_id),
-            has_keys: self.driver.views().reader.current_revision() > 1,
-            priority: self.context.leader_priority,
-            max_learners: self.context.limits.max_learners,
-            auto_rejoin: self.context.limits.auto_rejoin,
-            wants_vote: self.context.member_status.wants_vote.is_set(),
-        })
+        Ok(self.context.peer_status(&self.driver.views(), is_fresh))
     }
 
     /// Returns the report of this member for the supervisors of the others.

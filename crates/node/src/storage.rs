@@ -15,6 +15,7 @@ pub(crate) mod disk_reserve;
 pub(crate) mod kept_log;
 pub(crate) mod marker_file;
 pub(crate) mod member_list;
+pub(crate) mod removals;
 pub(crate) mod scrub;
 pub(crate) mod snapshot;
 pub(crate) mod state_opener;

@@ -103,9 +103,9 @@ pub trait PeerTransport: Send + Sync + 'static {
     /// not connected.
     fn active_for(&self, id: u64) -> Option<Duration>;
 
-    /// Returns whether a member has connected to a peer URL of this one. By default none has.
+    /// Returns whether a member has connected to a peer URL of this one. By default all have.
     fn is_reached_by(&self, _id: u64) -> bool {
-        false
+        true
     }
 
     /// Returns whether the process at the URLs of a member refuses this one, for example as one of

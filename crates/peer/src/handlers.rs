@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use crate::authorizer::Authorizer;
 use crate::cluster_info::{ASK_FOR_V2, MemberJson};
 use crate::codec::StreamType;
+use crate::copies;
 use crate::headers::{self, CLUSTER_ID};
 use crate::lease_renewals::{BATCH_CONTENT_TYPE, BATCH_PATH, decode_numbers, encode_numbers};
 use crate::member_status;
@@ -95,12 +96,15 @@ pub(crate) async fn handle(
         response.headers_mut().insert(ALLOW, allow);
         return response;
     }
+    if copies::is_from_copy(shared, request.headers()).await {
+        return reject_request(shared, request.headers(), Rejection::Copy);
+    }
     let mut response = match path.as_str() {
         "/raft" => receive_message(shared, &node, request).await,
         "/raft/snapshot" => snapshot_receiver::handle_snapshot(shared, &node, request).await,
         "/raft/probing" => return respond_to_probe(&node),
         "/members" => members(&node),
-        member_status::PATH => status(&node, request.uri()).await,
+        member_status::PATH => status(&node).await,
         "/members/hashkv" => hash_kv(shared, &node, request).await,
         "/version" => return version(&node, request.uri().query() == Some(ASK_FOR_V2)),
         "/downgrade/enabled" => downgrade_enabled(&node).await,
@@ -331,14 +335,10 @@ fn members_json(members: &[Member]) -> String {
     format!("{json}\n")
 }
 
-async fn status(node: &Node, uri: &http::Uri) -> HttpResponse {
-    if let Some(id) = member_status::announced_removal(uri) {
-        node.membership().announce_removal(id);
-    }
+async fn status(node: &Node) -> HttpResponse {
     match node.status().for_peers().await {
         Ok(status) => {
-            let (report, given_up_ids) = (node.status().report(), node.membership().given_up_ids());
-            let body = member_status::encode_with(&status, Some(&report), &given_up_ids);
+            let body = member_status::encode_with(&status, Some(&node.status().report()));
             new_response(StatusCode::OK, "application/json", body)
         }
         Err(error) => error_response(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),

@@ -17,6 +17,8 @@ pub(crate) const SERVER_VERSION: HeaderName = HeaderName::from_static("x-server-
 pub(crate) const MIN_CLUSTER_VERSION: HeaderName = HeaderName::from_static("x-min-cluster-version");
 pub(crate) const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 pub(crate) const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
+/// Only in pintle: the id of the sender's process.
+pub(crate) const PROCESS: HeaderName = HeaderName::from_static("x-pintle-process");
 /// Only in pintle: the member that responds has a slow or stalled disk.
 pub(crate) const SLOW_DISK: HeaderName = HeaderName::from_static("x-pintle-slow-disk");
 
@@ -79,7 +81,7 @@ pub(crate) fn get_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<
 }
 
 /// Returns the sender's peer URLs.
-pub(crate) fn peer_urls(headers: &HeaderMap) -> Vec<String> {
+pub fn peer_urls(headers: &HeaderMap) -> Vec<String> {
     let urls = get_text(headers, &PEER_URLS).unwrap_or_default();
     urls.split(',').filter(|url| !url.is_empty()).map(str::to_owned).collect()
 }

@@ -37,6 +37,7 @@ mod authorizer;
 mod captures;
 pub mod cluster_info;
 mod codec;
+mod copies;
 mod handlers;
 mod headers;
 mod http_client;
@@ -58,7 +59,7 @@ mod url_mismatch;
 mod write_timeout;
 
 pub use authorizer::{AuthorizationFuture, Authorizer};
-pub use headers::stream_request;
+pub use headers::{peer_urls, stream_request};
 pub use http_client::{Dialer, RequestError};
 pub use server::Server;
 pub use transport::{Identity, Transport};

@@ -13,13 +13,15 @@ use crate::http_client::{Dialer, RequestError};
 /// The path of the route.
 pub const PATH: &str = "/pintle/status";
 
-const STATES: [(DataState, &str); 3] =
-    [(DataState::Empty, "empty"), (DataState::Fresh, "fresh"), (DataState::Member, "member")];
+const STATES: [(DataState, &str); 4] = [
+    (DataState::Empty, "empty"),
+    (DataState::Listening, "listening"),
+    (DataState::Fresh, "fresh"),
+    (DataState::Member, "member"),
+];
 
 /// The start of the query with which a member that waits tells its process id.
 const ASKER_QUERY: &str = "from=";
-/// The start of the query with which a member announces the removal of its own id.
-const REMOVAL_QUERY: &str = "gives-up=";
 
 /// A role in backups. The response has it as a string with this JSON in it.
 #[derive(Serialize, Deserialize)]
@@ -46,6 +48,8 @@ struct StatusJson {
     auto_rejoin: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     wants_vote: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_voter: bool,
     /// The last fields are missing while the member waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     declines_leadership: Option<bool>,
@@ -62,22 +66,17 @@ struct StatusJson {
     /// The highest index that its uploads allow to restore from each of them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     restorable_indexes: BTreeMap<String, u64>,
-    /// The ids whose removal their own machines have announced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    given_up_ids: Vec<String>,
+    removed_ids: Vec<String>,
 }
 
 /// Returns the body of the response.
 pub fn encode(status: &PeerStatus) -> String {
-    encode_with(status, None, &[])
+    encode_with(status, None)
 }
 
 /// Like [`encode`], with the report of a running member.
-pub(crate) fn encode_with(
-    status: &PeerStatus,
-    report: Option<&PeerReport>,
-    given_up_ids: &[u64],
-) -> String {
+pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> String {
     let PeerStatus { process_id, state, cluster_id, has_keys, priority, max_learners, .. } =
         *status;
     let reaches = report.and_then(|it| it.reaches.as_ref());
@@ -98,7 +97,8 @@ pub(crate) fn encode_with(
         reaches: reaches.map(|ids| ids.iter().map(|id| format!("{id:x}")).collect()),
         backups: roles.map(|(place, role)| (place.clone(), encode_role(role))).collect(),
         restorable_indexes: report.map(|it| it.restorable_indexes.clone()).unwrap_or_default(),
-        given_up_ids: given_up_ids.iter().map(|id| format!("{id:x}")).collect(),
+        was_voter: status.was_voter,
+        removed_ids: status.removed_ids.iter().map(|id| format!("{id:x}")).collect(),
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
 }
@@ -112,10 +112,10 @@ fn decode_role((place, text): (String, String)) -> Option<(String, BackupRole)> 
     Some((place, RoleJson::deserialize(&mut serde_json::Deserializer::from_str(&text)).ok()?))
 }
 
-pub(crate) fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
+pub(crate) fn decode(body: &[u8]) -> Option<PeerStatus> {
     let json: StatusJson = serde_json::from_slice(body).ok()?;
     let id = |text: String| u64::from_str_radix(&text, 16);
-    let status = PeerStatus {
+    Some(PeerStatus {
         process_id: id(json.process_id).ok()?,
         // A state of a later version may mean that there is data.
         state: STATES.iter().find(|it| it.1 == json.state).map_or(DataState::Member, |it| it.0),
@@ -126,8 +126,9 @@ pub(crate) fn decode(body: &[u8]) -> Option<(PeerStatus, Vec<u64>)> {
         voters_max_learners: json.voters_max_learners,
         auto_rejoin: json.auto_rejoin,
         wants_vote: json.wants_vote,
-    };
-    Some((status, json.given_up_ids.into_iter().map(id).collect::<Result<_, _>>().ok()?))
+        was_voter: json.was_voter,
+        removed_ids: json.removed_ids.into_iter().map(id).collect::<Result<_, _>>().ok()?,
+    })
 }
 
 /// Returns the report in a response, unless it is from another cluster.
@@ -145,14 +146,14 @@ pub(crate) fn decode_report(body: &[u8], cluster_id: u64) -> Option<PeerReport> 
     })
 }
 
-/// Returns the status of the member at a peer URL, and the ids that it knows to be given up; `None`
-/// if it does not know the route. `asker` is the process id of a member that waits.
+/// Returns the status of the member at a peer URL; `None` if it does not know the route.
+/// `asker` is the process id of a member that waits.
 pub async fn fetch(
     dialer: &Dialer,
     url: &str,
     asker: Option<u64>,
     timeout: Duration,
-) -> Result<Option<(PeerStatus, Vec<u64>)>, RequestError> {
+) -> Result<Option<PeerStatus>, RequestError> {
     let path = asker.map_or(PATH.to_owned(), |id| format!("{PATH}?{ASKER_QUERY}{id:x}"));
     match cluster_info::fetch(dialer, url, &path, timeout).await {
         Ok(response) => decode(response.body())
@@ -161,18 +162,6 @@ pub async fn fetch(
         Err(error) if error.is_status(http::StatusCode::NOT_FOUND) => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-/// Tells the member at a peer URL that this one is about to remove its own id.
-pub async fn announce_removal(dialer: Dialer, url: String, id: u64, timeout: Duration) {
-    // A member that has missed it only cannot tell of it later.
-    let _ =
-        cluster_info::fetch(&dialer, &url, &format!("{PATH}?{REMOVAL_QUERY}{id:x}"), timeout).await;
-}
-
-/// Returns the id whose removal a request for the status announces.
-pub(crate) fn announced_removal(uri: &http::Uri) -> Option<u64> {
-    u64::from_str_radix(uri.query()?.strip_prefix(REMOVAL_QUERY)?, 16).ok()
 }
 
 /// Returns the process id of a member that waits, if this is its request for the status.
@@ -189,11 +178,11 @@ mod tests {
     fn the_format_is_stable_and_an_unknown_state_counts_as_data() {
         let text = r#"{"process-id":"ff","state":"empty","cluster-id":"a1","has-keys":false,"#;
         let text = format!("{text}\"priority\":-1,\"max-learners\":2}}\n");
-        let status = decode(text.as_bytes()).unwrap().0;
+        let status = decode(text.as_bytes()).unwrap();
         assert_eq!((status.state, status.cluster_id), (DataState::Empty, Some(0xa1)));
         assert_eq!(encode(&status), text);
         let later = text.replace("\"empty\"", "\"new\",\"more\":1");
-        assert_eq!(decode(later.as_bytes()).unwrap().0.state, DataState::Member);
+        assert_eq!(decode(later.as_bytes()).unwrap().state, DataState::Member);
     }
 
     #[test]
@@ -217,9 +206,10 @@ mod tests {
                 .into(),
             restorable_indexes: [("a".into(), 9)].into(),
         });
-        let status = decode(waiting.as_bytes()).unwrap().0;
-        let running = encode_with(&status, fitness.as_ref(), &[0xb2]);
-        assert_eq!(decode(running.as_bytes()), Some((status, vec![0xb2])));
+        let status = decode(waiting.as_bytes()).unwrap();
+        let status = PeerStatus { was_voter: true, removed_ids: vec![0xb2], ..status };
+        let running = encode_with(&status, fitness.as_ref());
+        assert_eq!(decode(running.as_bytes()), Some(status));
         assert!(running.contains(r#""backups":{"a":"{\"shipping\":5}","b":"\"unable\""}"#));
         assert_eq!(decode_report(running.as_bytes(), 0xa1), fitness);
         assert_eq!(decode_report(running.as_bytes(), 0xa2), None);

@@ -89,7 +89,7 @@ async fn post_message(
             shared.report_unreachable(peer.id);
             // For a forwarded proposal, etcd responds about the member that has made it.
             if message.from() == shared.identity.member_id {
-                shared.stop_if_removed(&error);
+                shared.stop_if_told(&error);
             }
         }
     }

@@ -30,17 +30,26 @@ pub(crate) enum Rejection {
     UnknownSender,
     /// The request is meant for another member.
     MemberId,
+    /// Only in pintle: another process with the sender's id answers at its peer URL.
+    Copy,
 }
 
 impl Rejection {
-    const ALL: [Self; 5] =
-        [Self::Version, Self::ClusterId, Self::Removed, Self::UnknownSender, Self::MemberId];
+    const ALL: [Self; 6] = [
+        Self::Version,
+        Self::ClusterId,
+        Self::Removed,
+        Self::UnknownSender,
+        Self::MemberId,
+        Self::Copy,
+    ];
 
     /// Returns the status of the response to the sender.
     pub(crate) const fn status(self) -> StatusCode {
         match self {
             Self::Version | Self::ClusterId | Self::MemberId => StatusCode::PRECONDITION_FAILED,
             Self::Removed => StatusCode::GONE,
+            Self::Copy => StatusCode::CONFLICT,
             Self::UnknownSender => StatusCode::NOT_FOUND,
         }
     }
@@ -54,6 +63,7 @@ impl Rejection {
             Self::Removed => "removed member",
             Self::UnknownSender => "error sender not found",
             Self::MemberId => "to field mismatch",
+            Self::Copy => "member runs in another process",
         }
     }
 
@@ -72,6 +82,7 @@ impl Rejection {
             Self::Removed => "rejected stream from remote peer because it was removed",
             Self::UnknownSender => "failed to find remote peer in cluster",
             Self::MemberId => "ignored streaming request; ID mismatch",
+            Self::Copy => "rejected a copy of a member that runs on another machine",
         }
     }
 
@@ -89,6 +100,7 @@ impl Rejection {
                 "request sent was ignored by remote peer because it does not know this member"
             }
             Self::MemberId => "request sent was ignored by remote peer due to member ID mismatch",
+            Self::Copy => "request sent was ignored by remote peer because this is a copy",
         }
     }
 
@@ -115,13 +127,14 @@ impl Rejection {
                 "a peer URL leads to the wrong member: compare `pintle member list` with \
                  --initial-advertise-peer-urls of the members, and run `pintle member update`"
             }
+            Self::Copy => "stop the machine that was started with a copy of the member's data",
         }
     }
 
     /// Returns the minimum duration before the rejection is logged.
     const fn log_delay(self) -> Duration {
         match self {
-            Self::Version | Self::ClusterId | Self::Removed => Duration::ZERO,
+            Self::Version | Self::ClusterId | Self::Removed | Self::Copy => Duration::ZERO,
             Self::UnknownSender | Self::MemberId => TRANSIENT_PERIOD,
         }
     }

@@ -1,6 +1,6 @@
 //! Another member: its URLs, streams and connections.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -31,6 +31,8 @@ pub(crate) struct RemotePeer {
     advertised_urls: Mutex<Vec<String>>,
     /// Index of the URL to try first, modulo the number of URLs.
     url_index: AtomicUsize,
+    /// The id of the last process that was accepted as this member; 0 before the first.
+    pub(crate) process_id: AtomicU64,
     pub(crate) msgapp_writer: Arc<StreamWriter>,
     pub(crate) message_writer: Arc<StreamWriter>,
     pub(crate) pipeline: Pipeline,
@@ -75,6 +77,7 @@ impl RemotePeer {
             urls: Mutex::new(urls),
             advertised_urls: Mutex::default(),
             url_index: AtomicUsize::new(0),
+            process_id: AtomicU64::new(0),
             msgapp_writer: new_writer(StreamType::MsgApp),
             message_writer: new_writer(StreamType::Message),
             pipeline,

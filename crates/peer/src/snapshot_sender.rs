@@ -103,7 +103,7 @@ async fn send_and_log(
             shared.metrics.snapshot_send_failures.with_label_values(&labels).inc();
             shared.metrics.sent_failures.with_label_values(&labels).inc();
             shared.report_unreachable(peer.id);
-            shared.stop_if_removed(&error);
+            shared.stop_if_told(&error);
             tracing::warn!(
                 "snapshot-index" = index,
                 "remote-peer-id" = peer.id_text,

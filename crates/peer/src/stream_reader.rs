@@ -77,7 +77,7 @@ pub(crate) async fn read_streams(
             }
             Err(error) => {
                 peer.url_failed(&url);
-                shared.stop_if_removed(&error);
+                shared.stop_if_told(&error);
                 if !peer.warn_if_rejected(&error, shared.identity.cluster_id) {
                     log_dial_error(&peer, stream_type, error, &mut logged_error);
                 }

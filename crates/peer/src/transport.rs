@@ -165,6 +165,9 @@ impl Shared {
     pub(crate) fn insert_headers(&self, headers: &mut HeaderMap) {
         let Identity { member_id, cluster_id, urls, .. } = &self.identity;
         headers::insert_identity(headers, *member_id, *cluster_id, urls);
+        if let Some(node) = self.node() {
+            headers::insert_id(headers, headers::PROCESS, node.process_id());
+        }
     }
 
     pub(crate) fn report_unreachable(&self, id: u64) {
@@ -202,13 +205,14 @@ impl Shared {
         }
     }
 
-    /// Stops this member if a response says that it was removed. One member's word is enough: after
-    /// `--force-new-cluster` only one knows, and the others could form a quorum of their own.
-    pub(crate) fn stop_if_removed(&self, error: &RequestError) {
-        if rejection::is_removal(error)
-            && let Some(node) = self.node()
-        {
+    /// Stops this member if a response says that it is a copy, or was removed. One member's word is
+    /// enough: after `--force-new-cluster` only one knows, and the others could form a quorum.
+    pub(crate) fn stop_if_told(&self, error: &RequestError) {
+        let Some(node) = self.node() else { return };
+        if rejection::is_removal(error) {
             node.peer_events().report_removed();
+        } else if rejection::Rejection::from_error(error) == Some(rejection::Rejection::Copy) {
+            node.peer_events().report_copy();
         }
     }
 
@@ -477,7 +481,7 @@ impl PeerTransport for Transport {
         self.shared.spawn_request(async move {
             let response = shared.request(member, || get(crate::member_status::PATH)).await;
             let status = crate::member_status::decode(&response.map_err(peer_error)?);
-            Ok(status.ok_or_else(|| malformed_response(&"no status of a member"))?.0)
+            status.ok_or_else(|| malformed_response(&"no status of a member"))
         })
     }
 

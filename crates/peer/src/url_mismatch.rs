@@ -110,7 +110,6 @@ async fn is_reached(shared: &Shared, own: &Mismatch) -> bool {
     }
     // A member that stops has nothing to report.
     let Some(node) = shared.node() else { return true };
-    let Ok(own_status) = node.status().for_peers().await else { return true };
     // An answer at a loopback address says nothing about members on other machines.
     let is_loopback = |url: &String| Url::parse(url).is_ok_and(|url| url.is_loopback());
     let is_only_local = own.advertised.iter().all(is_loopback);
@@ -120,7 +119,7 @@ async fn is_reached(shared: &Shared, own: &Mismatch) -> bool {
         }
         let timeout = shared.identity.dial_timeout.min(CHECK_INTERVAL);
         let status = member_status::fetch(&shared.identity.dialer, url, None, timeout).await;
-        if matches!(status, Ok(Some((status, _))) if status.process_id == own_status.process_id) {
+        if matches!(status, Ok(Some(status)) if status.process_id == node.process_id()) {
             return true;
         }
     }

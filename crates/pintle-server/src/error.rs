@@ -49,6 +49,8 @@ impl Error {
         let text = text_of(fatal);
         match fatal {
             Fatal::Bootstrap(_)
+            | Fatal::RunsElsewhere
+            | Fatal::UnreachedWithOldLog
             | Fatal::DbWithoutLog(_)
             | Fatal::LogBehindDb { .. }
             | Fatal::V2Snapshot(_) => Self::Bootstrap(text),

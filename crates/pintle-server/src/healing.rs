@@ -17,10 +17,10 @@ mod waiting_room;
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use config::{ClusterState, MemberConfig};
-use node::rejoin::{Action, Answers, MemberList, PeerStatus, Policy, Rejoin};
-use node::{Bootstrap, Environment, Fatal, Node};
+use node::rejoin::{Action, Answers, MemberList, Policy, Rejoin};
+use node::{Bootstrap, Environment, Fatal, MemberId, Node};
 use peer::Dialer;
 use tokio::time::{Instant, sleep};
 
@@ -47,8 +47,6 @@ pub(crate) struct Healer {
     rejoin: Rejoin,
     admin: Admin,
     process_id: u64,
-    /// The peer URLs of the members that this one has seen while it ran.
-    seen_urls: Vec<String>,
     /// Serves the client URLs until the member does.
     waiting_room: Option<WaitingRoom>,
     metrics: HealingMetrics,
@@ -71,7 +69,6 @@ impl Healer {
             admin: Admin::new(config, &member.listeners.peer_tls)?,
             rejoin: Rejoin::open(environment, options)?,
             process_id: member.process_id,
-            seen_urls: Vec::new(),
             waiting_room: None,
             metrics: HealingMetrics::new(),
         }))
@@ -93,8 +90,8 @@ impl Healer {
     }
 
     /// With `--rejoin-if-removed`, asks the others once before the member starts with its own log.
-    /// Returns whether it joins again instead. With `--strict-membership` too, fails if they run
-    /// another cluster without it.
+    /// Returns whether it was removed. With `--strict-membership` too, fails if they run another
+    /// cluster without it.
     pub(crate) async fn is_removed_at_start(
         &mut self,
         config: &MemberConfig,
@@ -108,48 +105,23 @@ impl Healer {
         Ok(joins_again?)
     }
 
-    /// Returns whether a member that has stopped because of its removal joins again. It waits for
-    /// an answer that tells this, because nothing restarts a member that exits after its removal.
-    pub(crate) async fn rejoins_after_removal(
-        &mut self,
-        BoundMember { config, .. }: &BoundMember,
-        dialer: Dialer,
-    ) -> bool {
-        if !config.healing.auto_rejoin && !config.healing.rejoin_if_removed {
-            return false;
-        }
-        let urls = urls_in_options(config).await.into_iter().chain(self.seen_urls.clone());
-        let questions = Questions::new(config, dialer, urls).with_stand_in(MemberList::default());
-        let questions = questions.in_cluster(self.rejoin.cluster_id_in_log());
-        let mut log = WaitLog::new("waiting to learn whether this member was replaced");
-        loop {
-            let answers = questions.ask_others(&self.admin).await;
-            if self.rejoin.note_removal(&own_peer_urls(config), &answers) {
-                return true;
-            }
-            if self.rejoin.shows_removal(&answers) || questions.knows_no_other_member() {
-                tracing::warn!(
-                    remedy = "to let it join again, start it with --rejoin-if-removed",
-                    "this member was removed from the cluster, and stays out"
-                );
-                return false;
-            }
-            let reason = "no member has sent a list from after its removal: if the cluster has \
-                          moved, put one of its peer URLs into --join";
-            log.pause(reason.to_owned()).await;
-        }
+    /// Returns whether a member that has stopped for its removal asks if it has a place again.
+    pub(crate) fn asks_after_removal(&mut self) -> bool {
+        self.rejoin.note_removal()
+    }
+
+    /// Returns whether the member asks the others because its id was removed.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.rejoin.is_removed()
     }
 
     /// Remembers the peer URLs of the members, to ask them after this one has stopped.
     pub(crate) fn remember_members(&mut self, node: &Node) {
-        let members = own_list(node).members;
-        // Until a new member has caught up, its list is empty or outdated.
-        if self.seen_urls.is_empty() || members.iter().any(|it| it.id.0 == node.member_id()) {
-            self.seen_urls = peer_urls(&members);
-        }
+        self.rejoin.note_members(&own_list(node), MemberId(node.member_id()));
     }
 
-    /// Waits until the member has a place in a cluster. `cluster` is `None` with `--join`.
+    /// Waits until the member has a place in a cluster. `cluster` is `None` with `--join`. Fails
+    /// with [`Fatal::Removed`] if it was removed and stays out.
     pub(crate) async fn find_place(
         &mut self,
         member: &BoundMember,
@@ -157,51 +129,43 @@ impl Healer {
         dialer: Dialer,
     ) -> anyhow::Result<Bootstrap> {
         let BoundMember { config, listeners, .. } = member;
-        if config.healing.auto_rejoin {
+        if config.healing.auto_rejoin && !self.rejoin.is_removed() {
             mounts::check_mounted(config).map_err(anyhow::Error::msg)?;
         }
         let mut data = InitialData::of(config, cluster);
         let mut token = data.as_ref().map(InitialData::token);
         let mut policy = policy(member, cluster, token.as_ref(), self.is_joining()).await?;
-        let mut questions = self.questions(config, cluster, dialer.clone())?;
-        if let Some(reason) = self.rejoin.reason() {
+        if let Some(reason) = self.rejoin.reason().filter(|_| !self.rejoin.is_removed()) {
             let message = "this member has lost data or its id, and replaces itself";
             tracing::warn!(error = %reason, "{message}");
         }
         self.leave_waiting_room();
-        let room = WaitingRoom::open(listeners, self.status(config, &policy))?;
+        let room = WaitingRoom::open(listeners, self.rejoin.status(&policy))?;
         let mut log = WaitLog::new("waiting to join the cluster");
         loop {
-            questions = questions.in_cluster(self.rejoin.cluster_id());
-            let answers = room.add_requests(questions.ask_all(&mut self.admin).await);
+            let questions = self.questions(config, cluster, dialer.clone())?;
+            let mut answers = room.add_requests(questions.ask_all(&mut self.admin).await);
             let may_form = !self.is_joining() && policy.initial_members.is_some();
-            let mut obstacle = None;
+            if may_form && answers.quorum.is_err() {
+                answers.strangers =
+                    questions.ask_strangers(&self.admin, room.strangers(&policy)).await;
+            }
             if let Some(InitialData::Backup(backup)) = &mut data
                 && may_form
                 && answers.quorum.is_err()
             {
                 backup.refresh(config);
-                obstacle = backup.obstacle().map(str::to_owned);
                 if token != Some(backup.token()) {
                     token = Some(backup.token());
                     policy = self::policy(member, cluster, token.as_ref(), false).await?;
                 }
+                policy.obstacle_to_forming = backup.obstacle().map(str::to_owned);
             }
-            let action = match (self.rejoin.next_action(&policy, &answers)?, obstacle) {
-                (Action::Start(Bootstrap::New { .. }), Some(obstacle)) => Action::Wait(obstacle),
-                (Action::Wait(reason), Some(it)) => Action::Wait(format!("{it}; {reason}")),
-                (action, _) => action,
-            };
-            room.set_status(self.status(config, &policy));
-            if let Action::Remove(id) = action {
-                questions.announce_removal(&answers, id.0).await;
-            }
+            let action = self.rejoin.next_action(&policy, &answers)?;
+            room.set_status(self.rejoin.status(&policy));
             let reason = match action {
                 Action::Start(bootstrap) => {
                     log_start(&bootstrap, &answers);
-                    if let Bootstrap::Join { members, .. } = &bootstrap {
-                        self.seen_urls = peer_urls(members);
-                    }
                     self.waiting_room = Some(room.keep_client_urls());
                     if let Some(data) = data {
                         let forms_cluster = matches!(bootstrap, Bootstrap::New { .. });
@@ -210,6 +174,13 @@ impl Healer {
                     return Ok(bootstrap);
                 }
                 Action::Refuse(reason) => bail!(reason),
+                Action::Leave(reason) => {
+                    tracing::warn!(
+                        reason,
+                        "this member was removed from the cluster, and stays out"
+                    );
+                    bail!(Fatal::Removed);
+                }
                 Action::Wait(reason) => reason,
                 change => match self.change_members(&policy, change).await {
                     Ok(()) => continue,
@@ -234,7 +205,11 @@ impl Healer {
     ) -> anyhow::Result<Questions<'a>> {
         let initial = cluster.iter().flat_map(|cluster| cluster.members.members().values());
         let urls = initial.flatten().chain(&config.healing.join).map(ToString::to_string);
-        let questions = Questions::new(config, dialer, urls.chain(self.seen_urls.clone()));
+        let mut questions = Questions::new(config, dialer, urls.chain(self.rejoin.known_urls()));
+        if self.is_removed() {
+            ensure!(!questions.knows_no_other_member(), Fatal::Removed);
+            questions = questions.with_stand_in(MemberList::default());
+        }
         if questions.knows_no_other_member()
             && (config.healing.auto_rejoin || !config.healing.join.is_empty())
         {
@@ -245,22 +220,8 @@ impl Healer {
                 self.rejoin.reason().unwrap_or("there is no log")
             );
         }
-        let questions = questions.by_process(self.process_id);
+        let questions = questions.by_process(self.process_id).in_cluster(self.rejoin.cluster_id());
         Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
-    }
-
-    fn status(&self, config: &MemberConfig, policy: &Policy) -> PeerStatus {
-        PeerStatus {
-            process_id: policy.process_id,
-            state: self.rejoin.data_state(),
-            cluster_id: self.rejoin.cluster_id().or(policy.initial_cluster_id()),
-            has_keys: false,
-            priority: config.raft.leader_priority,
-            max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
-            voters_max_learners: None,
-            auto_rejoin: config.healing.auto_rejoin,
-            wants_vote: false,
-        }
     }
 
     async fn change_members(&mut self, policy: &Policy, change: Action) -> Result<(), String> {
@@ -282,7 +243,7 @@ impl Healer {
                 self.admin.update(&entry).await?;
                 self.rejoin.note_update(entry.id);
             }
-            Action::Start(_) | Action::Wait(_) | Action::Refuse(_) => {}
+            Action::Start(_) | Action::Wait(_) | Action::Refuse(_) | Action::Leave(_) => {}
         }
         Ok(())
     }
@@ -336,20 +297,15 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
         name: config.name.clone(),
         peer_urls: own_peer_urls(config),
         process_id,
-        may_add: false,
-        initial_members: None,
-        restores_snapshot: false,
+        has_password: config.healing.user.is_some(),
         max_voters: config.healing.max_voters,
         is_permanent_learner: config.healing.is_permanent_learner(),
+        ..Policy::default()
     }
 }
 
 fn own_peer_urls(config: &MemberConfig) -> Vec<String> {
     url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect()
-}
-
-fn peer_urls(members: &[node::Member]) -> Vec<String> {
-    members.iter().flat_map(|member| member.peer_urls.clone()).collect()
 }
 
 fn own_list(node: &Node) -> MemberList {

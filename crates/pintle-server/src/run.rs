@@ -75,7 +75,7 @@ fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<St
     loop {
         let found = runtime.block_on(async {
             tokio::select! {
-                found = member.find_cluster(healer.as_mut()) => found.map_err(StopReason::Failed),
+                found = member.find_cluster(healer.as_mut()) => found,
                 _ = owner.stop.changed() => Err(StopReason::Requested),
             }
         });
@@ -86,15 +86,10 @@ fn find_cluster_and_run(mut member: BoundMember, owner: &mut Owner) -> Result<St
         let auth = auth(&member.config).map_err(as_kind(Error::Config))?;
         match Running::start(environment(), node_options(&member, bootstrap)) {
             Ok(running) => {
-                let parts = Parts { running, dialer: dialer.clone(), auth };
+                let parts = Parts { running, dialer, auth };
                 let mut end = run_parts(&runtime, &mut member, parts, healer.as_mut(), owner)?;
-                if let (End::Stop(StopReason::Removed), Some(healer)) = (&end, &mut healer)
-                    && runtime.block_on(async {
-                        tokio::select! {
-                            rejoins = healer.rejoins_after_removal(&member, dialer) => rejoins,
-                            _ = owner.stop.changed() => false,
-                        }
-                    })
+                if end == End::Stop(StopReason::Removed)
+                    && healer.as_mut().is_some_and(Healer::asks_after_removal)
                 {
                     end = End::Rejoin;
                 }
@@ -242,12 +237,12 @@ async fn serve(
     let ready = async {
         let rolled_back = async {
             let Some((healer, dialer)) = &mut healer else { return std::future::pending().await };
-            healer.watch_start(config, dialer, running.node()).await
+            healer.watch_start(config, dialer, running.node()).await;
         };
         tokio::select! {
             biased;
             joined = join(config, running) => joined?,
-            healed = rolled_back => return rejoin_after(healed),
+            () = rolled_back => return Ok(End::Rejoin),
         }
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
@@ -261,7 +256,8 @@ async fn serve(
             };
             healer.settle(config, dialer, running.node()).await?;
             phase.send_replace(Phase::Ready);
-            healer.watch(config, dialer, running.node()).await
+            healer.watch(config, dialer, running.node()).await;
+            Ok(())
         };
         tokio::select! {
             biased;

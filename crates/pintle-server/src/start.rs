@@ -6,6 +6,7 @@ use net::{BindError, ClientTls, InitialCluster, Proxies, TlsInfo};
 use node::Bootstrap;
 
 use crate::bootstrap::{self, BootstrapError, ClusterSpec};
+use crate::error::StopReason;
 use crate::error::{as_kind, text_of};
 use crate::failure_log::{log_discovery_failure, log_start_failure};
 use crate::healing::Healer;
@@ -42,15 +43,18 @@ impl BoundMember {
     pub(crate) async fn find_cluster(
         &self,
         healer: Option<&mut Healer>,
-    ) -> Result<(peer::Dialer, Option<Bootstrap>), Error> {
+    ) -> Result<(peer::Dialer, Option<Bootstrap>), StopReason> {
         let Self { config, .. } = self;
         find_cluster(self, healer).await.map_err(|cause| {
+            if matches!(cause.downcast_ref(), Some(node::Fatal::Removed)) {
+                return StopReason::Removed;
+            }
             let error = Error::Bootstrap(text_of(&*cause));
             match cause.downcast_ref() {
                 Some(BootstrapError::Discovery(failure)) => log_discovery_failure(config, failure),
                 _ => log_start_failure(&error),
             }
-            error
+            StopReason::Failed(error)
         })
     }
 }
@@ -138,6 +142,10 @@ async fn find_cluster(
     };
     let cluster = match is_restart || !config.healing.join.is_empty() {
         true => None,
+        // It also knows the members that it has seen while it ran.
+        false if healer.as_deref().is_some_and(Healer::is_removed) => {
+            bootstrap::resolve_cluster(config).await.ok()
+        }
         false => Some(bootstrap::resolve_cluster(config).await?),
     };
     let dialer = peer_dialer(config, cluster.as_ref(), &listeners.peer_tls)?;

@@ -11,6 +11,7 @@ setup() {
   flags=$*
   if [ ! -f "$config_file" ]; then
     set_cluster_options "$(initial_snapshot)"
+    if is_yes "${ETCD_ON_K8S:-}"; then set_pod_options; fi
     if has_others || [ -n "${ETCD_JOIN:-}" ]; then
       set_credentials
       advertise_own_host
@@ -67,7 +68,7 @@ own_peer_url() (
 )
 
 check_settings() {
-  for name in BITNAMI_DEBUG ETCD_DISABLE_PRESTOP ETCD_ON_K8S; do
+  for name in BITNAMI_DEBUG ETCD_DISABLE_PRESTOP; do
     if is_yes "$(value_of "$name")"; then log WARN "$name has no effect in this image"; fi
   done
   case $root_password in

@@ -10,10 +10,11 @@
 //!   at the end: repair everything, check that the cluster recovers, check the histories
 //! ```
 //!
-//! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`,
+//! Files in reading order: `plan`, this one, `event_queue`, `host`, `clock`, `network`, `messages`,
 //! `committed_state`, `clients`, `client_workload`, `watchers`, `v2_clients`, `renewals`, `faults`,
 //! `lease_holder`, `slow_disks`, `supervision`, `member_changes`, `healer`, `data_loss`,
-//! `operator`, `final_checks`, `backups`, `cases`. `rollbacks` is a simulation of its own.
+//! `operator`, `final_checks`, `backups`, `endings`, `cases`. `rollbacks` is a simulation of its
+//! own.
 
 mod backups;
 mod cases;
@@ -22,6 +23,7 @@ mod clients;
 mod clock;
 mod committed_state;
 mod data_loss;
+mod endings;
 mod event_queue;
 mod faults;
 mod final_checks;
@@ -30,6 +32,7 @@ mod host;
 mod large_store;
 mod lease_holder;
 mod member_changes;
+mod messages;
 mod network;
 mod operator;
 mod plan;
@@ -46,7 +49,6 @@ use std::time::Duration;
 
 use env::Random;
 use node::{Fatal, Stepped};
-use proto::raftpb::{Message, MessageType};
 
 use crate::check::Timestamp;
 use crate::digest::Digest;
@@ -59,14 +61,14 @@ pub use cases::{Case, CaseCounts};
 use clients::{Client, ClientHistory};
 use committed_state::CommittedState;
 use data_loss::DataLoss;
-use event_queue::{Event, EventQueue, HostIndex, SentSnapshot};
+use event_queue::{Event, EventQueue, HostIndex};
 use healer::{Healer, IdHistory};
 use host::{Host, options_of};
 use lease_holder::LeaseHolder;
 use member_changes::JoiningMember;
-use network::{Delivery, LinkQuality, Network};
+use network::{LinkQuality, Network};
 use plan::FaultMix;
-pub use plan::{ClusterBug, ClusterPlan, ClusterReport, Healing, Scenario};
+pub use plan::{ClusterBug, ClusterPlan, ClusterReport, Ending, Healing, Scenario};
 pub use rollbacks::{Rollback, run_rollback};
 use slow_disks::SlowDisks;
 use v2_clients::V2History;
@@ -164,6 +166,10 @@ struct Cluster {
     is_calm: bool,
     /// Set after the last fault.
     recovering: bool,
+    /// Set once an operator has begun a second history, which the committed state does not follow.
+    is_forked: bool,
+    /// A host that runs with a copy of another one's data.
+    copy: Option<HostIndex>,
     failover: Failover,
     report: ClusterReport,
 }
@@ -221,6 +227,8 @@ impl Cluster {
             partition_number: 0,
             is_calm: false,
             recovering: false,
+            is_forked: false,
+            copy: None,
             failover: Failover::default(),
             report: ClusterReport::default(),
             random,
@@ -250,6 +258,7 @@ impl Cluster {
         self.check_histories(has_recovered)?;
         if has_recovered {
             self.check_backups()?;
+            self.run_ending()?;
         }
         self.report.entries = self.committed_state.committed();
         self.report.elections = self.committed_state.raft.elections() as u64;
@@ -414,6 +423,9 @@ impl Cluster {
 
     /// Handles the failure of a member, which must be caused by a disk failure or its removal.
     fn handle_failure(&mut self, host: HostIndex, failure: &Fatal) -> CheckResult {
+        if self.copy == Some(host) && matches!(failure, Fatal::UnreachedWithOldLog) {
+            return self.switch_off(host);
+        }
         if matches!(failure, Fatal::Removed) {
             return if self.heals() { self.handle_removal(host) } else { self.switch_off(host) };
         }
@@ -515,12 +527,16 @@ impl Cluster {
     /// Processes the results of a call to a member.
     fn process_results<T>(&mut self, host: HostIndex, done: Result<T, Fatal>) -> CheckResult {
         // A step that fails may have committed entries, which no other member may ever report.
-        self.committed_state.update(&self.hosts[host])?;
+        if self.is_checked(host) {
+            self.committed_state.update(&self.hosts[host])?;
+        }
         if let Err(failure) = done {
             self.deliver_results(host)?;
             return self.handle_failure(host, &failure);
         }
-        self.check_v2_keys(host)?;
+        if self.is_checked(host) {
+            self.check_v2_keys(host)?;
+        }
         self.record_leader(host);
         self.record_expired_leases()?;
         self.send(host)?;
@@ -531,6 +547,11 @@ impl Cluster {
         self.ship_backups(host)?;
         self.schedule_step(host);
         Ok(())
+    }
+
+    /// Returns whether a member must agree with the committed state.
+    fn is_checked(&self, host: HostIndex) -> bool {
+        !self.is_forked && self.copy != Some(host)
     }
 
     fn record_leader(&mut self, host: HostIndex) {
@@ -573,151 +594,6 @@ impl Cluster {
             member.sync();
         }
         self.step(host)
-    }
-
-    /// Sends the messages of a member.
-    fn send(&mut self, host: HostIndex) -> CheckResult {
-        let now = self.now();
-        let sent = self.hosts[host].take_sent();
-        for message in sent.messages {
-            self.committed_state.check_vote(&message)?;
-            let bytes = proto::Message::encode_to_vec(&message);
-            self.digest.record("message", &[host as u64, now.as_micros() as u64], &bytes);
-            let Some(&to) = self.by_id.get(&message.to()) else { continue };
-            // A duplicated proposal would be applied twice. Connections do not duplicate messages.
-            let once = message.r#type() == MessageType::MsgProp;
-            match self.network.send(now, host, to, once) {
-                Delivery::Lost { noticed } => {
-                    self.report.lost_messages += 1;
-                    if noticed && let Some(member) = self.hosts[host].member.as_mut() {
-                        member.report_unreachable(message.to());
-                    }
-                }
-                Delivery::Arrives(times) => {
-                    let link = self.network.link(host, to);
-                    for time in times {
-                        let message = Box::new(message.clone());
-                        self.events
-                            .schedule_at(time, Event::Deliver { from: host, to, link, message });
-                    }
-                }
-            }
-        }
-        for (message, image) in sent.snapshots {
-            self.send_snapshot(host, message, &image)?;
-        }
-        Ok(())
-    }
-
-    fn send_snapshot(
-        &mut self,
-        host: HostIndex,
-        message: Message,
-        image: &node::DbSnapshot,
-    ) -> CheckResult {
-        let now = self.now();
-        let incarnation = self.hosts[host].incarnation;
-        let to_id = message.to();
-        let bytes = image.bytes();
-        let to = self.by_id.get(&to_id).copied();
-        let (Some(to), Ok(image)) = (to, bytes) else {
-            let sent = Event::SnapshotReported { host, incarnation, to: to_id, arrived: false };
-            self.events.schedule_after(Duration::from_millis(5), sent);
-            return Ok(());
-        };
-        self.digest.record("state", &[host as u64, now.as_micros() as u64], &image);
-        let message = self.apply_snapshot_bug(message);
-        let lost = self.network.send(now, host, to, true) == Delivery::Lost { noticed: true }
-            || self.random.chance(1, 8);
-        let takes = self.network.delay() + Duration::from_millis(self.random.below(400));
-        let sent = Box::new(SentSnapshot { message, image });
-        self.events
-            .schedule_after(takes, Event::Snapshot { from: host, incarnation, to, lost, sent });
-        Ok(())
-    }
-
-    fn deliver(
-        &mut self,
-        from: HostIndex,
-        to: HostIndex,
-        link: u64,
-        message: Message,
-    ) -> CheckResult {
-        let has_receiver = self.hosts[to].member.is_some() && self.hosts[to].id == message.to();
-        if self.network.link(from, to) != link || !has_receiver {
-            self.report.lost_messages += 1;
-            return Ok(());
-        }
-        if let Some(until) = self.hosts[to].paused_until {
-            let again = Event::Deliver { from, to, link, message: Box::new(message) };
-            self.events.schedule_at(until, again);
-            return Ok(());
-        }
-        if self.recovering && self.plan.bug == Some(ClusterBug::NoMessagesDelivered) {
-            return Ok(());
-        }
-        self.report.messages += 1;
-        if self.reject_removed_sender(from, to) {
-            return Ok(());
-        }
-        self.hosts[to].add_sender(message.from());
-        let message = self.apply_planted_bug(to, message);
-        let Some(member) = self.hosts[to].member.as_mut() else { return Ok(()) };
-        let taken = member.deliver(message);
-        ensure(taken.is_ok(), Checker::Bootstrap, || format!("a member's message: {taken:?}"))?;
-        self.step(to)
-    }
-
-    /// Alters a message according to the planted bug.
-    fn apply_planted_bug(&self, to: HostIndex, mut message: Message) -> Message {
-        match (self.plan.bug, message.r#type()) {
-            (Some(ClusterBug::RefusalsAsVotes), MessageType::MsgVoteResp) => message.reject = None,
-            (Some(ClusterBug::TooHighAppendResponse), MessageType::MsgAppResp)
-                if !message.reject() =>
-            {
-                let leader = self.hosts[to].member.as_ref();
-                message.index = leader.map(|member| member.raft().last_index.0);
-            }
-            (Some(ClusterBug::AlteredEntries), MessageType::MsgApp) if to == 1 => {
-                for entry in &mut message.entries {
-                    let is_new = entry.index() > 20 && entry.data().len() > 30;
-                    if let Some(data) = entry.data.as_mut().filter(|_| is_new) {
-                        let mut other = data.to_vec();
-                        other.iter_mut().rev().take(1).for_each(|byte| *byte ^= 1);
-                        *data = other.into();
-                    }
-                }
-            }
-            _ => {}
-        }
-        message
-    }
-
-    fn deliver_snapshot(
-        &mut self,
-        (from, incarnation): (HostIndex, u64),
-        to: HostIndex,
-        lost: bool,
-        sent: SentSnapshot,
-    ) -> CheckResult {
-        let to_id = sent.message.to();
-        let has_receiver = self.hosts[to].is_running() && self.hosts[to].id == to_id;
-        let reached = !lost && !self.network.is_cut(from, to) && has_receiver;
-        let mut arrived = false;
-        if reached {
-            let received = self.hosts[to].receive(sent.message, &sent.image);
-            arrived = received.is_ok();
-            let excused = arrived || self.hosts[to].recording_disk.has_failed();
-            ensure(excused, Checker::Bootstrap, || {
-                format!("a snapshot is rejected: {received:?}")
-            })?;
-            self.report.snapshots += u64::from(arrived);
-            self.hosts[to].steps_to_v2_comparison = 0;
-        }
-        let delay = self.network.delay();
-        let reply = Event::SnapshotReported { host: from, incarnation, to: to_id, arrived };
-        self.events.schedule_after(delay, reply);
-        if reached { self.step(to) } else { Ok(()) }
     }
 
     /// Does the work of a member's background threads.

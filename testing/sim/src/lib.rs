@@ -58,8 +58,8 @@ pub use check::{
     Timestamp, WatchRecord, Watcher, check_hashes, check_leases, check_linearizable, check_watch,
 };
 pub use cluster::{
-    BackupReport, Case, CaseCounts, ClusterBug, ClusterPlan, ClusterReport, Healing, Rollback,
-    Scenario, measure_failover, run_cluster, run_rollback,
+    BackupReport, Case, CaseCounts, ClusterBug, ClusterPlan, ClusterReport, Ending, Healing,
+    Rollback, Scenario, measure_failover, run_cluster, run_rollback,
 };
 pub use run::{Bug, Plan, Report, run};
 pub use violation::{Checker, Violation};

@@ -545,12 +545,12 @@ pub const OPTIONS: &[OptionRow] = &[
         "Join again if this member finds at its start that it was removed.",
     ),
     extension("rejoin-delay", MILLIS, "0s", "Time to wait before joining, after a removal.")
-        .second_line("With --rejoin-if-removed, a removed member then waits instead of exiting."),
+        .second_line("Applies to a new member that sees another learner being removed."),
     extension(
         "rejoin-delay-at-start",
         BOOL,
         "false",
-        "Wait for --rejoin-delay also if the removal was before the start.",
+        "With --rejoin-delay, do not take this start for a wish to join again.",
     ),
     extension(
         "strict-membership",

@@ -17,6 +17,7 @@ use state::{
 };
 
 use super::{AppliedRequest, PendingRequest, RaftLoop, ReceivedSnapshot, ResponseSender};
+use crate::context::Context;
 use crate::observability::lifecycle_log;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
 use crate::observability::slow_request_log::RequestTimings;
@@ -389,6 +390,10 @@ impl RaftLoop {
         let (effective_change, outcome) = match changed {
             ConfChangeResult::Accepted(accepted) => {
                 self.context.member_log().members_changed(&accepted);
+                if let MemberChange::Remove(id) = accepted {
+                    let Context { removals, environment, member_dir, .. } = &*self.context;
+                    removals.record(&*environment.disk, member_dir, at.index, id.0);
+                }
                 if accepted == MemberChange::Remove(state::MemberId(self.context.member_id)) {
                     self.stop_at = Some(self.now + REMOVAL_GRACE);
                 }

@@ -3,8 +3,16 @@
 //! The guarantee: such a member helps no deposed leader to commit, and gets the leader's data. It
 //! may have lost a vote too, so it takes entries only after a quorum of the other members has
 //! confirmed the leader.
+//!
+//! A copy of a member's machine has an old log too. It must not acknowledge entries in the name of
+//! its original, so it takes none, and stops, unless another member connects to it.
 
-use raft::{Body, Message, ProgressState, StateRole, Storage as _};
+use std::time::Duration;
+
+use raft::{
+    Body, ConfChangeKind, EntryBody, LogIndex, Message, NodeId, ProgressState, StateRole,
+    Storage as _,
+};
 
 use super::RaftLoop;
 use super::read_index::round_context;
@@ -12,11 +20,16 @@ use crate::Fatal;
 use crate::context::Context;
 use crate::wire::Payload;
 
+/// The time in which another member connects to one that runs at its peer URL.
+const TIME_TO_BE_REACHED: Duration = Duration::from_secs(2);
+
 /// The confirmation of the leader that a member needs after it has lost a part of its log.
 #[derive(Debug, Default)]
 pub(super) struct LeaderCheck {
     round: Option<u64>,
     is_confirmed: bool,
+    /// The time at which the member stops, until another one has connected to it.
+    stop_at: Option<Duration>,
 }
 
 impl RaftLoop {
@@ -27,7 +40,7 @@ impl RaftLoop {
     }
 
     /// Logs once that this member has lost a part of its log. All other errors of raft stop it.
-    pub(super) fn report_lost_log(&self) -> Result<(), Fatal> {
+    pub(super) fn report_lost_log(&mut self) -> Result<(), Fatal> {
         let log_lost = &self.context.member_status.log_lost;
         if let Some(fatal) = self.parts.raft.fatal()
             && !log_lost.is_set()
@@ -35,12 +48,33 @@ impl RaftLoop {
             if self.options.auto_rejoin {
                 let Context { environment, member_dir, cluster_id, member_id, .. } = &*self.context;
                 let ids = (*cluster_id, *member_id);
-                crate::rejoin::record_rollback(environment, member_dir, ids, fatal.to_string())?;
+                crate::rejoin::record_rollback(
+                    environment,
+                    member_dir,
+                    ids,
+                    self.context.first_status.was_voter,
+                    fatal.to_string(),
+                )?;
             }
             log_lost.set(true);
             self.context.member_log().raft_log_lost(fatal);
+            self.leader_check.stop_at = Some(self.now + TIME_TO_BE_REACHED);
+        }
+        match self.leader_check.stop_at {
+            Some(_) if self.is_reached() => self.leader_check.stop_at = None,
+            Some(stop_at) if self.now >= stop_at => return Err(Fatal::UnreachedWithOldLog),
+            _ => {}
         }
         Ok(())
+    }
+
+    fn is_reached(&self) -> bool {
+        let members = self.parts.state.views().members.list();
+        let bootstrap_ids = self.parts.bootstrap_peers.iter().map(|peer| peer.id);
+        let mut ids = members.iter().map(|member| member.id.0).chain(bootstrap_ids);
+        // A member that knows no others accepts no connections from them.
+        members.is_empty()
+            || self.context.peers.get().is_some_and(|peers| ids.any(|id| peers.is_reached_by(id)))
     }
 
     /// Returns whether a message is an append that this member must drop. It then asks the leader
@@ -49,7 +83,7 @@ impl RaftLoop {
         let is_refused = self.parts.raft.fatal().is_some()
             && !self.leader_check.is_confirmed
             && matches!(message.body, Body::Append { .. });
-        if is_refused {
+        if is_refused && self.is_reached() {
             let round =
                 self.leader_check.round.get_or_insert_with(|| self.context.request_ids.next());
             let _ = self.parts.raft.read_index(round_context(*round));
@@ -68,6 +102,18 @@ impl RaftLoop {
         }
     }
 
+    /// Returns whether a new member would get the whole log, and that adds another learner.
+    /// That addition has succeeded or failed by the `--max-learners` of that time.
+    fn has_learner_additions(&self, new_id: NodeId) -> bool {
+        let storage = self.parts.raft.storage();
+        let changes = storage.iter().flat_map(|entry| match &entry.body {
+            EntryBody::ConfChange(change) => change.changes(),
+            _ => &[],
+        });
+        let mut additions = changes.filter(|change| change.kind == ConfChangeKind::AddLearnerNode);
+        storage.first_index() == LogIndex(1) && additions.any(|change| change.node != Some(new_id))
+    }
+
     /// Looks, as the leader, for responses that a member with an intact log cannot send.
     ///
     /// If it rejects an entry that it has acknowledged, the entries that it has lost are dropped,
@@ -81,6 +127,12 @@ impl RaftLoop {
         }
         if reject.is_some() {
             self.old_entries.on_rejection(message.from, index.0);
+        }
+        if reject.is_some_and(|hint| hint.index == LogIndex::ZERO)
+            && self.has_learner_additions(message.from)
+        {
+            // Without the first entry, raft sends a snapshot.
+            return self.compact_log_to(LogIndex(1));
         }
         let is_lost = reject.is_some()
             && status.progress.iter().any(|(id, member)| {

@@ -253,7 +253,6 @@ impl RaftLoop {
         let is_learner = self.parts.state.views().members.is_learner(state::MemberId(local_id));
         self.context.member_status.learner.set(is_learner);
         let views = &self.parts.state.views().members;
-        self.context.vacancies().note_members(self.now, &views.list());
         let Some(transport) = self.context.peers.get() else { return };
         let mut peers: Vec<_> = views.list().into_iter().map(Peer::from).collect();
         // A new member must answer its leader before its own log lists that one.

@@ -88,8 +88,8 @@ impl Stepped {
         self.raft_loop.state().views()
     }
 
-    /// Returns whether the log has the entries of a new cluster, and none of a leader.
-    pub fn has_only_initial_entries(&self) -> bool {
-        self.raft_loop.has_only_initial_entries()
+    /// Returns the status that other members ask for.
+    pub fn peer_status(&self) -> crate::rejoin::PeerStatus {
+        self.context.peer_status(self.views(), self.raft_loop.has_only_initial_entries())
     }
 }

@@ -47,16 +47,6 @@ impl Stepped {
         self.context.supervisor().note_read(self.context.now(), id, false);
     }
 
-    /// See [`Membership::announce_removal`](crate::Membership::announce_removal).
-    pub fn announce_removal(&self, id: u64) {
-        self.context.announce_removal(self.views(), id);
-    }
-
-    /// See [`Membership::given_up_ids`](crate::Membership::given_up_ids).
-    pub fn given_up_ids(&self) -> Vec<u64> {
-        self.context.vacancies().given_up_ids(self.context.now())
-    }
-
     /// Returns whether this member sends its clients away.
     pub fn moves_clients(&self) -> bool {
         *self.context.member_status.moves_clients().borrow()

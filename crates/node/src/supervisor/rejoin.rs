@@ -3,47 +3,45 @@
 //! Guarantee: while a quorum keeps its data, no acknowledged write is lost and no second cluster
 //! forms, whichever members are wiped, damaged, cut off or killed between two steps.
 //!
-//! 1. A member that has lost data never uses its id again: it has forgotten votes and
-//!    acknowledgements.
-//! 2. A quorum of the others commits its removal. Without one, it waits.
-//! 3. It removes or takes only the entry with its own name and peer URLs, and only if a quorum of
-//!    the others looks for that member at this very process.
-//! 4. Its old files are moved aside after the removal is committed. The newest copy is kept.
-//! 5. Silence never means that there is no cluster: one is formed only if all initial members
-//!    answer that they are empty, and another member has found this very process.
-//! 6. A member that an operator has removed stays out, unless it has `--rejoin-if-removed`. One
-//!    that finds its peer URLs under another id was replaced while its files were away, and joins
-//!    again. So does one whose own machine has announced the removal to the others.
-//! 7. It copies no data while a `CORRUPT` alarm names another member that may still run.
-//! 8. The log of a learner that has never served starts again only while the others list its id
-//!    as unused. A volume that was missing may have served with that id in the meantime.
+//! Where a member cannot be sure, it keeps its files, and names the command that resolves the
+//! doubt. The simulation checks these rules:
 //!
-//! ```text
-//!   lost data --> Removing --> remove the old id --> move the files --> Joining --> add a learner
-//!                                                                          |
-//!                 no marker <-- promote <-- start with the learner's id <--'
-//! ```
+//! 1. **Intact data is given up only to a cluster that provably has all of it**
+//!    (`decision/removal`).
+//! 2. **An operator's removal stands.** Only an entry at the member's peer URLs brings it back, or
+//!    a start with `--rejoin-if-removed` after the removal.
+//! 3. **No cluster forms while there is any sign of an existing one.** All initial members, and all
+//!    others that have called, must answer that they are empty (`decision/no_quorum`).
+//! 4. **One outdated machine cannot harm healthy members.** A member removes or takes only the
+//!    entry with its own name and peer URLs, and only if a quorum looks for that member at this very
+//!    process. A copy with data stops (`raft_loop/lost_log`, `peer::copies`), and a safe restore
+//!    gives new ids (`restore::safe`).
+//! 5. **A member's role depends neither on the order of starts nor on today's options.** It is
+//!    decided when the member first joins, and a replacement keeps it (`promotion`).
+//!
+//! A member that has lost data never uses its id again, because it has forgotten votes and
+//! acknowledgements. It copies no data while a `CORRUPT` alarm names another member that may run.
+//!
+//! | stage | if | then | next stage |
+//! |---|---|---|---|
+//! | any | its files are damaged or rolled back, or someone else removes it | | `Lost` |
+//! | none | it is empty, and so are all others | it forms the cluster | none |
+//! | none, `Joining` | it is empty and not listed | it adds a learner | the same |
+//! | none, `Joining` | it is empty, and listed as an unused learner | it starts | `Unserved` |
+//! | none, `Joining` | it is empty, and listed as an unused voter | it starts | `Joining` |
+//! | none, `Joining` | it is empty, and its id has served | | `Removing` |
+//! | `Lost` | its id is listed, or the rules 1 and 2 allow its return | | `Removing` |
+//! | `Removing` | its id is listed | it removes the id | the same |
+//! | `Removing` | its id is gone | it moves its files aside | `Joining` |
+//! | `Unserved` | it serves | | `Joining` |
+//! | `Unserved` | its id may have served on another disk | it removes the id | `Removing` |
+//! | `Joining` | it has its role | it deletes all old copies but the newest | none |
 //!
 //! The caller asks the other members, passes their answers to [`Rejoin::next_action`], and does
-//! what that returns. Each step follows from the marker file and the member list alone, so a crash
-//! or a lost reply only repeats one.
+//! what that returns. Each step follows from the marker file and the member list, so a crash or a
+//! lost reply only repeats one. `docs/operate/members.md` has the limits.
 //!
-//! Files in reading order: `answers`, `decision`, `promotion`, `marker`, `files`, `vacancies`.
-//!
-//! `docs/operate/members.md` has the limits that operators must know. In more detail:
-//!
-//! - Only a leader that remembers a member's position notices its rollback. The member then follows
-//!   without a vote until the others are a quorum.
-//! - A voter that an operator has added or promoted before it has served can start on two disks,
-//!   one after the other. If the first disk returns, acknowledged writes can be lost.
-//! - A learner that is killed as it begins to serve cannot tell which disk has served, so it takes
-//!   a new id. If it was promoted meanwhile, that needs `--auto-rejoin` and a quorum of the others.
-//! - A learner that restarts between the removal and the addition of a voter may take that one's
-//!   vote, and so exceed `--max-voters`.
-//! - A machine that stays a learner leaves the last learner place free if it or a voter has
-//!   `--auto-rejoin`. One that an operator adds can take that place.
-//! - For `--rejoin-if-removed`, a quorum must confirm the member list, and a voter must know of the
-//!   removal. The list suffices if the log is too damaged to tell the member's id.
+//! Files in reading order: `marker`, `answers`, `decision`, `promotion`, `files`.
 
 mod answers;
 mod decision;
@@ -52,8 +50,8 @@ mod marker;
 mod promotion;
 #[cfg(test)]
 mod tests;
-pub(crate) mod vacancies;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -61,18 +59,22 @@ use state::{Member, MemberId, State};
 
 pub use answers::{
     Answer, Answers, DataState, MemberList, NoQuorum, PeerStatus, Quorum, StreamRequest,
+    choose_cluster,
 };
 pub use decision::{Action, NotReplaceable, Policy, check_replaceable};
 pub use promotion::{Promotion, PromotionDelay};
 
 use crate::storage::state_opener::StateOpener;
 use crate::{Environment, Fatal, Options};
-use decision::{Local, Step, decide};
+use decision::{Local, OldData, Step, decide};
 use files::{Extent, Files};
-use marker::{Marker, Phase};
+use marker::{Loss, Marker, Role, Stage};
 
 /// A member that is damaged this soon after a replacement exits: its disk is probably faulty.
 const MIN_TIME_BETWEEN_DAMAGES: Duration = Duration::from_secs(3600);
+/// The time before a cluster forms. Members of pintle and etcd call a missing one about every second,
+/// or more often.
+const LISTENING_TIME: Duration = Duration::from_secs(2);
 
 /// The data of this member belongs to another cluster than the one that the others run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -97,15 +99,24 @@ pub struct Rejoin {
     known_files: Extent,
     /// The voter whose entry a quorum of the others has updated since this process began.
     updated: Option<MemberId>,
-    /// Whether this process has had a place in the cluster.
-    was_member: bool,
-    /// Whether the last list that a quorum has confirmed lacked this member.
-    is_unlisted: bool,
-    /// The learners and its own entry, in the last list that a quorum has confirmed.
-    watched: Vec<MemberId>,
-    /// Whether it has found `--max-voters` voters before it has joined. A vote that is free later
-    /// may be that of a member that replaces itself.
-    has_seen_all_voters: bool,
+    /// The last id that this process has had, or has seen at its peer URLs.
+    own_id: Option<MemberId>,
+    /// The last id whose removal this process has asked for.
+    given_up_id: Option<MemberId>,
+    /// Whether another member has said that the id in its usable files was removed.
+    is_removed: bool,
+    /// Whether the files of that id may have served.
+    may_have_served: bool,
+    /// The content of its db file, once a decision has needed that.
+    old_data: Option<OldData>,
+    /// The last list that a quorum has confirmed.
+    last_list: MemberList,
+    /// The peer URLs of members that this process has seen.
+    known_urls: BTreeSet<String>,
+    /// Its state while it has no marker.
+    data_state: DataState,
+    /// The time of the first decision, by the monotonic clock.
+    listens_since: Option<Duration>,
     /// Whether it has asked for the addition of a learner.
     has_added: bool,
     /// The end of `--rejoin-delay`, by the monotonic clock.
@@ -117,12 +128,6 @@ impl Rejoin {
     pub fn open(environment: &Environment, options: Options) -> Result<Self, Fatal> {
         let files = Files::new(environment, &options);
         let marker = files.read_current_marker(options.force_new_cluster)?;
-        let is_unserved = marker.as_ref().is_some_and(|marker| marker.is_unserved);
-        let waits_if_removed = is_unserved && options.rejoin_delay_at_start;
-        let watched_ids = waits_if_removed.then(|| files.ids_in_log()).flatten();
-        // A removal that it has asked for is no sign of a scale-down.
-        let given_up = marker.as_ref().and_then(|marker| marker.old_id);
-        let watched_ids = watched_ids.filter(|(_, id)| Some(*id) != given_up);
         Ok(Self {
             environment: environment.clone(),
             options,
@@ -130,10 +135,15 @@ impl Rejoin {
             files,
             marker,
             updated: None,
-            was_member: false,
-            is_unlisted: false,
-            watched: Vec::from_iter(watched_ids.map(|(_, id)| MemberId(id))),
-            has_seen_all_voters: false,
+            own_id: None,
+            given_up_id: None,
+            is_removed: false,
+            may_have_served: false,
+            old_data: None,
+            last_list: MemberList::default(),
+            known_urls: BTreeSet::new(),
+            data_state: DataState::Listening,
+            listens_since: None,
             has_added: false,
             delayed_until: Duration::ZERO,
         })
@@ -148,11 +158,12 @@ impl Rejoin {
     }
 
     fn has_usable_log(&mut self) -> Result<bool, Fatal> {
-        if self.marker.as_ref().is_some_and(Marker::retires_id) {
+        if self.marker.as_ref().and_then(Marker::retired).is_some() {
             return Ok(false);
         }
         if self.files.has_log()? {
-            if self.is_unserved() && self.has_applied_own_urls() {
+            if self.is_unserved() && matches!(self.read_old_data(), Ok(Some(_))) {
+                // The member has served under etcd, or without the options of healing.
                 self.mark_as_served()?;
             }
             return Ok(!self.is_unserved());
@@ -163,17 +174,35 @@ impl Rejoin {
         }
     }
 
-    fn is_unserved(&self) -> bool {
-        self.marker.as_ref().is_some_and(|marker| marker.is_unserved)
+    fn stage(&self) -> Option<&Stage> {
+        self.marker.as_ref().map(|marker| &marker.stage)
     }
 
-    /// Returns whether the db file lists the id in the log with client URLs. The marker is outdated
-    /// then: the member has served under etcd, or without the options of healing.
-    fn has_applied_own_urls(&self) -> bool {
-        let Some((_, id)) = self.files.ids_in_log() else { return false };
-        let state = open_db(&self.environment, &self.options).ok().flatten();
-        let own = state.and_then(|state| state.views().members.member(MemberId(id)));
-        own.is_some_and(|own| !own.client_urls.is_empty())
+    fn is_unserved(&self) -> bool {
+        matches!(self.stage(), Some(Stage::Unserved(_)))
+    }
+
+    /// Reads the db file. Returns `None` if it is missing or damaged, or has never served.
+    fn read_old_data(&self) -> Result<Option<OldData>, Fatal> {
+        let state = match open_db(&self.environment, &self.options) {
+            Err(failure) if failure.is_damage() => None,
+            state => state?,
+        };
+        let Some(views) = state.as_ref().map(State::views) else { return Ok(None) };
+        let id = self.files.ids_in_log().map(|(_, id)| MemberId(id));
+        let has_served = match id.and_then(|id| views.members.member(id)) {
+            Some(own) => !own.client_urls.is_empty(),
+            None => !self.is_unserved() && id.is_none_or(|id| views.members.is_removed(id)),
+        };
+        let members = MemberList { members: views.members.list(), ..MemberList::default() };
+        // The db file of a member that has crashed may be older than its first client.
+        let counts =
+            (self.is_removed && self.may_have_served) || (has_served && members.has_served());
+        Ok(counts.then(|| OldData {
+            members,
+            revision: views.reader.current_revision(),
+            has_another_history: self.files.has_another_history(),
+        }))
     }
 
     /// Returns whether the member has begun to join or to replace itself, and has not finished. It
@@ -182,9 +211,17 @@ impl Rejoin {
         self.marker.is_some()
     }
 
-    /// Returns the id of the cluster to which the member's log belongs.
-    pub fn cluster_id_in_log(&self) -> Option<u64> {
-        self.files.ids_in_log().map(|(cluster_id, _)| cluster_id)
+    /// Returns the peer URLs to ask beside those in the options.
+    pub fn known_urls(&self) -> impl Iterator<Item = String> {
+        self.known_urls.iter().cloned()
+    }
+
+    /// Remembers the members, to ask them after this one has stopped.
+    pub fn note_members(&mut self, list: &MemberList, own_id: MemberId) {
+        // Until a new member has caught up, its list is empty or outdated.
+        if self.known_urls.is_empty() || list.has(own_id) {
+            self.known_urls = list.members.iter().flat_map(|it| it.peer_urls.clone()).collect();
+        }
     }
 
     /// Returns the id of the cluster that the member has begun to join.
@@ -201,27 +238,28 @@ impl Rejoin {
     /// Returns the ids of the cluster and of the member in its files, if it needs to know whether
     /// that member was removed.
     pub fn ids_to_ask_about(&self) -> Option<(u64, u64)> {
-        let in_marker = || self.cluster_id().zip(self.marker.as_ref()?.old_id);
-        self.options.rejoin_if_removed.then(|| self.files.ids_in_log().or_else(in_marker))?
+        match self.stage() {
+            Some(Stage::Lost(loss)) => self.cluster_id().zip(loss.id),
+            _ => self.options.rejoin_if_removed.then(|| self.files.ids_in_log())?,
+        }
     }
 
     /// Notes what the others answer about [`Self::ids_to_ask_about`]. Returns whether the member
-    /// joins again instead of starting with its log, or the reason why it must exit.
+    /// must not start with its log, or the reason why it must exit.
     pub fn note_answers_at_start(
         &mut self,
         (cluster_id, id): (u64, u64),
         peer_urls: &[String],
         answers: &[Answer],
     ) -> Result<bool, OtherCluster> {
-        let Options { rejoin_delay, rejoin_delay_at_start, strict_membership, .. } = self.options;
-        self.was_member |= rejoin_delay_at_start && !rejoin_delay.is_zero();
         if answers.iter().any(|answer| answer.knows_removal) {
-            return Ok(self.note_removal(peer_urls, answers));
+            return Ok(self.note_removal());
         }
-        let mut listed = answers.iter().flat_map(|it| &it.list).flat_map(|list| &list.members);
-        self.was_member |= listed.any(|member| member.id.0 == id);
+        if answers.iter().flat_map(|answer| &answer.list).any(|list| list.has(MemberId(id))) {
+            self.own_id = Some(MemberId(id));
+        }
         match answers::other_cluster(answers, cluster_id, peer_urls) {
-            Some(other) if strict_membership => Err(OtherCluster {
+            Some(other) if self.options.strict_membership => Err(OtherCluster {
                 data_dir: self.options.data_dir.clone(),
                 own: cluster_id,
                 other,
@@ -232,12 +270,16 @@ impl Rejoin {
 
     /// Returns the reason why the member replaces itself, if it does.
     pub fn reason(&self) -> Option<&str> {
-        self.marker.as_ref().map(|marker| marker.reason.as_str()).filter(|it| !it.is_empty())
+        Some(&self.marker.as_ref()?.loss()?.reason)
     }
 
     /// Returns the answer of this member to others while it does not run.
-    pub fn data_state(&self) -> DataState {
-        if self.is_in_progress() { DataState::Member } else { DataState::Empty }
+    pub fn status(&self, policy: &Policy) -> PeerStatus {
+        PeerStatus {
+            state: if self.is_in_progress() { DataState::Member } else { self.data_state },
+            cluster_id: self.cluster_id().or(policy.initial_cluster_id()),
+            ..common_status(&self.options, self.marker.as_ref())
+        }
     }
 
     /// Notes the failure that has stopped the member. Returns whether it replaces itself for that.
@@ -253,6 +295,7 @@ impl Rejoin {
         let is_mismatch = matches!(
             failure,
             Fatal::DbWithoutLog(_)
+                | Fatal::UnreachedWithOldLog
                 | Fatal::LogBehindDb { .. }
                 | Fatal::DbBehindSnapshot { .. }
                 | Fatal::V2Snapshot(wal::Error::Io { .. })
@@ -271,70 +314,42 @@ impl Rejoin {
     /// Notes that the member has published its client URLs, so that nobody takes its id any more,
     /// and a removal from now on is a new one. This must come before its promotion.
     pub fn note_serving(&mut self) -> Result<(), Fatal> {
-        self.was_member = true;
+        self.own_id = self.files.ids_in_log().map(|(_, id)| MemberId(id));
         self.mark_as_served()
     }
 
     fn mark_as_served(&mut self) -> Result<(), Fatal> {
         // The raft loop may have replaced the marker.
-        if let Some(marker) = self.files.read_current_marker(false)?.filter(|it| it.is_unserved) {
-            let marker = Marker { is_unserved: false, ..marker };
+        if let Some(mut marker) = self.files.read_current_marker(false)?
+            && let Stage::Unserved(loss) = marker.stage
+        {
+            marker.stage = Stage::Joining(loss);
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);
         }
         Ok(())
     }
 
-    /// Returns whether these answers tell if a removed member was replaced: one of them has a list
-    /// of its cluster from after the removal.
-    pub fn shows_removal(&self, answers: &[Answer]) -> bool {
-        let Some((cluster_id, id)) = self.files.ids_in_log() else { return true };
-        let mut lists = answers.iter().filter_map(|answer| answer.list.as_ref());
-        lists.any(|it| it.cluster_id == cluster_id && it.members.iter().all(|it| it.id.0 != id))
-    }
-
-    /// Notes that the cluster has removed the id of this member. Returns whether it joins again.
-    ///
-    /// It does if it was replaced while its files were away: another id with its peer URLs has its
-    /// name, or is a learner that has not started, or its machine has announced the removal.
-    /// Otherwise an operator has removed it.
-    pub fn note_removal(&mut self, peer_urls: &[String], answers: &[Answer]) -> bool {
-        let Some((cluster_id, old_id)) = self.files.ids_in_log() else { return false };
-        let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
-        let lists = lists.filter(|list| list.cluster_id == cluster_id);
-        let is_own = |entry: &&Member| {
-            let is_unused = entry.is_learner && !entry.is_started();
-            entry.id.0 != old_id && (entry.name == self.options.name || is_unused)
-        };
-        let newer = lists.filter_map(|list| list.member_at(peer_urls)).find(is_own);
-        let Options { auto_rejoin, rejoin_if_removed, rejoin_delay, .. } = self.options;
-        let fate = match newer {
-            Some(newer) if auto_rejoin => format!("the id {} has replaced", newer.id),
-            None if auto_rejoin && answers.iter().any(|it| it.is_given_up(cluster_id, old_id)) => {
-                "this machine has given up".to_owned()
-            }
-            _ if rejoin_if_removed && !self.was_member => "the cluster has removed".to_owned(),
-            _ if rejoin_if_removed && !rejoin_delay.is_zero() => {
-                self.start_delay();
-                "the cluster has just removed".to_owned()
-            }
-            _ => return false,
-        };
-        self.note_loss(format!("its files belong to the id {}, which {fate}", MemberId(old_id)));
+    /// Notes that the cluster has removed the id of this member. Returns whether it asks the others
+    /// if it has a place again, instead of exiting at once.
+    pub fn note_removal(&mut self) -> bool {
+        let may_join = self.options.auto_rejoin || self.options.rejoin_if_removed;
+        let Some((_, id)) = self.files.ids_in_log().filter(|_| may_join) else { return false };
+        self.may_have_served = !self.is_unserved();
+        self.note_loss(format!("its id {} was removed from the cluster", MemberId(id)));
+        self.is_removed = true;
         true
     }
 
-    fn start_delay(&mut self) {
-        self.delayed_until = self.environment.clock.now() + self.options.rejoin_delay;
+    /// Returns whether the member asks the others because its id was removed.
+    pub fn is_removed(&self) -> bool {
+        self.is_removed
     }
 
     fn note_loss(&mut self, reason: String) {
-        let marker = Marker::lost(self.files.ids_in_log(), self.unused_time(), reason);
-        self.marker = Some(marker.after(self.marker.as_ref()));
-    }
-
-    fn was_voter(&self) -> bool {
-        self.marker.as_ref().is_some_and(|marker| marker.was_voter)
+        let (cluster_id, id) = self.files.ids_in_log().unzip();
+        let stage = Stage::Lost(Loss::new(id, reason, self.marker.as_ref()));
+        self.marker = Some(Marker { stage, cluster_id, time: self.unused_time() });
     }
 
     /// Returns the Unix time in seconds, or the next one that names no old copy.
@@ -344,22 +359,28 @@ impl Rejoin {
         copies.into_iter().fold(now, |time, copy| time + u64::from(copy == time))
     }
 
-    /// Reads the marker again, which the raft loop writes when it finds its log rolled back.
-    pub fn note_rollback(&mut self) -> Result<(), Fatal> {
-        let marker = self.files.read_current_marker(false)?;
-        self.marker = marker.map(|marker| marker.after(self.marker.as_ref()));
-        Ok(())
+    /// Notes that the member has found its log rolled back. The raft loop has recorded that.
+    pub fn note_rollback(&mut self) {
+        self.note_loss("its log was rolled back".to_owned());
     }
 
     /// Takes the steps that change only the own files, and returns the next one that involves
     /// others.
     pub fn next_action(&mut self, policy: &Policy, answers: &Answers) -> Result<Action, Fatal> {
+        let now = self.environment.clock.now();
+        let has_listened = now >= *self.listens_since.get_or_insert(now) + LISTENING_TIME;
+        self.data_state = match answers.stranger_with_data() {
+            None if answers.quorum.is_err() && has_listened => DataState::Empty,
+            None if answers.quorum.is_err() => DataState::Listening,
+            _ => DataState::Member,
+        };
+        self.note_strangers(policy, answers);
+        let mut has_voter_left = false;
         if let Ok(Quorum { list, .. }) = &answers.quorum {
-            self.note_removals(policy, list);
-            self.is_unlisted = list.member_at(&policy.peer_urls).is_none();
-            self.has_seen_all_voters |= policy.is_full(list) && self.is_unlisted;
+            has_voter_left = self.last_list.voters().any(|voter| !list.has(voter.id));
+            self.note_list(policy, list)?;
         }
-        if !self.is_between_ids() && self.files.extent().exceeds(self.known_files) {
+        if !self.is_between_ids(policy) && self.files.extent().exceeds(self.known_files) {
             return Ok(Action::Refuse(format!(
                 "files of {} have appeared since this member has looked for them: if a volume was \
                  mounted late, start the member again",
@@ -374,9 +395,14 @@ impl Rejoin {
                 updated: self.updated,
                 may_replace: self.options.auto_rejoin,
                 may_return: self.options.rejoin_if_removed,
+                is_wanted: self.is_wanted(),
+                is_removed: self.is_removed,
+                kept_id: self.own_id.filter(|id| !self.has_given_up(*id)),
+                old_data: self.old_data.as_ref(),
                 is_strict: self.options.strict_reconfig_check,
-                is_delayed: self.environment.clock.now() < self.delayed_until,
-                has_seen_all_voters: self.has_seen_all_voters,
+                is_delayed: now < self.delayed_until,
+                has_voter_left,
+                has_listened,
                 has_added: self.has_added,
                 time: self.unused_time(),
             };
@@ -384,9 +410,11 @@ impl Rejoin {
                 Step::Act(action) => {
                     match action {
                         // The member may acknowledge entries with this id before it asks again.
-                        Action::Start(_) => (self.updated, self.was_member) = (None, true),
+                        Action::Start(_) => {
+                            (self.updated, self.last_list) = (None, MemberList::default());
+                        }
                         Action::AddLearner => self.has_added = true,
-                        Action::Remove(own) => self.watched.retain(|id| *id != own),
+                        Action::Remove(own) => self.given_up_id = Some(own),
                         _ => {}
                     }
                     return Ok(action);
@@ -395,10 +423,10 @@ impl Rejoin {
                 Step::MoveFiles(marker) => {
                     self.files.move_aside(marker.time)?;
                     self.known_files = self.files.extent();
+                    (self.is_removed, self.old_data) = (false, None);
                     marker
                 }
             };
-            let marker = marker.after(self.marker.as_ref());
             self.files.write_marker(&marker)?;
             self.marker = Some(marker);
         }
@@ -406,29 +434,67 @@ impl Rejoin {
 
     /// Returns whether the removal of the old id may be committed, and no new one is listed yet. A
     /// member that exits then counts as removed by an operator.
-    fn is_between_ids(&self) -> bool {
-        let Some(Marker { phase, old_id, is_unserved, .. }) = &self.marker else { return false };
-        match phase {
-            Phase::Lost => false,
-            Phase::Removing => true,
-            Phase::Joining => old_id.is_some() && !is_unserved && self.is_unlisted,
+    fn is_between_ids(&self, policy: &Policy) -> bool {
+        match self.stage() {
+            Some(Stage::Removing(_)) => true,
+            Some(Stage::Joining(Some(_))) => self.last_list.member_at(&policy.peer_urls).is_none(),
+            _ => false,
         }
     }
 
-    /// Starts the delay if a learner or the own entry was removed. A member that has waited would
-    /// otherwise add itself in the middle of a scale-down, and stay behind when it is switched off.
-    fn note_removals(&mut self, policy: &Policy, list: &MemberList) {
-        if self.watched.iter().any(|id| list.members.iter().all(|member| member.id != *id)) {
-            self.start_delay();
-        }
-        let learners = list.members.iter().filter(|member| member.is_learner);
-        self.watched = learners.chain(list.member_at(&policy.peer_urls)).map(|it| it.id).collect();
+    /// Returns whether this process was started after the removal, to bring the member back.
+    fn is_wanted(&self) -> bool {
+        let Options { rejoin_if_removed, rejoin_delay, rejoin_delay_at_start, .. } = self.options;
+        let is_restart = rejoin_delay_at_start && !rejoin_delay.is_zero();
+        rejoin_if_removed && !is_restart && self.own_id.is_none()
     }
 
-    /// Returns the decision about the promotion of this member, which now has this id.
+    fn has_given_up(&self, id: MemberId) -> bool {
+        self.given_up_id == Some(id) || self.old_ids().contains(&id.0)
+    }
+
+    /// Notes the members that have called. Those of the very cluster that the options describe are
+    /// asked for a place in it from now on.
+    fn note_strangers(&mut self, policy: &Policy, answers: &Answers) {
+        for Answer { url, list, .. } in answers.strangers.iter().flat_map(|(_, answer)| answer) {
+            let is_own = |list: &MemberList| Some(list.cluster_id) == policy.initial_cluster_id();
+            if list.as_ref().is_some_and(is_own) && !policy.has_password {
+                self.known_urls.insert(url.clone());
+            }
+        }
+    }
+
+    /// Notes a list that a quorum has confirmed.
+    fn note_list(&mut self, policy: &Policy, list: &MemberList) -> Result<(), Fatal> {
+        // A member that has waited for a learner's place would otherwise add itself in the middle
+        // of a scale-down, and stay behind when it is switched off.
+        let is_other_learner = |it: &&Member| it.is_learner && Some(it.id) != self.own_id;
+        if self.last_list.members.iter().filter(is_other_learner).any(|it| !list.has(it.id)) {
+            self.delayed_until = self.environment.clock.now() + self.options.rejoin_delay;
+        }
+        let entry = list.member_at(&policy.peer_urls);
+        self.own_id = entry.map(|entry| entry.id).or(self.own_id);
+        self.known_urls.extend(list.voters().flat_map(|voter| voter.peer_urls.clone()));
+        self.last_list = list.clone();
+        if let (Some(Stage::Lost(loss)), None) = (self.stage(), &self.old_data) {
+            let is_newer = |entry: &Member| loss.id.is_some_and(|id| id != entry.id.0);
+            if entry.map_or(self.is_wanted(), is_newer) {
+                self.old_data = self.read_old_data()?;
+                self.known_files = self.files.extent();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the decision about the promotion of this learner, which now has this id. Without a
+    /// limit, every learner that asks is meant to vote.
     pub fn promotion(&self, id: MemberId, max_voters: Option<usize>) -> Promotion {
-        let max_voters = if self.has_seen_all_voters { Some(0) } else { max_voters };
-        Promotion::new(id, max_voters.filter(|_| !self.was_voter()))
+        let max_voters = match self.marker.as_ref().map_or(Role::Learner, Marker::role) {
+            Role::Undecided => max_voters,
+            Role::Learner => max_voters.map(|_| 0),
+            Role::Voter => None,
+        };
+        Promotion::new(id, max_voters)
     }
 
     /// Notes that an [`Action::Update`] has succeeded.
@@ -441,7 +507,7 @@ impl Rejoin {
     pub fn finish(&mut self) -> Result<bool, Fatal> {
         // The raft loop may have replaced the marker.
         let marker = self.files.read_current_marker(false)?;
-        let Some(marker) = marker.filter(|it| it.phase == Phase::Joining) else { return Ok(false) };
+        let Some(marker) = marker.filter(|it| it.retired().is_none()) else { return Ok(false) };
         self.files.delete_older_copies(marker.time)?;
         self.files.delete_marker()?;
         self.marker = None;
@@ -465,31 +531,49 @@ fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<()
     }
 }
 
-/// Records that a running member has found its log rolled back, which a restart would hide. `ids`
-/// are those of its cluster and its own.
+/// Records that a running member has found its log rolled back, which a restart would hide.
 pub(crate) fn record_rollback(
     environment: &Environment,
     member_dir: &datadir::MemberDir,
-    ids: (u64, u64),
+    (cluster_id, id): (u64, u64),
+    was_voter: bool,
     reason: String,
 ) -> Result<(), Fatal> {
     let time = environment.clock.unix().as_secs();
-    Marker::lost(Some(ids), time, reason).write(&*environment.disk, member_dir)
+    let role = if was_voter { Role::Voter } else { Role::Undecided };
+    let stage = Stage::Lost(Loss { role, ..Loss::new(Some(id), reason, None) });
+    Marker { stage, cluster_id: Some(cluster_id), time }.write(&*environment.disk, member_dir)
 }
 
-/// Fails if the member has begun to replace itself, so that its old id must not start again.
-pub(crate) fn check_id_is_not_retired(
+/// Returns the parts of the status that are the same while a member waits and while it runs.
+fn common_status(options: &Options, marker: Option<&Marker>) -> PeerStatus {
+    let keeps_vote =
+        |marker: &Marker| marker.role() == Role::Voter && !matches!(marker.stage, Stage::Lost(_));
+    PeerStatus {
+        process_id: options.process_id,
+        priority: options.leader_priority,
+        max_learners: options.max_learners,
+        auto_rejoin: options.auto_rejoin,
+        was_voter: marker.is_some_and(keeps_vote),
+        ..PeerStatus::default()
+    }
+}
+
+/// Returns the status of a member that starts. Fails if it has begun to replace itself, so that its
+/// old id must not start again.
+pub(crate) fn status_at_start(
     environment: &Environment,
     options: &Options,
-) -> Result<(), Fatal> {
+) -> Result<PeerStatus, Fatal> {
     let files = Files::new(environment, options);
-    match files.read_current_marker(options.force_new_cluster)? {
-        Some(marker) if marker.retires_id() => Err(Fatal::Bootstrap(format!(
+    let marker = files.read_current_marker(options.force_new_cluster)?;
+    match marker.as_ref().and_then(Marker::retired) {
+        Some(loss) => Err(Fatal::Bootstrap(format!(
             "this member has lost data, and has begun to replace itself ({}; recorded in {}): \
              start it with --auto-rejoin, or replace it by hand",
-            marker.reason,
+            loss.reason,
             files.marker_path().display()
         ))),
-        _ => Ok(()),
+        None => Ok(common_status(options, marker.as_ref())),
     }
 }

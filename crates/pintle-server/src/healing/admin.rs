@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use client::{Client, Error, User};
 use config::MemberConfig;
 use net::{ClientTls, TlsInfo, Url};
-use node::rejoin::MemberList;
+use node::rejoin::{MemberList, Quorum};
 use node::{Member, MemberId};
 use proto::Rpc;
 use proto::etcdserverpb::{
@@ -123,7 +123,7 @@ impl Admin {
         cluster_id: u64,
         members: impl Iterator<Item = &'a Member>,
         own_peer_urls: &[String],
-    ) -> Result<MemberList, String> {
+    ) -> Result<Quorum, String> {
         if let Some(session) = &mut self.session
             && let Ok(list) = confirm(&mut session.client, cluster_id, own_peer_urls).await
         {
@@ -208,7 +208,7 @@ async fn confirm(
     client: &mut Client,
     cluster_id: u64,
     own_peer_urls: &[String],
-) -> Result<MemberList, String> {
+) -> Result<Quorum, String> {
     let read = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
     let header = client.unary(&read).await.map_err(explain)?.header.unwrap_or_default();
     let list = list(client, true).await.map_err(explain)?;
@@ -218,7 +218,7 @@ async fn confirm(
     if list.member_at(own_peer_urls).is_some_and(|own| own.id.0 == header.member_id) {
         return Err("it leads to this member: correct --advertise-client-urls of the others".into());
     }
-    Ok(list)
+    Ok(Quorum { list, revision: header.revision, obstacle: None, corrupt: Vec::new() })
 }
 
 /// Returns the id of a server's cluster without a login. etcd 3.6 and older do not tell it.

@@ -41,6 +41,12 @@ impl Healer {
             self.metrics.rejoins.inc();
             tracing::info!("this member has replaced itself");
         }
+        if config.healing.auto_promote
+            && node.status().is_learner()
+            && !node.status().has_lost_log()
+        {
+            stay_learner(node);
+        }
         warn_of_even_voters(node);
         Ok(())
     }
@@ -50,12 +56,16 @@ impl Healer {
         let limit = Promotion::sync_limit(Duration::from_millis(config.raft.election_timeout_ms));
         let questions = Questions::new(config, dialer.clone(), std::iter::empty());
         let id = MemberId(node.member_id());
-        let mut promotion = self.rejoin.promotion(id, config.healing.max_voters);
+        let mut promotion = match config.healing.asks_others {
+            true => self.rejoin.promotion(id, config.healing.max_voters),
+            // An operator has added the learner, so no marker tells whether it is still joining.
+            false => Promotion::new(id, config.healing.max_voters),
+        };
         let mut log = WaitLog::new("waiting for the promotion of this learner");
         let start = Instant::now();
         while node.status().is_learner() && !node.status().has_lost_log() {
             if promotion.is_needless(&own_list(node)) {
-                return stay_learner(node);
+                return;
             }
             let synced = timeout(limit, node.membership().sync_new_entry()).await;
             let is_stable = promotion.note_sync(start.elapsed(), synced == Ok(Ok(())));
@@ -83,7 +93,9 @@ impl Healer {
     ) -> Result<(), String> {
         let own = own_list(node);
         let rivals = own.members.iter().filter(|it| it.is_learner && it.id.0 != node.member_id());
-        let urls: Vec<_> = rivals.flat_map(|rival| rival.peer_urls.clone()).collect();
+        let mut urls: Vec<_> = rivals.flat_map(|rival| rival.peer_urls.clone()).collect();
+        let is_unlisted = |url: &String| own.member_at(std::slice::from_ref(url)).is_none();
+        urls.extend(self.rejoin.known_urls().filter(is_unlisted));
         let (answers, _) = questions.ask(&self.admin, urls).await;
         let list = self.confirm_members(&own, node).await?;
         promotion.check_turn(&own, &answers, &list).map_err(|error| error.to_string())?;
@@ -92,9 +104,9 @@ impl Healer {
         self.admin.disconnect();
         let leader_id = node.status().response().leader;
         let leader = list.members.iter().filter(|member| member.id.0 == leader_id);
-        let list = self.admin.confirm_members(list.cluster_id, leader, &[]).await;
+        let quorum = self.admin.confirm_members(list.cluster_id, leader, &[]).await;
         promotion
-            .check_turn(&own, &answers, &list.map_err(|_| reason)?)
+            .check_turn(&own, &answers, &quorum.map_err(|_| reason)?.list)
             .map_err(|error| error.to_string())?;
         self.admin.promote(node.member_id()).await
     }
@@ -106,7 +118,7 @@ impl Healer {
     ) -> Result<MemberList, String> {
         let entry = own.members.iter().find(|member| member.id.0 == node.member_id());
         let own_urls = entry.map(|entry| entry.peer_urls.as_slice()).unwrap_or_default();
-        self.admin.confirm_members(own.cluster_id, own.members.iter(), own_urls).await
+        Ok(self.admin.confirm_members(own.cluster_id, own.members.iter(), own_urls).await?.list)
     }
 }
 
@@ -120,7 +132,8 @@ fn stay_learner(node: &Node) {
     tracing::info!(
         voters = own_list(node).voters().count(),
         option = "--max-voters",
-        "this member stays a learner, because the cluster has enough voters"
+        remedy = format!("to give it a vote, run `pintle member promote {:x}`", node.member_id()),
+        "this member stays a learner, because it was one before or the cluster has enough voters"
     );
 }
 

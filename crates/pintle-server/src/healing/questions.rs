@@ -8,7 +8,7 @@ use config::MemberConfig;
 use env::{Disk as _, RealDisk};
 use http::StatusCode;
 use net::{DnsLookup as _, SystemDns, Url};
-use node::rejoin::{Answer, Answers, DataState, MemberList, NoQuorum, Quorum};
+use node::rejoin::{Answer, Answers, DataState, MemberList, NoQuorum, Quorum, choose_cluster};
 use peer::{Dialer, cluster_info, member_status};
 use proto::etcdserverpb::StatusResponse;
 use tokio::task::JoinSet;
@@ -112,6 +112,7 @@ impl<'a> Questions<'a> {
             at_urls,
             quorum: quorum.map_err(NoQuorum),
             stream_requests: Vec::new(),
+            strangers: Vec::new(),
             is_asked_by_others: false,
         }
     }
@@ -119,7 +120,7 @@ impl<'a> Questions<'a> {
     /// Drops the lists that this very process has sent, under whichever name. Without its data, it
     /// could not tell itself where the others are.
     fn drop_own_lists(&self, answers: &mut [Answer]) {
-        let process = |answer: &Answer| answer.status.map(|status| status.process_id);
+        let process = |answer: &Answer| answer.status.as_ref().map(|status| status.process_id);
         let own = answers.iter().filter(|it| self.own_urls.contains(&it.url)).find_map(process);
         for answer in answers {
             if self.own_urls.contains(&answer.url) || (own.is_some() && process(answer) == own) {
@@ -185,17 +186,15 @@ impl<'a> Questions<'a> {
         (answers, errors)
     }
 
-    /// Tells the members that have given these answers that this one is about to remove its id.
-    pub(super) async fn announce_removal(&self, answers: &Answers, id: u64) {
-        let cluster_id = answers.quorum.as_ref().ok().map(|quorum| quorum.list.cluster_id);
-        let mut telling = JoinSet::new();
-        for Answer { url, status, list, .. } in &answers.at_urls {
-            if list.is_some() && status.is_some_and(|status| status.cluster_id == cluster_id) {
-                let (dialer, url) = (self.dialer.clone(), url.clone());
-                telling.spawn(member_status::announce_removal(dialer, url, id, self.timeout()));
-            }
-        }
-        telling.join_all().await;
+    /// Returns these URLs with their answers.
+    pub(super) async fn ask_strangers(
+        &self,
+        admin: &Admin,
+        urls: Vec<String>,
+    ) -> Vec<(String, Option<Answer>)> {
+        let (answers, _) = self.ask(admin, urls.clone()).await;
+        let answer_at = |url: &String| answers.iter().find(|answer| answer.url == *url).cloned();
+        urls.iter().map(|url| (url.clone(), answer_at(url))).collect()
     }
 
     fn timeout(&self) -> Duration {
@@ -216,7 +215,11 @@ impl<'a> Questions<'a> {
     /// Returns whether no cluster can be serving: all members that answer are empty, and the ports
     /// of the others, of which there is at least one, are closed. Silence does not count as that.
     pub(super) async fn is_unformed(&self, answers: &Answers) -> bool {
-        let is_empty = |it: &Answer| it.status.is_some_and(|it| it.state == DataState::Empty);
+        let is_empty = |it: &Answer| {
+            it.status
+                .as_ref()
+                .is_some_and(|it| matches!(it.state, DataState::Empty | DataState::Listening))
+        };
         let has_answered = |url: &&String| answers.at_urls.iter().any(|it| it.url == **url);
         let missing: Vec<_> = self.other_urls.iter().filter(|url| !has_answered(url)).collect();
         if missing.is_empty() || !answers.at_urls.iter().all(is_empty) {
@@ -238,14 +241,20 @@ impl<'a> Questions<'a> {
         answers: &[Answer],
     ) -> Result<Quorum, String> {
         let members = lists.iter().flat_map(|list| &list.members);
-        let list = admin.confirm_members(cluster_id, members, &self.own_urls).await?;
+        let Quorum { list, revision, .. } =
+            admin.confirm_members(cluster_id, members, &self.own_urls).await?;
         let corrupt = match self.check_fit(admin, &list, answers).await {
             // The status names all alarms among its errors.
             Ok(status) if status.errors.is_empty() => Ok(Vec::new()),
             Ok(_) => admin.corrupt_members().await,
             Err(obstacle) => Err(obstacle),
         };
-        Ok(Quorum { list, obstacle: corrupt.clone().err(), corrupt: corrupt.unwrap_or_default() })
+        Ok(Quorum {
+            list,
+            revision,
+            obstacle: corrupt.clone().err(),
+            corrupt: corrupt.unwrap_or_default(),
+        })
     }
 
     /// Checks what would keep this member from getting a new id and its data. Returns the status of
@@ -296,9 +305,8 @@ async fn ask_peer(
     own_ids: Option<(u64, u64)>,
     timeout: Duration,
 ) -> Result<Answer, String> {
-    // The list is asked last: if an id no longer counts as given up, it has the successor.
     let status = member_status::fetch(dialer, url, asker, timeout).await;
-    let (status, given_up_ids) = status.map_err(|error| format!("{url}: {error}"))?.unzip();
+    let status = status.map_err(|error| format!("{url}: {error}"))?;
     let list = match cluster_info::fetch_members_at(dialer, url, timeout).await {
         Ok((cluster_id, members)) => Some(member_list(cluster_id, members)),
         // The member waits. After any other error, it may just as well run.
@@ -307,14 +315,13 @@ async fn ask_peer(
     };
     let is_missing = |(cluster_id, id): &(u64, u64)| {
         let list = list.as_ref().filter(|list| list.cluster_id == *cluster_id);
-        list.is_some_and(|list| list.members.iter().all(|member| member.id.0 != *id))
+        list.is_some_and(|list| !list.has(node::MemberId(*id)))
     };
     let knows_removal = match own_ids.filter(is_missing) {
         Some(ids) => cluster_info::knows_removal(dialer, url, ids, timeout).await,
         None => false,
     };
-    let given_up_ids = given_up_ids.unwrap_or_default();
-    Ok(Answer { url: url.to_owned(), status, list, knows_removal, given_up_ids })
+    Ok(Answer { url: url.to_owned(), status, list, knows_removal })
 }
 
 async fn is_port_closed(dialer: &Dialer, url: &str) -> bool {
@@ -332,32 +339,4 @@ pub(super) fn member_list(
     members: Vec<proto::etcdserverpb::Member>,
 ) -> MemberList {
     MemberList { cluster_id, members: members.into_iter().map(bootstrap::member_from).collect() }
-}
-
-/// Returns the cluster whose quorum is to be asked, with the lists of its members. If the URLs lead
-/// to several, it is the one to which the files of this member belong.
-fn choose_cluster<'a>(
-    answers: &'a [Answer],
-    own_cluster_id: Option<u64>,
-    errors: &[String],
-) -> Result<(u64, Vec<&'a MemberList>), String> {
-    let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
-    let mut lists: Vec<_> = lists.filter(|list| list.has_served()).collect();
-    if lists.iter().any(|list| Some(list.cluster_id) == own_cluster_id) {
-        lists.retain(|list| Some(list.cluster_id) == own_cluster_id);
-    }
-    let Some(first) = lists.first() else {
-        let details = errors.iter().map(|error| format!(" ({error})"));
-        return Err(format!(
-            "no member that serves clients answers{}",
-            details.collect::<String>()
-        ));
-    };
-    match lists.iter().find(|list| list.cluster_id != first.cluster_id) {
-        Some(other) => Err(format!(
-            "the URLs of the other members lead to two clusters, {:x} and {:x}",
-            first.cluster_id, other.cluster_id
-        )),
-        None => Ok((first.cluster_id, lists)),
-    }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use config::{ClusterState, MemberConfig};
 use node::rejoin::{Answers, StreamRequest, check_replaceable};
-use node::{Fatal, MemberId, Node};
+use node::{MemberId, Node};
 use peer::Dialer;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::{Instant, sleep};
@@ -61,21 +61,16 @@ impl Healer {
         config: &MemberConfig,
         dialer: &Dialer,
         node: &Node,
-    ) -> Result<(), Fatal> {
+    ) {
         while !node.status().has_lost_log() {
             sleep(SHORT_PAUSE).await;
         }
-        self.watch(config, dialer, node).await
+        self.watch(config, dialer, node).await;
     }
 
     /// Keeps `pintle_member_rejoin_ready` current. Returns when the member has found its log rolled
     /// back, and can replace itself. Until then it follows the leader, which may need it.
-    pub(crate) async fn watch(
-        &mut self,
-        config: &MemberConfig,
-        dialer: &Dialer,
-        node: &Node,
-    ) -> Result<(), Fatal> {
+    pub(crate) async fn watch(&mut self, config: &MemberConfig, dialer: &Dialer, node: &Node) {
         if !config.healing.auto_rejoin {
             return std::future::pending().await;
         }
@@ -123,7 +118,7 @@ impl Healer {
         let mut urls = urls_in_options(config).await;
         if node.status().has_lost_log() {
             // This process goes on, and keeps what it has seen.
-            urls.extend(self.seen_urls.clone());
+            urls.extend(self.rejoin.known_urls());
         } else {
             logging::silenced(check_initial_members(config))
                 .await

@@ -4,6 +4,7 @@
 //! initial members that run are empty, and the peer ports of the others refuse connections. At
 //! least one member fails this probe until there is a cluster.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use net::{BoundSocket, Connection, ConnectionLimit, Security};
-use node::rejoin::{Answers, PeerStatus, StreamRequest};
+use node::MemberId;
+use node::rejoin::{Answers, PeerStatus, Policy, StreamRequest};
 use peer::member_status;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -51,6 +53,8 @@ struct State {
     is_unformed: bool,
     /// The oldest comes first.
     stream_requests: Vec<(StreamRequest, Instant)>,
+    /// The members that have ever sent such a request, by their first peer URL.
+    callers: BTreeMap<String, MemberId>,
     is_asked_by_others: bool,
 }
 
@@ -127,6 +131,12 @@ impl WaitingRoom {
         Answers { stream_requests, is_asked_by_others: state.is_asked_by_others, ..answers }
     }
 
+    /// Returns the peer URLs of the strangers that have called.
+    pub(super) fn strangers(&self, policy: &Policy) -> Vec<String> {
+        let callers = self.state.borrow().callers.clone().into_iter();
+        callers.filter(|(url, id)| policy.is_stranger(*id, url)).map(|(url, _)| url).collect()
+    }
+
     /// Leaves the other sockets to the member, which serves clients only when it has its data.
     pub(super) fn keep_client_urls(mut self) -> Self {
         self.peers_and_metrics.abort_all();
@@ -144,14 +154,21 @@ async fn serve_connection(
 ) {
     let Some(accepted) = security.secure(connection.stream, connection.peer).await else { return };
     let service = service_fn(|request| {
-        if let Some(request) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
-            state.send_modify(|state| state.record(request, Instant::now()));
+        if let Some(call) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
+            let url = peer::peer_urls(request.headers()).into_iter().next().unwrap_or_default();
+            state.send_modify(|state| {
+                state.record(call, Instant::now());
+                if state.callers.len() < MAX_STREAM_REQUESTS {
+                    state.callers.insert(url, call.from);
+                }
+            });
         }
         if let Some(asker) =
             member_status::asker(request.uri()).filter(|_| kind == SocketKind::Peer)
         {
             state.send_modify(|state| {
-                state.is_asked_by_others |= state.status.is_some_and(|it| it.process_id != asker);
+                state.is_asked_by_others |=
+                    state.status.as_ref().is_some_and(|it| it.process_id != asker);
             });
         }
         std::future::ready(Ok::<_, Infallible>(respond(&request, kind, &state.borrow())))
@@ -189,8 +206,6 @@ fn respond<B>(request: &Request<B>, kind: SocketKind, state: &State) -> Response
 
 #[cfg(test)]
 mod tests {
-    use node::MemberId;
-
     use super::*;
 
     #[test]

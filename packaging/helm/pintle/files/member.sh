@@ -88,10 +88,7 @@ has_others() {
 # Lets the member join its cluster and replace itself, and form a cluster unless its state is
 # `existing`. The arguments are the snapshot and the backup for a new cluster; each may be empty.
 set_cluster_options() {
-  if has_others; then
-    set_option auto-rejoin true
-    set_option rejoin-if-removed true
-  fi
+  ! has_others || set_option auto-rejoin true
   # Each container that an operator starts is meant to vote.
   set_option max-voters 0
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
@@ -102,6 +99,18 @@ set_cluster_options() {
     set_option initial-snapshot "$1"
     set_option initial-backup "${2:-}"
   fi
+}
+
+# This file outlasts restarts of the container, but not the pod.
+has_started=${TMPDIR:-/tmp}/started
+
+# Lets a new pod bring its removed member back, as a scale-up needs it. Before a scale-down, members
+# are removed while their pods still run, and must stay out even if their containers restart.
+set_pod_options() {
+  ! has_others || set_option rejoin-if-removed true
+  set_option rejoin-delay 5m
+  [ ! -e "$has_started" ] || set_option rejoin-delay-at-start true
+  true >"$has_started" || log WARN "a restart of this container will bring a removed member back"
 }
 
 # Writes a password to a new file, and prints its path. The server would log a variable.

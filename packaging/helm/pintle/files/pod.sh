@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2030,SC2031,SC2034
+# shellcheck shell=sh disable=SC2030,SC2031,SC2034,SC2154
 # Runs a member of the cluster in its pod, and the jobs of the chart. Begins with member.sh.
 #
 #   pod.sh start [FLAG...]     start the server, which joins or forms the cluster if it has no data
@@ -11,9 +11,8 @@
 #                              pod runs at URL, that of pod N
 set -eu
 
-# These files outlast restarts of the container, but not the pod. The first exists once a container
-# has started, and the second if replicaCount has ceased to include this pod.
-has_started=${TMPDIR:-/tmp}/started
+# This file outlasts restarts of the container, but not the pod. It exists if replicaCount has
+# ceased to include this pod.
 is_unwanted=${TMPDIR:-/tmp}/unwanted
 
 ctl() (
@@ -92,7 +91,7 @@ wait_while_unwanted() {
     sleep 1
     read_settings
   done
-  rm "$is_unwanted"
+  rm -f "$is_unwanted" "$has_started"
 }
 
 # Prepares the cluster of a single pod. After `kubectl scale` there are others, which have the data.
@@ -133,11 +132,7 @@ start() {
   flags=$*
   own_url=$ETCD_INITIAL_ADVERTISE_PEER_URLS
   wait_while_unwanted
-  # Before a scale-down, members are removed while their pods still run, and must stay out. If a pod
-  # is still wanted five minutes later, the scale-down has failed or was undone.
-  set_option rejoin-delay 5m
-  [ ! -e "$has_started" ] || set_option rejoin-delay-at-start true
-  : >"$has_started"
+  set_pod_options
   # After a change of the domain or of a port, the update of the other pods must not go on. And two
   # clusters must not serve behind one service.
   ! has_others || set_option strict-membership true

@@ -1,6 +1,6 @@
 //! Faults of the members' disks: slow syncs, and lost, outdated or damaged data.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -48,15 +48,20 @@ impl Cluster {
     /// Copies the data directory of a member for [`Cluster::roll_back`], in place of an earlier
     /// copy. A running member is paused meanwhile, so the copy is like a snapshot of its volume.
     pub fn save_data(&self, index: usize) -> anyhow::Result<()> {
-        let (member, saved) = (self.member(index), self.saved_data_dir(index));
+        let saved = self.saved_data_dir(index);
         if saved.exists() {
             std::fs::remove_dir_all(&saved).context("removing an earlier copy")?;
         }
+        self.copy_data(index, &saved)
+    }
+
+    pub(super) fn copy_data(&self, index: usize, to: &Path) -> anyhow::Result<()> {
+        let member = self.member(index);
         if !self.running().contains(&index) {
-            return copy(&member.data_dir(), &saved);
+            return copy(&member.data_dir(), to);
         }
         member.pause()?;
-        copy(&member.data_dir(), &saved).and(member.resume())
+        copy(&member.data_dir(), to).and(member.resume())
     }
 
     /// Replaces the data directory of a member, which must not run, with the copy from

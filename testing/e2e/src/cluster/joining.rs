@@ -31,12 +31,24 @@ impl Cluster {
     /// Starts a copy of a member's machine without its data, and returns its index at once. As with
     /// a copied hosts file, the peer URL leads the copy to itself, and all others to the original.
     pub fn start_clone(&mut self, original: usize) -> anyhow::Result<usize> {
+        let index = self.prepare_clone(original)?;
+        self.restart_without_waiting(index).map(|()| index)
+    }
+
+    /// The same, with a copy of the member's data.
+    pub fn start_copy(&mut self, original: usize) -> anyhow::Result<usize> {
+        let index = self.prepare_clone(original)?;
+        self.copy_data(original, &self.member(index).data_dir())?;
+        self.restart_without_waiting(index).map(|()| index)
+    }
+
+    fn prepare_clone(&mut self, original: usize) -> anyhow::Result<usize> {
         let server = self.member(original).server().clone();
         let index = self.prepare_member(&server, loopback(testkit::free_port()))?;
         let identity = self.member(original).identity().to_vec();
         self.members[index].member.set_identity(identity);
         self.links().redirect(index, original, self.member(index).peer_address());
-        self.restart_without_waiting(index).map(|()| index)
+        Ok(index)
     }
 
     /// Kills a member, removes its data, and starts it again. Returns at once.

@@ -13,6 +13,7 @@ mod etcdctl;
 mod failover;
 mod faults;
 mod healing;
+mod healing_rules;
 mod hosts;
 mod joining;
 mod large_stores;

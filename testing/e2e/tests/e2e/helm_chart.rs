@@ -203,11 +203,10 @@ fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
     pods.upgrade(&[&SECURE[..], &["--set=replicaCount=3"]].concat());
     let output = pods.run_hook();
     assert_eq!(output.code, 0, "{output:?}");
-    pods.wait_for_log(3, "which the cluster has just removed");
-    pods.wait_for_log(3, "waits for --rejoin-delay");
+    pods.wait_for_log(3, "this member stays out");
     // So does its next container.
     pods.restart_container(3);
-    pods.wait_for_log(3, "waits for --rejoin-delay");
+    pods.wait_for_log(3, "this member stays out");
     pods.delete_pod(3);
     pods.wait_for_members(3);
 

@@ -70,11 +70,31 @@ cases! {
     LostQuorum,
     /// A member whose data was lost twice needs an operator to join again.
     OperatorRepair,
+    /// An operator brings a removed member back.
+    Recall,
+    /// A new machine stays a learner for `--max-voters`.
+    StaysLearner,
+    /// A member keeps its files from a forced cluster.
+    ForcedOut,
+    /// An old machine runs beside a restored cluster.
+    OldMachine,
+    /// A founder without data is called by a later member.
+    CallOfStranger,
+    /// A copy of a machine stops for its old log.
+    CopyStops,
+    /// A voter heals after `--max-learners` was lowered.
+    FewerLearners,
 }
 
 /// The number of times that each case has occurred.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct CaseCounts([u64; Case::ALL.len()]);
+
+impl Default for CaseCounts {
+    fn default() -> Self {
+        Self([0; Case::ALL.len()])
+    }
+}
 
 impl CaseCounts {
     /// Returns the count of one case.

@@ -100,6 +100,7 @@ impl Cluster {
     fn record_loss(&mut self, host: HostIndex) {
         let may_lose_quorum = self.plan.healing == Healing::MajorityLoss;
         self.losses.may_lack_quorum |= may_lose_quorum && !self.has_quorum_without(host);
+        self.healers[host].may_need_operator |= !self.healers[host].is_settled;
         (self.healers[host].is_settled, self.healers[host].has_lost_data) = (false, true);
     }
 
@@ -115,6 +116,7 @@ impl Cluster {
             self.crash_host(host, false)?;
         }
         let healer = &mut self.healers[host];
+        healer.may_need_operator |= !volume.is_empty();
         healer.flipped_until = Duration::ZERO;
         Ok((self.hosts[host].swap_volume(volume), std::mem::replace(&mut healer.files_id, id)))
     }
@@ -217,7 +219,7 @@ impl Cluster {
     }
 
     /// Returns the last index that the leader knows the member of a host to have.
-    fn acknowledged_index(&self, host: HostIndex) -> u64 {
+    pub(super) fn acknowledged_index(&self, host: HostIndex) -> u64 {
         let leader = self.leader().and_then(|leader| self.hosts[leader].member.as_ref());
         let progress = leader.into_iter().flat_map(|leader| leader.raft().progress);
         let mut own = progress.filter(|(id, _)| id.get() == self.hosts[host].id);

@@ -130,6 +130,12 @@ impl EventQueue {
         Some(event)
     }
 
+    /// Removes all events of watchers.
+    pub(super) fn remove_watch_events(&mut self) {
+        self.events
+            .retain(|_, event| !matches!(event, Event::Watch { .. } | Event::V2Watch { .. }));
+    }
+
     /// Removes all events of clients.
     pub(super) fn remove_client_events(&mut self) {
         self.events.retain(|_, event| {

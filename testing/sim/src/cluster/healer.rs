@@ -9,9 +9,10 @@ mod calls;
 mod invariants;
 mod running;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use node::rejoin::{Action, Answer, Answers, Policy, Promotion, Quorum, Rejoin};
+use node::rejoin::{Action, Answer, Answers, Policy, Promotion, Quorum, Rejoin, choose_cluster};
 use node::{Bootstrap, Fatal, MemberId};
 use state::MemberChange;
 
@@ -20,7 +21,7 @@ use super::event_queue::{Event, HostIndex};
 use super::host::{Host, Volume, options_of, url};
 use super::{Cluster, ClusterBug};
 use crate::recording_disk::RecordingDisk;
-use crate::violation::CheckResult;
+use crate::violation::{CheckResult, Checker};
 pub(super) use calls::{Call, Caller, Request};
 pub(super) use invariants::IdHistory;
 use invariants::RunningSuspects;
@@ -37,9 +38,15 @@ pub(super) struct Healer {
     /// Whether the host is an initial member, or a member on it has served clients.
     pub(super) may_vote: bool,
     has_served: bool,
-    /// Whether its member has served as a voter since it last lost data.
+    /// Whether its member has served in its role since it last lost data.
     pub(super) is_settled: bool,
     pub(super) has_lost_data: bool,
+    /// Whether it has lost data while it healed, or an outdated volume has returned.
+    pub(super) may_need_operator: bool,
+    /// Whether its member has settled as a learner; `None` while its role is open.
+    pub(super) is_learner: Option<bool>,
+    /// Whether a process has run in its pod.
+    pub(super) has_started: bool,
     /// Whether an operator has asked for the removal of its member.
     pub(super) is_dismissed: bool,
     /// The id to which the files on the mounted volume belong.
@@ -66,6 +73,10 @@ pub(super) struct Process {
     /// Whether the member has published its client URLs since its start.
     pub(super) serves: bool,
     promotion: Option<Promotion>,
+    /// Whether a confirmed list has had an entry at its URLs.
+    has_seen_entry: bool,
+    /// The strangers that have called it.
+    strangers: BTreeSet<HostIndex>,
 }
 
 /// The next step of a process.
@@ -88,7 +99,7 @@ enum Task {
     /// As a learner, wait until a new entry that it has proposed at this time is synced.
     CatchUp(Duration),
     /// As a learner that has kept up, wait for a voter to confirm the member list.
-    ConfirmTurn,
+    ConfirmTurn(Vec<Answer>),
 }
 
 impl Healer {
@@ -103,18 +114,18 @@ impl Healer {
             policy: Policy {
                 name: options.name.clone(),
                 peer_urls: vec![peer_url],
-                process_id: 0,
                 may_add,
                 initial_members,
-                restores_snapshot: false,
-                max_voters: None,
-                is_permanent_learner: false,
+                ..Policy::default()
             },
             process: None,
             is_clone: false,
             has_served: false,
             is_settled: false,
             has_lost_data: false,
+            may_need_operator: false,
+            is_learner: None,
+            has_started: false,
             is_dismissed: false,
             files_id: None,
             has_damaged_files: false,
@@ -177,11 +188,28 @@ impl Cluster {
 
     pub(super) fn start_process(&mut self, host: HostIndex) -> CheckResult {
         let (disk, environment) = self.hosts[host].environment(self.events.now(), &self.digest);
-        self.healers[host].policy.process_id = self.random.next_u64();
-        match Rejoin::open(&environment, self.hosts[host].options.clone()) {
+        let (healer, process_id) = (&mut self.healers[host], self.random.next_u64());
+        healer.policy.process_id = process_id;
+        healer.policy.max_voters = self.plan.members.filter(|_| self.plan.limits_voters);
+        let rejoin_delay_at_start = std::mem::replace(&mut healer.has_started, true)
+            && self.plan.bug != Some(ClusterBug::EveryStartIsWanted);
+        let options = self.hosts[host].options.clone();
+        match Rejoin::open(
+            &environment,
+            node::Options { process_id, rejoin_delay_at_start, ..options },
+        ) {
             Ok(rejoin) => {
                 let (task, promotion) = (Task::Open, None);
-                let process = Process { rejoin, disk, task, turn: 0, serves: false, promotion };
+                let process = Process {
+                    rejoin,
+                    disk,
+                    task,
+                    turn: 0,
+                    serves: false,
+                    promotion,
+                    has_seen_entry: false,
+                    strangers: BTreeSet::new(),
+                };
                 self.healers[host].process = Some(process);
                 self.open(host)
             }
@@ -246,25 +274,35 @@ impl Cluster {
             Task::Watch => return self.watch_member(host),
             Task::Publish => return self.end_publication(host, reply.is_some()),
             Task::CatchUp(since) => return self.end_sync(host, since, reply.is_some()),
-            Task::ConfirmTurn => return self.ask_for_promotion(host, reply.map(|it| it.list)),
+            Task::ConfirmTurn(answers) => {
+                return self.ask_for_promotion(host, &answers, reply.map(|it| it.list));
+            }
         }
         Ok(())
     }
 
     fn open(&mut self, host: HostIndex) -> CheckResult {
         match self.process(host).rejoin.can_restart() {
-            Ok(true) => {
+            Ok(true) if !self.is_removed_at_start(host)? => {
                 let is_joining = self.process(host).rejoin.is_in_progress();
                 let members = self.healers[host].policy.initial_members.clone();
                 let bootstrap = members.map(|members| Bootstrap::New { members });
                 self.start_healed_member(host, bootstrap.filter(|_| !is_joining))
             }
-            Ok(false) => {
+            Ok(_) => {
                 self.continue_with(host, Task::Ask);
                 Ok(())
             }
             Err(failure) => self.handle_failure(host, &failure),
         }
+    }
+
+    fn is_removed_at_start(&mut self, host: HostIndex) -> CheckResult<bool> {
+        let Some(ids) = self.process(host).rejoin.ids_to_ask_about() else { return Ok(false) };
+        let answers = self.ask_peer_urls(host);
+        let urls = self.healers[host].policy.peer_urls.clone();
+        let is_removed = self.process(host).rejoin.note_answers_at_start(ids, &urls, &answers);
+        is_removed.map_err(|error| (Checker::Healing, error.to_string()))
     }
 
     fn start_healed_member(
@@ -280,7 +318,13 @@ impl Cluster {
 
     fn ask(&mut self, host: HostIndex) -> CheckResult {
         let at_urls = self.ask_peer_urls(host);
+        let has_cluster =
+            choose_cluster(&at_urls, self.process(host).rejoin.cluster_id(), &[]).is_ok();
         let task = Task::Confirm(at_urls, self.running_suspects(host));
+        if !has_cluster {
+            self.continue_with(host, task);
+            return Ok(());
+        }
         self.call_voter(host, task, Request::Read)
     }
 
@@ -295,7 +339,10 @@ impl Cluster {
         }
         let had_files = self.hosts[host].has_member_files();
         let policy = self.healers[host].policy.clone();
+        let was_removed = self.process(host).rejoin.is_removed();
         let action = self.process(host).rejoin.next_action(&policy, answers);
+        let has_returned = was_removed && !self.process(host).rejoin.is_removed();
+        self.report.cases.record_if(has_returned, Case::ReturnAfterReplacement);
         self.check_moved_files(host, had_files)?;
         let action = match action {
             Ok(action) => action,
@@ -305,13 +352,17 @@ impl Cluster {
             }
         };
         self.check_action(host, &action, answers, suspects)?;
+        self.carry_out(host, action, answers)
+    }
+
+    fn carry_out(&mut self, host: HostIndex, action: Action, answers: &Answers) -> CheckResult {
         match action {
             Action::Remove(id) => {
-                self.announce_removal(host, id);
                 self.call_voter(host, Task::Ask, Request::Change(MemberChange::Remove(id)))
             }
             Action::AddLearner => {
-                self.call_voter(host, Task::Ask, Request::AddLearner(policy.peer_urls))
+                let urls = self.healers[host].policy.peer_urls.clone();
+                self.call_voter(host, Task::Ask, Request::AddLearner(urls))
             }
             Action::Update(entry) => {
                 let change = MemberChange::Update(entry.id, entry.peer_urls);
@@ -325,7 +376,12 @@ impl Cluster {
             Action::Wait(reason) => {
                 self.healers[host].reason = reason;
                 self.wait(host, Task::Ask, PAUSE);
-                Ok(())
+                self.handle_wait(host)
+            }
+            Action::Leave(reason) => {
+                self.healers[host].reason = reason;
+                self.check_exit_after_removal(host, answers)?;
+                self.handle_exit_after_removal(host)
             }
             Action::Refuse(reason) => {
                 self.healers[host].reason = reason;
@@ -348,17 +404,13 @@ impl Cluster {
 
     /// Handles a member that has learned of its removal.
     pub(super) fn handle_removal(&mut self, host: HostIndex) -> CheckResult {
-        let has_run = self.hosts[host].member.is_some();
-        let answers = if has_run { self.ask_peer_urls(host) } else { Vec::new() };
-        let peer_urls = self.healers[host].policy.peer_urls.clone();
         let is_hidden = self.plan.bug == Some(ClusterBug::HiddenReplacement);
-        let seen = if is_hidden { &[] } else { answers.as_slice() };
-        let joins_again = self.process(host).rejoin.note_removal(&peer_urls, seen);
-        self.check_removal_outcome(host, joins_again, &answers)?;
-        if !joins_again {
+        if is_hidden || !self.process(host).rejoin.note_removal() {
+            let at_urls = self.ask_peer_urls(host);
+            let answers = self.answers(host, at_urls, None);
+            self.check_exit_after_removal(host, &answers)?;
             return self.handle_exit_after_removal(host);
         }
-        self.report.cases.record(Case::ReturnAfterReplacement);
         self.stop_member_to_rejoin(host)
     }
 

@@ -46,6 +46,7 @@ struct PeerRecorder {
     /// The ids of members that have sent it a message, and so can be reached.
     reachable: Mutex<BTreeSet<u64>>,
     connections: Mutex<Connections>,
+    is_unreached: bool,
 }
 
 impl PeerRecorder {
@@ -82,6 +83,10 @@ impl PeerTransport for PeerRecorder {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner).active_for(id)
     }
 
+    fn is_reached_by(&self, _: u64) -> bool {
+        !self.is_unreached
+    }
+
     fn renew_lease(&self, member: u64, lease: i64) -> PeerResponse<i64> {
         let (renewal, response) = ForwardedRenewal::new(member, lease);
         self.sent().renewals.push(renewal);
@@ -112,6 +117,10 @@ pub(super) struct Volume {
 }
 
 impl Volume {
+    pub(super) fn is_empty(&self) -> bool {
+        !self.disk.exists(Path::new("/data")).unwrap_or(true)
+    }
+
     pub(super) fn empty(random: &mut Random) -> Self {
         Self { disk: SimDisk::new(random.next_u64()), removed_segments: RemovedSegments::default() }
     }
@@ -154,6 +163,8 @@ pub(super) struct Host {
     pub(super) next_supervision: Duration,
     /// Set if the member was removed from the cluster.
     pub(super) has_left: bool,
+    /// Whether its peer URL leads the others to another machine.
+    pub(super) is_unreached: bool,
     /// The number of steps until all keys of the v2 API are compared.
     pub(super) steps_to_v2_comparison: u64,
 }
@@ -186,6 +197,7 @@ impl Host {
             wake: None,
             next_supervision: Duration::ZERO,
             has_left: false,
+            is_unreached: false,
             steps_to_v2_comparison: 0,
         }
     }
@@ -224,7 +236,8 @@ impl Host {
         let environment = Environment { disk: Arc::new(self.recording_disk.clone()), clock };
         let mut member = Stepped::bootstrap(&environment, &self.options, self.segment_bytes)?;
         self.bit_flips.started();
-        self.peers = Arc::default();
+        self.peers =
+            Arc::new(PeerRecorder { is_unreached: self.is_unreached, ..PeerRecorder::default() });
         let peers: Arc<dyn PeerTransport> = self.peers.clone();
         member.connect(peers);
         member.sync_inline(self.sync_duration.is_none());

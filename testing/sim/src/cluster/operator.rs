@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use node::MemberId;
 use node::rejoin::Answers;
+use node::{Member, MemberId};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use state::MemberChange;
@@ -16,7 +16,7 @@ use super::event_queue::{Event, HostIndex};
 use super::member_changes::MAX_MEMBERS;
 use super::plan::Healing;
 use crate::file_damage::DB;
-use crate::violation::CheckResult;
+use crate::violation::{CheckResult, Checker, ensure};
 
 const INTERVAL: Duration = Duration::from_millis(300);
 
@@ -40,7 +40,8 @@ impl Cluster {
         let machines = self.healers.iter().filter(|healer| !healer.is_clone).count();
         match self.random.below(100) {
             0 | 1 if machines < MAX_MEMBERS => self.add_joining_host(),
-            2 if self.plan.healing == Healing::MinorityLoss => return self.dismiss(),
+            2..6 if self.plan.healing == Healing::MinorityLoss => return self.dismiss_any(),
+            6..9 if self.common.auto_rejoin => return self.recall(),
             _ => {}
         }
         Ok(())
@@ -67,34 +68,77 @@ impl Cluster {
     }
 
     /// Asks for the removal of a member that the others can do without.
-    fn dismiss(&mut self) -> CheckResult {
+    fn dismiss_any(&mut self) -> CheckResult {
         let host = self.random.index(self.hosts.len());
         let voters = (0..self.hosts.len()).filter(|at| self.has_own_data(*at)).count();
         let is_spare = voters > 3 && self.has_own_data(host) && self.has_quorum_without(host);
-        // A copy with `--join` takes the removal for its turn, and adds the same URLs again.
-        let mut clones = self.healers.iter().filter(|it| it.is_clone && it.policy.may_add);
-        let is_spare =
-            is_spare && clones.all(|it| it.policy.name != self.healers[host].policy.name);
-        let Some(leader) = self.leader().filter(|_| is_spare) else { return Ok(()) };
+        if is_spare { self.dismiss(host) } else { Ok(()) }
+    }
+
+    pub(super) fn dismiss(&mut self, host: HostIndex) -> CheckResult {
+        let Some(leader) = self.leader() else { return Ok(()) };
         self.healers[host].is_dismissed = true;
+        self.ids.dismissed.insert(self.hosts[host].id);
         let change = MemberChange::Remove(MemberId(self.hosts[host].id));
         self.call_member(leader, |member| {
             member.change_members(&change);
         })
     }
 
+    /// Brings a removed member back, with a new pod or by adding a learner for it.
+    fn recall(&mut self) -> CheckResult {
+        let is_out = |at: &HostIndex| {
+            self.healers[*at].is_dismissed && self.committed_state.is_removed(self.hosts[*at].id)
+        };
+        let Some((host, leader)) = (0..self.hosts.len()).find(is_out).zip(self.leader()) else {
+            return Ok(());
+        };
+        self.report.cases.record(Case::Recall);
+        self.expect_return(host);
+        if self.common.rejoin_if_removed {
+            self.healers[host].has_started = false;
+            return self.crash_host(host, false);
+        }
+        let peer_urls = self.healers[host].policy.peer_urls.clone();
+        let id = state::member_id(&peer_urls, "", i64::try_from(self.timestamp).ok());
+        let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
+        self.call_member(leader, |member| {
+            member.change_members(&MemberChange::Add(learner));
+        })
+    }
+
+    /// Switches the host of a removed member on again. The sign for its return may get lost.
+    pub(super) fn expect_return(&mut self, host: HostIndex) {
+        let healer = &mut self.healers[host];
+        (healer.is_dismissed, healer.is_settled, healer.may_vote) = (false, false, false);
+        healer.may_need_operator = true;
+        self.hosts[host].has_left = false;
+        self.events.schedule_after(Duration::from_secs(1), Event::Start { host });
+    }
+
+    /// Handles a process that waits. Once the faults have ended, the operator reads its reason.
+    pub(super) fn handle_wait(&mut self, host: HostIndex) -> CheckResult {
+        let healer = &self.healers[host];
+        self.report
+            .cases
+            .record_if(self.is_forked && healer.reason.contains("--force-new"), Case::ForcedOut);
+        let is_in_doubt =
+            ["stays out", "keeps its files"].iter().any(|it| healer.reason.contains(it));
+        let is_wanted = !healer.is_dismissed && !healer.is_clone && !self.is_forked;
+        if self.is_calm && is_in_doubt && is_wanted { self.set_up_again(host) } else { Ok(()) }
+    }
+
     /// Handles a process that has exited because its member was removed.
     pub(super) fn handle_exit_after_removal(&mut self, host: HostIndex) -> CheckResult {
         if !self.healers[host].is_dismissed {
-            // Its volume has returned before its new id was added, and no member that remembers
-            // the announcement has answered.
+            // Its volume has returned before its new id was added.
             return self.set_up_again(host);
         }
         self.report.cases.record(Case::RemovedMemberExits);
         if self.is_calm || self.random.chance(1, 3) {
             return self.switch_off(host);
         }
-        // The machine is started again, and must stay out even if its files are damaged.
+        // A supervisor starts it again, and it must stay out even if its files are damaged.
         self.crash_host(host, false)?;
         if self.common.auto_rejoin && self.random.chance(1, 2) {
             self.healers[host].has_damaged_files = true;
@@ -121,7 +165,11 @@ impl Cluster {
     /// Moves the data directory away, and starts the process with `--join`.
     fn set_up_again(&mut self, host: HostIndex) -> CheckResult {
         self.report.cases.record(Case::OperatorRepair);
-        let policy = &mut self.healers[host].policy;
+        let healer = &mut self.healers[host];
+        ensure(healer.may_need_operator, Checker::Healing, || {
+            format!("{} needs an operator after one loss: {}", healer.policy.name, healer.reason)
+        })?;
+        let policy = &mut healer.policy;
         (policy.may_add, policy.initial_members) = (true, None);
         self.wipe(host)
     }

@@ -41,6 +41,12 @@ pub struct ClusterPlan {
     pub has_large_store: bool,
     /// Whether the cluster keeps two learners, which serve a part of the clients.
     pub has_serving_learners: bool,
+    /// Whether members that heal have the options of the Helm chart.
+    pub has_chart_options: bool,
+    /// Whether they have `--max-voters`, so that later machines stay learners.
+    pub limits_voters: bool,
+    /// The last action of the operator, if the members have `--auto-rejoin`.
+    pub ending: Option<Ending>,
     /// A planted bug, to test the checkers.
     pub bug: Option<ClusterBug>,
 }
@@ -62,6 +68,9 @@ impl Default for ClusterPlan {
             auto_rejoin: false,
             has_large_store: false,
             has_serving_learners: false,
+            has_chart_options: false,
+            limits_voters: false,
+            ending: None,
             bug: None,
         }
     }
@@ -91,6 +100,9 @@ impl ClusterPlan {
             moves_clients: random.chance(1, 2),
             has_large_store: random.chance(1, 2),
             has_serving_learners: random.chance(1, 4),
+            has_chart_options: random.chance(1, 2),
+            limits_voters: random.chance(1, 3),
+            ending: Some(Ending::ALL[random.index(Ending::ALL.len())]),
             ..Self::default()
         }
     }
@@ -108,6 +120,12 @@ impl ClusterPlan {
         }
         if self.healing != Healing::Off {
             (common.auto_rejoin, common.max_learners) = (self.auto_rejoin, 1 + random.index(2));
+            common.max_learners += if self.limits_voters { 3 } else { 0 };
+        }
+        if self.auto_rejoin && self.has_chart_options {
+            (common.rejoin_if_removed, common.strict_membership) = (true, true);
+            // The chart's five minutes would outlast the run.
+            common.rejoin_delay = Duration::from_secs(3);
         }
         if self.has_serving_learners {
             common.learner_serves_clients = true;
@@ -134,6 +152,26 @@ pub enum Healing {
     MinorityLoss,
     /// The same, but only one member is sure to keep its data. The others may wait for ever.
     MajorityLoss,
+}
+
+/// An action of the operator after all other faults and checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// A voter that has missed writes starts with `--force-new-cluster`.
+    Force,
+    /// All founders but one are restored from a snapshot, and that one returns.
+    Restore,
+    /// All founders are wiped, while later members run.
+    Reinstall,
+    /// An older copy of a voter's machine starts beside it.
+    Copy,
+    /// All learners are removed, `--max-learners` is lowered, and a voter is wiped.
+    FewerLearners,
+}
+
+impl Ending {
+    const ALL: [Self; 5] =
+        [Self::Force, Self::Restore, Self::Reinstall, Self::Copy, Self::FewerLearners];
 }
 
 /// The faults of a run.
@@ -226,6 +264,16 @@ pub enum ClusterBug {
     CloneSeemsReached,
     /// A member that was removed does not learn of the id that has replaced it.
     HiddenReplacement,
+    /// A forced member says that a quorum has removed the others.
+    HiddenForce,
+    /// A restart of a container counts as the start of a new pod.
+    EveryStartIsWanted,
+    /// A founder without data does not notice the calls of later members.
+    UnheardCalls,
+    /// A restore gives the former ids again.
+    RepeatedIds,
+    /// A learner decides anew at each start whether it takes a vote.
+    ForgottenRole,
 }
 
 /// The statistics of a run.

@@ -1,6 +1,6 @@
 //! Tests that the checkers of clusters detect planted bugs.
 
-use sim::{Checker, ClusterBug, ClusterPlan, Healing, Scenario, run_cluster};
+use sim::{Checker, ClusterBug, ClusterPlan, Ending, Healing, Scenario, run_cluster};
 
 /// Checks that one of these checkers detects the bug.
 #[track_caller]
@@ -197,6 +197,50 @@ fn detects_a_clone_that_removes_its_original() {
 #[test]
 fn detects_a_replaced_member_that_stays_out() {
     breaks_invariant(ClusterBug::HiddenReplacement, 17, "does not join again");
+}
+
+/// Checks that a bug breaks a rule of healing in a run with the chart's options and this ending.
+#[track_caller]
+fn breaks_rule(bug: ClusterBug, ending: Option<Ending>, recorded: u64, text: &str) {
+    let plan = ClusterPlan {
+        members: Some(3),
+        healing: Healing::MinorityLoss,
+        auto_rejoin: true,
+        has_chart_options: true,
+        limits_voters: true,
+        ending,
+        bug: Some(bug),
+        ..ClusterPlan::default()
+    };
+    crate::recorded::reach_case(recorded, |seed| {
+        Ok(run_cluster(seed, plan).is_err_and(|violation| violation.what.contains(text)).into())
+    });
+}
+
+#[test]
+fn detects_data_that_is_given_up_to_a_forced_cluster() {
+    breaks_rule(ClusterBug::HiddenForce, Some(Ending::Force), 0, "moved before a quorum");
+}
+
+#[test]
+fn detects_a_removed_member_that_a_supervisor_brings_back() {
+    breaks_rule(ClusterBug::EveryStartIsWanted, None, 0, "and comes back");
+}
+
+#[test]
+fn detects_founders_that_ignore_the_calls_of_their_cluster() {
+    breaks_rule(ClusterBug::UnheardCalls, Some(Ending::Reinstall), 0, "forms a second cluster");
+}
+
+#[test]
+fn detects_an_outdated_machine_that_harms_healthy_members() {
+    breaks_rule(ClusterBug::RepeatedIds, Some(Ending::Restore), 0, "stopped a restored member");
+    breaks_rule(ClusterBug::CloneSeemsReached, Some(Ending::Copy), 0, "a copy goes on");
+}
+
+#[test]
+fn detects_a_learner_that_takes_a_vote_after_a_restart() {
+    breaks_rule(ClusterBug::ForgottenRole, None, 0, "changes its role");
 }
 
 #[test]

@@ -48,3 +48,14 @@ fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
 fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
     passes(89, Case::ClientsMoved);
 }
+
+#[test]
+fn the_rules_hold_whatever_the_operator_does() {
+    passes(0, Case::Recall);
+    passes(0, Case::StaysLearner);
+    passes(0, Case::ForcedOut);
+    passes(0, Case::OldMachine);
+    passes(0, Case::CallOfStranger);
+    passes(0, Case::CopyStops);
+    passes(0, Case::FewerLearners);
+}

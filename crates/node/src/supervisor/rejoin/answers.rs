@@ -1,14 +1,19 @@
 //! The answers of other members, from which a member without data takes its decisions.
 
+use std::collections::BTreeSet;
+
 use state::{Member, MemberId};
 
 use crate::quorum::quorum;
 
 /// The data of a member, as it reports it at its peer URLs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DataState {
     /// It has no data, and knows of no cluster.
+    #[default]
     Empty,
+    /// It has no data, and has only just begun to listen for the calls of a cluster.
+    Listening,
     /// It has begun a new cluster, which has never had a leader.
     Fresh,
     /// It belongs to a cluster, even if it has lost its data.
@@ -16,7 +21,7 @@ pub enum DataState {
 }
 
 /// The status of a pintle process, which it also reports while it waits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeerStatus {
     /// A random number that tells the process from others with the same options.
     pub process_id: u64,
@@ -36,6 +41,10 @@ pub struct PeerStatus {
     pub auto_rejoin: bool,
     /// Whether it is a learner that is about to ask for its promotion.
     pub wants_vote: bool,
+    /// Whether it is a voter that replaces itself, so that no other machine may take its vote.
+    pub was_voter: bool,
+    /// The last ids whose removal it has seen a quorum commit.
+    pub removed_ids: Vec<u64>,
 }
 
 /// The members of a cluster, as one of them lists them.
@@ -59,6 +68,11 @@ impl MemberList {
         self.members.iter().find(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
     }
 
+    /// Returns whether a member has this id.
+    pub fn has(&self, id: MemberId) -> bool {
+        self.members.iter().any(|member| member.id == id)
+    }
+
     /// Returns the members that vote.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_learner)
@@ -76,20 +90,49 @@ pub struct Answer {
     pub list: Option<MemberList>,
     /// Whether it says that the id in the files of the asking member was removed.
     pub knows_removal: bool,
-    /// The ids whose own machines have announced their removal, and have no new id yet.
-    pub given_up_ids: Vec<u64>,
 }
 
 impl Answer {
     /// Returns the answer of a member that was not asked about a removal.
     pub fn new(url: String, status: Option<PeerStatus>, list: Option<MemberList>) -> Self {
-        Self { url, status, list, knows_removal: false, given_up_ids: Vec::new() }
+        Self { url, status, list, knows_removal: false }
     }
+}
 
-    /// Returns whether it says that the machine of a member has announced the removal of its id.
-    pub(super) fn is_given_up(&self, cluster_id: u64, id: u64) -> bool {
-        let is_of_cluster = self.status.is_some_and(|it| it.cluster_id == Some(cluster_id));
-        is_of_cluster && self.given_up_ids.contains(&id)
+/// Returns the number of voters that replace themselves, and are missing in a list meanwhile.
+pub(super) fn count_unlisted_voters(answers: &[Answer], list: &MemberList) -> usize {
+    let is_unlisted =
+        |answer: &&Answer| list.member_at(std::slice::from_ref(&answer.url)).is_none();
+    let waiting = answers.iter().filter(|answer| answer.list.is_none()).filter(is_unlisted);
+    let voters = waiting.flat_map(|answer| &answer.status).filter(|status| status.was_voter);
+    voters.map(|status| status.process_id).collect::<BTreeSet<_>>().len()
+}
+
+/// Returns the cluster whose quorum is to be asked, with the lists of its members. If the URLs lead
+/// to several, it is the one to which the files of this member belong.
+pub fn choose_cluster<'a>(
+    answers: &'a [Answer],
+    own_cluster_id: Option<u64>,
+    errors: &[String],
+) -> Result<(u64, Vec<&'a MemberList>), String> {
+    let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
+    let mut lists: Vec<_> = lists.filter(|list| list.has_served()).collect();
+    if lists.iter().any(|list| Some(list.cluster_id) == own_cluster_id) {
+        lists.retain(|list| Some(list.cluster_id) == own_cluster_id);
+    }
+    let Some(first) = lists.first() else {
+        let details = errors.iter().map(|error| format!(" ({error})"));
+        return Err(format!(
+            "no member that serves clients answers{}",
+            details.collect::<String>()
+        ));
+    };
+    match lists.iter().find(|list| list.cluster_id != first.cluster_id) {
+        Some(other) => Err(format!(
+            "the URLs of the other members lead to two clusters, {:x} and {:x}",
+            first.cluster_id, other.cluster_id
+        )),
+        None => Ok((first.cluster_id, lists)),
     }
 }
 
@@ -109,6 +152,8 @@ pub(super) fn other_cluster(answers: &[Answer], cluster_id: u64, urls: &[String]
 pub struct Quorum {
     /// The list.
     pub list: MemberList,
+    /// The revision of the cluster's keys.
+    pub revision: i64,
     /// The reason why this member may not change the members: rights, versions or disk space.
     pub obstacle: Option<String>,
     /// The ids that `CORRUPT` alarms name. Zero stands for a member that is not known.
@@ -139,6 +184,9 @@ pub struct Answers {
     pub quorum: Result<Quorum, NoQuorum>,
     /// The requests that have arrived in the last seconds.
     pub stream_requests: Vec<StreamRequest>,
+    /// The peer URLs of the [strangers](super::Policy::is_stranger) that have ever requested a
+    /// stream from this process, each with its answer in this round.
+    pub strangers: Vec<(String, Option<Answer>)>,
     /// Whether another member that waits has asked this process for its status.
     pub is_asked_by_others: bool,
 }
@@ -147,6 +195,18 @@ impl Answers {
     /// Returns the answers at these URLs.
     pub(super) fn at<'a>(&'a self, urls: &'a [String]) -> impl Iterator<Item = &'a Answer> {
         self.at_urls.iter().filter(|answer| urls.contains(&answer.url))
+    }
+
+    /// Returns the status of the process at these URLs.
+    pub(super) fn status_at<'a>(&'a self, urls: &'a [String]) -> Option<&'a PeerStatus> {
+        self.at(urls).find_map(|answer| answer.status.as_ref())
+    }
+
+    /// Returns the peer URL of a stranger that has not answered that it is empty now.
+    pub(super) fn stranger_with_data(&self) -> Option<&str> {
+        let state = |answer: &Option<Answer>| Some(answer.as_ref()?.status.as_ref()?.state);
+        let mut strangers = self.strangers.iter();
+        Some(&strangers.find(|(_, answer)| state(answer) != Some(DataState::Empty))?.0)
     }
 
     /// Returns the member lists of all answers.
@@ -167,7 +227,7 @@ impl Answers {
         let own = list.member_at(own_urls);
         let others = || list.members.iter().filter(|member| Some(*member) != own);
         let learners: Vec<_> = others().filter(|member| member.is_learner).collect();
-        let limit_at = |urls| self.at(urls).find_map(|it| it.status).map(|it| it.max_learners);
+        let limit_at = |urls| self.status_at(urls).map(|it| it.max_learners);
         let has_answered = |member: &Member| self.at(&member.peer_urls).next().is_some();
         let remembered = self.voter_statuses(list).filter_map(|it| it.voters_max_learners).min();
         let limits: Vec<_> = others()
@@ -201,20 +261,8 @@ impl Answers {
     pub(super) fn voter_statuses<'a>(
         &'a self,
         list: &'a MemberList,
-    ) -> impl Iterator<Item = PeerStatus> {
-        list.voters().filter_map(|voter| self.at(&voter.peer_urls).find_map(|it| it.status))
-    }
-
-    /// Returns whether a voter of this list says that the id of this member was removed.
-    pub(super) fn confirm_removal(&self, list: &MemberList) -> bool {
-        list.voters().any(|voter| self.at(&voter.peer_urls).any(|answer| answer.knows_removal))
-    }
-
-    /// Returns whether a member says that this id was given up and has no successor yet. A member
-    /// with another list than this confirmed one may have missed the successor.
-    pub(super) fn confirm_vacancy(&self, list: &MemberList, id: u64) -> bool {
-        let mut current = self.at_urls.iter().filter(|it| it.list.as_ref() == Some(list));
-        current.any(|answer| answer.is_given_up(list.cluster_id, id))
+    ) -> impl Iterator<Item = &'a PeerStatus> {
+        list.voters().filter_map(|voter| self.status_at(&voter.peer_urls))
     }
 
     /// Checks that a quorum of the other voters looks for a member at this very process. They do

@@ -1,14 +1,18 @@
 //! The next step of a member that has no data, or must not use it. This is pure.
 
+mod no_quorum;
+mod removal;
+
 use state::{Member, MemberId};
 
-use super::answers::{Answer, Answers, DataState, MemberList, NoQuorum, Quorum};
-use super::marker::{Marker, Phase};
+use super::answers::{Answer, Answers, MemberList, NoQuorum, Quorum, count_unlisted_voters};
+use super::marker::{Loss, Marker, Role, Stage};
 use crate::Bootstrap;
 use crate::quorum::quorum;
+pub(super) use removal::OldData;
 
 /// The identity of a member, and the changes that its options allow.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policy {
     /// The name of the member.
     pub name: String,
@@ -22,6 +26,10 @@ pub struct Policy {
     pub initial_members: Option<Vec<Member>>,
     /// Whether it forms that cluster from a snapshot or a backup.
     pub restores_snapshot: bool,
+    /// The reason why it cannot get that data now.
+    pub obstacle_to_forming: Option<String>,
+    /// Whether it has a password, which a machine must not get just by calling it.
+    pub has_password: bool,
     /// `--max-voters`; `None` for no limit.
     pub max_voters: Option<usize>,
     /// Whether it serves clients as a learner, and never asks for a vote.
@@ -29,9 +37,11 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Returns whether a cluster has `--max-voters` voters.
-    pub(super) fn is_full(&self, list: &MemberList) -> bool {
-        self.max_voters.is_some_and(|most| list.voters().count() >= most)
+    /// Returns whether this member may form a cluster, and another one is not among its founders.
+    pub fn is_stranger(&self, id: MemberId, url: &str) -> bool {
+        let is_founder =
+            |founder: &Member| founder.id == id || founder.peer_urls.iter().any(|own| own == url);
+        self.initial_members.as_ref().is_some_and(|founders| !founders.iter().any(is_founder))
     }
 
     /// Returns the id of the cluster that this member may form.
@@ -44,7 +54,7 @@ impl Policy {
 /// A step that involves other members, or the start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Announce the removal of the old id of this member to the others, then remove it.
+    /// Remove the old id of this member.
     Remove(MemberId),
     /// Add a learner with the peer URLs of this member.
     AddLearner,
@@ -55,11 +65,14 @@ pub enum Action {
     Start(Bootstrap),
     /// Ask again later, for this reason.
     Wait(String),
-    /// Exit, for this reason.
+    /// Exit with an error, for this reason.
     Refuse(String),
+    /// Exit as a removed member, with this advice.
+    Leave(String),
 }
 
 /// The state of the deciding member.
+#[derive(Default)]
 pub(super) struct Local<'a> {
     pub(super) marker: Option<&'a Marker>,
     /// The id in its log, if that is of a learner that has not served.
@@ -68,14 +81,23 @@ pub(super) struct Local<'a> {
     pub(super) updated: Option<MemberId>,
     /// Whether it replaces itself after a loss of data.
     pub(super) may_replace: bool,
-    /// Whether it joins again after an operator has removed it.
+    /// `--rejoin-if-removed`.
     pub(super) may_return: bool,
+    /// Whether the start of this process is a sign that the member is wanted after a removal.
+    pub(super) is_wanted: bool,
+    /// Whether another member has said that the id in its usable files was removed.
+    pub(super) is_removed: bool,
+    /// The last id that this process has seen at its URLs, unless it has asked for its removal.
+    pub(super) kept_id: Option<MemberId>,
+    pub(super) old_data: Option<&'a OldData>,
     /// `--strict-reconfig-check`, which the others probably have too.
     pub(super) is_strict: bool,
     /// Whether it has seen a removal within `--rejoin-delay`.
     pub(super) is_delayed: bool,
-    /// Whether it has found `--max-voters` voters, and so will stay a learner.
-    pub(super) has_seen_all_voters: bool,
+    /// Whether a voter has left the list in this round, so that its answer may be from before.
+    pub(super) has_voter_left: bool,
+    /// Whether it has waited long enough for the calls of an existing cluster.
+    pub(super) has_listened: bool,
     /// Whether this process has asked for the addition of a learner.
     pub(super) has_added: bool,
     /// The Unix time in seconds, or the next one that names no old copy of the files.
@@ -97,7 +119,8 @@ type Decision = Result<Step, Action>;
 
 pub(super) fn decide(policy: &Policy, local: &Local<'_>, answers: &Answers) -> Step {
     let round = Round { policy, local, answers };
-    let decision = round.check_no_other_process().and_then(|()| match &answers.quorum {
+    let checked = round.check_wanted().and_then(|()| round.check_no_other_process());
+    let decision = checked.and_then(|()| match &answers.quorum {
         Ok(quorum) => round.with_quorum(quorum),
         Err(NoQuorum(reason)) => round.without_quorum(reason),
     });
@@ -128,18 +151,7 @@ pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), NotRe
     let mut answers = answers.clone();
     let own_answers = answers.at_urls.iter_mut().filter(|it| policy.peer_urls.contains(&it.url));
     own_answers.for_each(|answer| answer.list = None);
-    let local = Local {
-        marker: None,
-        unserved_id: None,
-        updated: None,
-        may_replace: true,
-        may_return: false,
-        is_strict: false,
-        is_delayed: false,
-        has_seen_all_voters: false,
-        has_added: false,
-        time: 0,
-    };
+    let local = Local { may_replace: true, ..Local::default() };
     match decide(policy, &local, &answers) {
         Step::Act(Action::Wait(reason) | Action::Refuse(reason)) => {
             Err(NotReplaceable::WouldWait(reason))
@@ -170,15 +182,35 @@ impl Round<'_> {
                 namesake.peer_urls.join(",")
             )));
         }
-        if let Some((marker, id)) = self.local.marker.zip(self.local.unserved_id) {
-            return self.resume(marker, id, entry, quorum);
+        if let Some(id) = self.local.unserved_id {
+            return self.resume(id, entry, quorum);
         }
-        match (self.local.marker, entry) {
-            (Some(marker), _) if marker.retires_id() => self.retire(marker, entry, quorum),
+        match (self.local.marker.map(|marker| &marker.stage), entry) {
+            (Some(Stage::Lost(loss)), _) => self.give_up(loss, entry, quorum),
+            (Some(Stage::Removing(loss)), _) => self.remove(loss, entry, quorum),
             (_, Some(entry)) if entry.client_urls.is_empty() => self.take(entry, quorum),
             (_, Some(entry)) => self.replace(entry, quorum, "it has no data"),
             (_, None) => self.add(quorum),
         }
+    }
+
+    fn loss(&self) -> Option<&Loss> {
+        self.local.marker.and_then(Marker::loss)
+    }
+
+    fn new_loss(&self, id: u64, reason: &str) -> Loss {
+        Loss::new(Some(id), reason.to_owned(), self.local.marker)
+    }
+
+    /// Returns the marker for a stage. Each decision to give files up names a new place for them.
+    fn marker(&self, stage: Stage, list: &MemberList) -> Marker {
+        let previous = self.local.marker.filter(|_| !matches!(stage, Stage::Removing(_)));
+        let time = previous.map_or(self.local.time, |marker| marker.time);
+        Marker { stage, cluster_id: Some(list.cluster_id), time }
+    }
+
+    fn record(&self, stage: Stage, list: &MemberList) -> Step {
+        Step::Record(self.marker(stage, list))
     }
 
     /// Returns the step of a learner that was stopped before it had served with the id in its log.
@@ -186,15 +218,9 @@ impl Round<'_> {
     ///
     /// As long as the id has no vote, the member begins its join again. Its log stays usable until
     /// the removal is committed, in case an operator promotes the id first.
-    fn resume(
-        &self,
-        marker: &Marker,
-        id: u64,
-        entry: Option<&Member>,
-        quorum: &Quorum,
-    ) -> Decision {
-        let (old_id, reason) = (Some(id), "its files have never served with their id");
-        let has_asked_for_removal = marker.old_id == old_id;
+    fn resume(&self, id: u64, entry: Option<&Member>, quorum: &Quorum) -> Decision {
+        let reason = "its files have never served with their id";
+        let has_asked_for_removal = self.loss().is_some_and(|loss| loss.id == Some(id));
         match entry.filter(|entry| entry.id.0 == id) {
             Some(own) if own.client_urls.is_empty() => self.take(own, quorum),
             Some(own) if own.is_learner => {
@@ -203,17 +229,16 @@ impl Round<'_> {
                 Ok(match has_asked_for_removal {
                     true => Step::Act(Action::Remove(own.id)),
                     false => {
-                        Step::Record(Marker { old_id, reason: reason.into(), ..marker.clone() })
+                        self.record(Stage::Unserved(Some(self.new_loss(id, reason))), &quorum.list)
                     }
                 })
             }
             Some(own) => self.replace(own, quorum, reason),
             None => {
                 let reason = format!("its id {} was removed before it has served", MemberId(id));
-                let ids = Some((quorum.list.cluster_id, id));
                 let is_own_removal = has_asked_for_removal && entry.is_none();
-                let phase = if is_own_removal { Phase::Removing } else { Phase::Lost };
-                Ok(Step::Record(Marker { phase, ..Marker::lost(ids, self.local.time, reason) }))
+                let stage = if is_own_removal { Stage::Removing } else { Stage::Lost };
+                Ok(self.record(stage(self.new_loss(id, &reason)), &quorum.list))
             }
         }
     }
@@ -235,68 +260,58 @@ impl Round<'_> {
         ))
     }
 
-    /// Returns the step of a member whose files belong to an id that must not start again.
-    fn retire(&self, marker: &Marker, entry: Option<&Member>, quorum: &Quorum) -> Decision {
-        let old_entry = entry.filter(|entry| marker.old_id.is_none_or(|id| id == entry.id.0));
-        match (marker.phase, old_entry) {
-            (Phase::Removing, Some(entry)) => {
-                self.check_replacement(entry, quorum)?;
-                Ok(Step::Act(Action::Remove(entry.id)))
-            }
-            (_, Some(entry)) => self.replace(entry, quorum, &marker.reason),
-            (Phase::Lost, None) => {
-                // The files stay in their place until it is certain that the member can join.
-                match entry {
-                    None => self.check_return(marker, quorum)?,
-                    Some(newer) if newer.is_started() => self.check_replacement(newer, quorum)?,
-                    Some(unused) => self.check_unused(unused, quorum)?,
-                }
-                Ok(Step::Record(Marker { phase: Phase::Removing, ..marker.clone() }))
-            }
-            _ => Ok(Step::MoveFiles(Marker { phase: Phase::Joining, ..marker.clone() })),
+    /// Decides whether the member gives up files whose id must not start again. They stay in their
+    /// place until it is certain that the member can join.
+    fn give_up(&self, loss: &Loss, entry: Option<&Member>, quorum: &Quorum) -> Decision {
+        if let Some(own) = entry.filter(|entry| loss.id.is_none_or(|id| id == entry.id.0)) {
+            return self.replace(own, quorum, &loss.reason);
         }
+        self.check_cluster_has_data(loss, quorum).map_err(Action::Wait)?;
+        let mut loss = loss.clone();
+        match entry {
+            None => {
+                self.check_no_delay()?;
+                self.check_addition(quorum, &self.policy.peer_urls)?;
+            }
+            Some(newer) if newer.is_started() => {
+                self.check_replacement(newer, quorum)?;
+                // The newer id may not have got the vote back yet.
+                let mut voters = self.local.old_data.iter().flat_map(|old| old.members.voters());
+                if voters.any(|voter| Some(voter.id.0) == loss.id) {
+                    loss.role = Role::Voter;
+                }
+            }
+            Some(unused) => self.check_unused(unused, quorum)?,
+        }
+        Ok(self.record(Stage::Removing(loss), &quorum.list))
     }
 
-    /// Checks that a member that has files, and that the cluster does not list, may join again.
-    fn check_return(&self, marker: &Marker, quorum: &Quorum) -> Result<(), Action> {
-        let is_vacant = |id| self.answers.confirm_vacancy(&quorum.list, id);
-        if self.local.may_replace && marker.old_id.is_some_and(is_vacant) {
-            return self.check_addition(quorum, &self.policy.peer_urls);
+    /// Removes the old id, and then moves its files aside.
+    fn remove(&self, loss: &Loss, entry: Option<&Member>, quorum: &Quorum) -> Decision {
+        if let Some(own) = entry.filter(|entry| loss.id == Some(entry.id.0)) {
+            self.check_replacement(own, quorum)?;
+            return Ok(Step::Act(Action::Remove(own.id)));
         }
-        // If the files do not tell their id, nobody can be asked, and they can never start again.
-        let is_removed = marker.old_id.is_none() || self.answers.confirm_removal(&quorum.list);
-        if !self.local.may_return || !is_removed {
-            let reason = format!(
-                "this member cannot use its files ({}), and the cluster lists no member at its peer \
-                 URLs {}. If it was removed and shall join again, move its data directory away and \
-                 start it with --join",
-                marker.reason,
-                self.policy.peer_urls.join(",")
-            );
-            // The voters may only have missed the question.
-            return Err(if self.local.may_return {
-                Action::Wait(reason)
-            } else {
-                Action::Refuse(reason)
-            });
-        }
-        self.check_no_delay()?;
-        self.check_addition(quorum, &self.policy.peer_urls)
+        Ok(Step::MoveFiles(self.marker(Stage::Joining(Some(loss.clone())), &quorum.list)))
     }
 
     fn check_no_delay(&self) -> Result<(), Action> {
         let reason = "a member was just removed, so this one waits for --rejoin-delay in case the \
-                      cluster is being made smaller. To let it join now, restart it without \
-                      --rejoin-delay-at-start (in Kubernetes, delete its pod)";
+                      cluster is being made smaller. To let it join now, restart it (in Kubernetes, \
+                      delete its pod)";
         if self.local.is_delayed { Err(Action::Wait(reason.to_owned())) } else { Ok(()) }
     }
 
     /// Begins to replace the entry of this member.
     fn replace(&self, entry: &Member, quorum: &Quorum, reason: &str) -> Decision {
         self.check_replacement(entry, quorum)?;
-        let ids = Some((quorum.list.cluster_id, entry.id.0));
-        let marker = Marker::lost(ids, self.local.time, reason.to_owned());
-        Ok(Step::Record(Marker { phase: Phase::Removing, was_voter: !entry.is_learner, ..marker }))
+        let mut loss = self.new_loss(entry.id.0, reason);
+        if !entry.is_learner {
+            loss.role = Role::Voter;
+        } else if entry.is_started() {
+            loss.role = loss.role.max(Role::Learner);
+        }
+        Ok(self.record(Stage::Removing(loss), &quorum.list))
     }
 
     /// Checks that the entry is this member's, and that it could be added again afterwards.
@@ -323,9 +338,11 @@ impl Round<'_> {
     }
 
     fn add(&self, quorum: &Quorum) -> Decision {
-        let was_member = self.local.marker.is_some_and(|marker| {
-            marker.old_id.is_some() || (self.local.may_return && !marker.reason.is_empty())
-        });
+        if let Some(id) = self.local.kept_id {
+            let loss = self.new_loss(id.0, &format!("its id {id} was removed while it waited"));
+            return Ok(self.record(Stage::Lost(loss), &quorum.list));
+        }
+        let was_member = self.loss().is_some();
         if !self.policy.may_add && !was_member {
             return Err(Action::Refuse(format!(
                 "the cluster lists no member at the peer URLs {}: start this one with --join to add \
@@ -334,24 +351,40 @@ impl Round<'_> {
             )));
         }
         self.check_addition(quorum, &self.policy.peer_urls)?;
-        if !self.local.marker.is_some_and(|marker| marker.was_voter) {
+        if self.loss().is_none_or(|loss| loss.role != Role::Voter) {
             self.check_no_delay()?;
         }
-        if !was_member && self.stays_learner() {
+        if !was_member && self.stays_learner(&quorum.list) {
+            self.check_role_is_certain(&quorum.list)?;
             self.check_own_limit(&quorum.list)?;
             self.check_spare_place(&quorum.list)?;
         }
         Ok(Step::Act(Action::AddLearner))
     }
 
-    fn stays_learner(&self) -> bool {
-        self.local.has_seen_all_voters || self.policy.is_permanent_learner
+    fn stays_learner(&self, list: &MemberList) -> bool {
+        let voters = list.voters().count()
+            + count_unlisted_voters(&self.answers.at_urls, list)
+            + usize::from(self.local.has_voter_left);
+        self.policy.is_permanent_learner || self.policy.max_voters.is_some_and(|max| voters >= max)
+    }
+
+    /// Checks that a new machine that finds no free vote is not the spare for a voter that is down.
+    fn check_role_is_certain(&self, list: &MemberList) -> Result<(), Action> {
+        let silent = list.voters().find(|voter| self.answers.at(&voter.peer_urls).next().is_none());
+        match silent.filter(|_| !self.policy.is_permanent_learner) {
+            Some(Member { id, name, .. }) => Err(Action::Wait(format!(
+                "the cluster has --max-voters voters, but {name} does not answer: start it, or \
+                 give its vote to this member with `pintle member remove {id}`"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks that a new member that will stay a learner accepts as many learners as the voters. It
     /// may be off when further ones are added, and would reject them later.
     fn check_own_limit(&self, list: &MemberList) -> Result<(), Action> {
-        let own = self.answers.at(&self.policy.peer_urls).find_map(|it| it.status);
+        let own = self.answers.status_at(&self.policy.peer_urls);
         let lowest = self.answers.voter_statuses(list).map(|it| it.max_learners).min();
         match own.map(|own| own.max_learners).zip(lowest) {
             Some((own, lowest)) if own < lowest => Err(Action::Wait(format!(
@@ -404,7 +437,10 @@ impl Round<'_> {
         self.check_unused(entry, quorum)?;
         // Others may have joined in the same moment, so that this one has got the last place.
         let is_new = self.local.has_added && self.local.marker.is_none() && entry.is_learner;
-        if is_new && self.stays_learner() && self.check_spare_place(&quorum.list).is_err() {
+        if is_new
+            && self.stays_learner(&quorum.list)
+            && self.check_spare_place(&quorum.list).is_err()
+        {
             return Ok(Step::Act(Action::Remove(entry.id)));
         }
         if !entry.is_learner && self.local.updated != Some(entry.id) {
@@ -414,126 +450,14 @@ impl Round<'_> {
     }
 
     fn start_as(&self, entry: &Member, list: &MemberList) -> Step {
-        let MemberList { cluster_id, members } = list.clone();
         let is_unserved = entry.is_learner || self.local.unserved_id.is_some();
-        match self.local.marker {
-            None => {
-                let marker = Marker::lost(None, self.local.time, String::new());
-                let (phase, cluster_id) = (Phase::Joining, Some(cluster_id));
-                Step::Record(Marker { phase, cluster_id, is_unserved, ..marker })
-            }
-            Some(marker) if marker.is_unserved != is_unserved => {
-                Step::Record(Marker { is_unserved, ..marker.clone() })
-            }
-            Some(_) => {
-                let member_id = entry.id.0;
-                Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id, members }))
-            }
+        let loss = self.loss().cloned();
+        let stage = if is_unserved { Stage::Unserved(loss) } else { Stage::Joining(loss) };
+        if self.local.marker.is_none_or(|marker| marker.stage != stage) {
+            return self.record(stage, list);
         }
-    }
-
-    fn without_quorum(&self, reason: &str) -> Decision {
-        if let Some((entry, list)) = self.needed_voter() {
-            self.check_cluster_id(list)?;
-            return Ok(self.start_as(entry, list));
-        }
-        let own_id = self.local.marker.and_then(|marker| marker.cluster_id);
-        let serving = || self.answers.lists().filter(|list| list.has_served());
-        if serving().all(|list| Some(list.cluster_id) != own_id) {
-            serving().try_for_each(|list| self.check_cluster_id(list))?;
-        }
-        let wait = |reason: &str| Action::Wait(format!("{reason}{}", self.advice()));
-        let (Some(members), None) = (&self.policy.initial_members, self.local.marker) else {
-            return Err(wait(reason));
-        };
-        let mut silent = Vec::new();
-        for member in members.iter().filter(|member| member.name != self.policy.name) {
-            let mut answers = self.answers.at(&member.peer_urls).peekable();
-            if answers.peek().is_none() {
-                silent.push(member.name.as_str());
-            } else if let Some(objection) = answers.find_map(|it| self.objection(it, reason)) {
-                return Err(wait(&format!("{} {objection}", member.name)));
-            }
-        }
-        if !silent.is_empty() {
-            silent.sort_unstable();
-            let names = silent.join(", ");
-            return Err(wait(&format!("no answer from {names}, which may have data: start them")));
-        }
-        // The others may all have lost their data, and wait for the original of this machine.
-        let is_found = self.answers.is_asked_by_others || !self.answers.stream_requests.is_empty();
-        if members.len() > 1 && !is_found {
-            return Err(Action::Wait(format!(
-                "all initial members are empty, but none has reached this one at {}. If this \
-                 machine is a copy of another one, give it its own --name and URLs",
-                self.policy.peer_urls.join(",")
-            )));
-        }
-        Ok(Step::Act(Action::Start(Bootstrap::New { members: members.clone() })))
-    }
-
-    /// Returns the remedy for a lost quorum, unless the answers show that none is lost.
-    fn advice(&self) -> &'static str {
-        let has_quorum = self.answers.lists().any(|list| self.answers.show_quorum_of(list));
-        let has_no_data = |member: &Member| {
-            let mut statuses = self.answers.at(&member.peer_urls).filter_map(|it| it.status);
-            statuses.any(|status| status.state != DataState::Member)
-        };
-        let initial = self.policy.initial_members.as_ref();
-        if has_quorum || initial.is_some_and(|members| members.iter().all(has_no_data)) {
-            return "";
-        }
-        if self.local.unserved_id.is_some() {
-            return ". If this member was promoted, the others need its vote, and it has never run \
-                    on another disk, start it once without --join, --auto-rejoin and the state \
-                    auto";
-        }
-        ". Only if most members have lost their data for good, see `pintle recover`"
-    }
-
-    /// Returns the own entry if this member is a voter that has never served, so that the others
-    /// may have no quorum without it.
-    ///
-    /// It starts with its log, as in etcd. Without one, it must be the second voter: only then has
-    /// the first one every committed entry.
-    fn needed_voter(&self) -> Option<(&Member, &MemberList)> {
-        if self.local.marker.is_some_and(Marker::retires_id) {
-            return None;
-        }
-        let own_urls = &self.policy.peer_urls;
-        self.answers.at_urls.iter().find_map(|answer| {
-            let list = answer.list.as_ref().filter(|list| list.has_served())?;
-            let entry = list.member_at(own_urls).filter(|entry| !entry.is_learner)?;
-            let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
-            let mut entries = self.answers.lists().filter_map(|it| it.member_at(own_urls));
-            let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
-            let is_second = list.voters().count() == 2;
-            let has_its_entries = self.local.unserved_id.map_or(is_second, |id| id == entry.id.0);
-            (is_from_voter && !has_served && has_its_entries).then_some((entry, list))
-        })
-    }
-
-    /// Returns the reason why an initial member keeps this one from forming the cluster.
-    fn objection(&self, answer: &Answer, no_quorum: &str) -> Option<String> {
-        let (state, cluster_id, has_keys) = match (&answer.status, &answer.list) {
-            (Some(status), _) => (status.state, status.cluster_id, status.has_keys),
-            // A member of etcd that has just been added lists nobody.
-            (None, Some(list)) if !list.has_served() && !list.members.is_empty() => {
-                (DataState::Fresh, Some(list.cluster_id), false)
-            }
-            (None, _) => (DataState::Member, None, true),
-        };
-        if state == DataState::Member {
-            Some(format!("belongs to a cluster, but {no_quorum}"))
-        } else if has_keys && !self.policy.restores_snapshot {
-            Some("was restored from a snapshot: restore this member from it, too".to_owned())
-        } else if cluster_id.is_some_and(|id| Some(id) != self.policy.initial_cluster_id()) {
-            let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot \
-                           or --initial-backup";
-            Some(format!("forms another cluster: give all members the same {options}"))
-        } else {
-            None
-        }
+        let MemberList { cluster_id, members } = list.clone();
+        Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id: entry.id.0, members }))
     }
 
     fn check_cluster_id(&self, list: &MemberList) -> Result<(), Action> {
@@ -550,7 +474,7 @@ impl Round<'_> {
 
     fn check_no_other_process(&self) -> Result<(), Action> {
         let is_own = |answer: &&Answer| {
-            answer.status.is_some_and(|status| status.process_id == self.policy.process_id)
+            answer.status.as_ref().is_some_and(|status| status.process_id == self.policy.process_id)
         };
         match self.answers.at(&self.policy.peer_urls).find(|answer| !is_own(answer)) {
             Some(Answer { url, .. }) => Err(Action::Refuse(format!(

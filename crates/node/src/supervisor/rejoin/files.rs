@@ -19,8 +19,13 @@ use crate::storage::marker_file;
 use crate::{Environment, Fatal, Options};
 
 /// The files of pintle that belong to the old id, as its log and its db file do.
-const OLD_FILES: [OwnFile; 4] =
-    [OwnFile::DbChecksums, OwnFile::DbDamaged, OwnFile::AnotherHistory, OwnFile::V2Keys];
+const OLD_FILES: [OwnFile; 5] = [
+    OwnFile::DbChecksums,
+    OwnFile::DbDamaged,
+    OwnFile::AnotherHistory,
+    OwnFile::V2Keys,
+    OwnFile::Removals,
+];
 
 #[derive(Debug)]
 pub(super) struct Files {
@@ -73,6 +78,10 @@ impl Files {
         Some((metadata.cluster_id(), metadata.node_id()))
     }
 
+    pub(super) fn has_another_history(&self) -> bool {
+        self.disk.exists(&self.member_dir.own_file(OwnFile::AnotherHistory)).unwrap_or(true)
+    }
+
     pub(super) fn marker_path(&self) -> PathBuf {
         self.member_dir.own_file(OwnFile::Rejoin)
     }
@@ -93,9 +102,9 @@ impl Files {
                 path.display()
             )));
         };
-        let has_other_id =
-            || self.ids_in_log().zip(marker.old_id).is_some_and(|((_, id), old)| id != old);
-        if is_forced || (marker.retires_id() && has_other_id()) {
+        let retired_id = marker.retired().and_then(|loss| loss.id);
+        let has_other_id = |retired| self.ids_in_log().is_some_and(|(_, id)| id != retired);
+        if is_forced || retired_id.is_some_and(has_other_id) {
             self.delete_marker()?;
             return Ok(None);
         }

@@ -1,14 +1,14 @@
 //! The decision of a learner to ask for its promotion. This is pure.
 //!
 //! The guarantee: a learner asks only after it has synced new entries in time for some seconds, and
-//! with the same member list as a quorum. Learners that reach each other take no more votes than
-//! `--max-voters` leaves, and a voter that replaces itself gets its vote back.
+//! with the same member list as a quorum. Learners take no more votes than `--max-voters` leaves,
+//! and a voter that replaces itself gets its vote back.
 
 use std::time::Duration;
 
 use state::{Member, MemberId};
 
-use super::answers::{Answer, MemberList, PeerStatus};
+use super::answers::{Answer, MemberList, PeerStatus, count_unlisted_voters};
 
 /// The time for which a learner must have kept up. etcd's rule, 90% of the leader's log, would let
 /// it be a million entries behind, or have a disk that no longer syncs.
@@ -32,17 +32,21 @@ pub enum PromotionDelay {
          --max-learners, and replace this one"
     )]
     ListsDiffer,
-    #[error("other learners go first for the votes that --max-voters leaves")]
+    #[error(
+        "the votes that --max-voters leaves may belong to other learners, or to a voter that \
+         replaces itself. If these are switched off, promote this one with `pintle member promote`"
+    )]
     OthersGoFirst,
 }
 
 impl Promotion {
-    pub(super) fn new(id: MemberId, max_voters: Option<usize>) -> Self {
+    /// Begins the decision for a learner that takes a vote if there are fewer than `max_voters`.
+    pub fn new(id: MemberId, max_voters: Option<usize>) -> Self {
         Self { id, max_voters, stable_since: None }
     }
 
-    /// Returns whether the cluster has all its voters. The member then stays a learner until its
-    /// next start. It must not take the vote of a member that is being replaced later.
+    /// Returns whether the cluster has all its voters. The member then stays a learner for good.
+    /// It must not take the vote of a member that is being replaced later.
     pub fn is_needless(&self, list: &MemberList) -> bool {
         self.free_votes(list) == 0
     }
@@ -77,14 +81,18 @@ impl Promotion {
             return Err(PromotionDelay::ListsDiffer);
         }
         let goes_first = |member: &&Member| {
-            let at_urls = answers.iter().filter(|it| member.peer_urls.contains(&it.url));
-            let mut statuses = at_urls.filter_map(|answer| answer.status);
-            // One that is still getting its data may be a voter that replaces itself.
-            let is_first =
-                |it: PeerStatus| !member.is_started() || it.wants_vote && member.id < self.id;
-            member.is_learner && statuses.any(is_first)
+            // One that is silent, or is still getting its data, may be a voter that replaces itself.
+            let is_first = |status: &PeerStatus| {
+                !member.is_started()
+                    || status.was_voter
+                    || (status.wants_vote && member.id < self.id)
+            };
+            let answer = answers.iter().find(|answer| member.peer_urls.contains(&answer.url));
+            answer.is_none_or(|answer| answer.status.as_ref().is_some_and(is_first))
         };
-        match confirmed.members.iter().filter(goes_first).count() < self.free_votes(confirmed) {
+        let rivals = confirmed.members.iter().filter(|it| it.is_learner && it.id != self.id);
+        let taken = rivals.filter(goes_first).count() + count_unlisted_voters(answers, confirmed);
+        match taken < self.free_votes(confirmed) {
             true => Ok(()),
             false => Err(PromotionDelay::OthersGoFirst),
         }
@@ -100,7 +108,6 @@ mod tests {
     use env::Random;
 
     use super::*;
-    use crate::rejoin::DataState;
 
     /// The next step of a learner. The steps of all learners are interleaved.
     enum Next {
@@ -122,17 +129,7 @@ mod tests {
     }
 
     fn answer(id: usize, wants_vote: bool) -> Answer {
-        let status = PeerStatus {
-            process_id: 1,
-            state: DataState::Member,
-            cluster_id: Some(1),
-            has_keys: false,
-            priority: 0,
-            max_learners: 9,
-            voters_max_learners: None,
-            auto_rejoin: false,
-            wants_vote,
-        };
+        let status = PeerStatus { wants_vote, ..PeerStatus::default() };
         Answer::new(format!("{id}"), Some(status), None)
     }
 
@@ -168,11 +165,16 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_still_gets_its_data_goes_first_unless_it_is_silent() {
+    fn a_machine_that_may_be_a_healing_voter_goes_first() {
         let (promotion, mut list) = (Promotion::new(MemberId(0), Some(3)), list(2, 2));
+        let status = Some(PeerStatus { was_voter: true, ..PeerStatus::default() });
+        let voter = |id| Answer { status: status.clone(), ..answer(id, false) };
+        assert_eq!(promotion.check_turn(&list, &[answer(1, true)], &list), Ok(()));
+        for answers in [vec![], vec![voter(1)], vec![answer(1, false), voter(9)]] {
+            assert!(promotion.check_turn(&list, &answers, &list).is_err());
+        }
         list.members[1].name.clear();
         assert!(promotion.check_turn(&list, &[answer(1, false)], &list).is_err());
-        assert_eq!(promotion.check_turn(&list, &[], &list), Ok(()));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Decisions that the simulation does not meet: other processes, names, clusters and limits.
 
+mod rules;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,11 +41,8 @@ impl Case {
             name: "m1".to_owned(),
             peer_urls: vec![url(1)],
             process_id: PROCESS,
-            may_add: false,
             initial_members: Some(initial_members()),
-            restores_snapshot: false,
-            max_voters: None,
-            is_permanent_learner: false,
+            ..Policy::default()
         };
         let cluster_id = policy.initial_cluster_id();
         let served = |member: Member| Member { client_urls: member.peer_urls.clone(), ..member };
@@ -51,18 +50,12 @@ impl Case {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         let answer = |at| {
             let (state, process_id) = (DataState::Member, PROCESS + at - 1);
-            let (has_keys, priority, max_learners) = (false, 0, 2);
-            let wants_vote = false;
             let status = PeerStatus {
                 process_id,
                 state,
                 cluster_id,
-                has_keys,
-                priority,
-                max_learners,
-                voters_max_learners: None,
-                auto_rejoin: false,
-                wants_vote,
+                max_learners: 2,
+                ..PeerStatus::default()
             };
             Answer::new(url(at), Some(status), None)
         };
@@ -96,9 +89,11 @@ impl Case {
         rejoin.note_damage(&Fatal::Metadata("bad".to_owned())).then_some(rejoin)
     }
 
-    /// Opens the files of a member that has run, with `--rejoin-if-removed` and this delay.
-    fn returning(&self, rejoin_delay: Duration) -> Rejoin {
-        self.start(&Self::options()).unwrap().close().unwrap();
+    /// Opens the files of a member that has run, with `--rejoin-if-removed` and a delay.
+    fn returning(&self) -> Rejoin {
+        let mut member = self.start(&Self::options()).unwrap();
+        member.step(self.clock.now()).and_then(|()| member.close()).unwrap();
+        let rejoin_delay = Duration::from_secs(300);
         let options = Options { rejoin_if_removed: true, rejoin_delay, ..Self::options() };
         Rejoin::open(&self.environment(), options).unwrap()
     }
@@ -108,8 +103,14 @@ impl Case {
         let callers = self.callers.iter().filter_map(|at| list.members.get(*at));
         let requests = callers.map(|it| StreamRequest { from: it.id, to: list.members[0].id });
         let (at_urls, stream_requests) = (self.at_urls.clone(), requests.collect());
-        let quorum = Ok(Quorum { list, obstacle: None, corrupt });
-        Answers { at_urls, quorum, stream_requests, is_asked_by_others: false }
+        let quorum = Ok(Quorum { list, revision: 1, obstacle: None, corrupt });
+        Answers {
+            at_urls,
+            quorum,
+            stream_requests,
+            strangers: Vec::new(),
+            is_asked_by_others: false,
+        }
     }
 
     fn act(&self, rejoin: &mut Rejoin) -> Action {
@@ -122,11 +123,17 @@ impl Case {
         self.at_urls.push(Answer { url: url(4), ..self.at_urls[2].clone() });
     }
 
-    fn act_without_quorum(&self) -> Action {
-        let (at_urls, quorum) = (self.at_urls.clone(), Err(NoQuorum("no quorum".to_owned())));
+    fn answers_without_quorum(&self) -> Answers {
+        let quorum = Err(NoQuorum("no quorum".to_owned()));
         let is_asked_by_others = !self.callers.is_empty();
-        let answers = Answers { at_urls, quorum, stream_requests: Vec::new(), is_asked_by_others };
-        self.open().next_action(&self.policy, &answers).unwrap()
+        Answers { quorum, stream_requests: Vec::new(), is_asked_by_others, ..self.answers() }
+    }
+
+    fn act_without_quorum(&self) -> Action {
+        let (mut rejoin, answers) = (self.open(), self.answers_without_quorum());
+        rejoin.next_action(&self.policy, &answers).unwrap();
+        self.clock.advance(LISTENING_TIME);
+        rejoin.next_action(&self.policy, &answers).unwrap()
     }
 
     fn set_status(&mut self, at: usize, change: impl FnOnce(&mut PeerStatus)) {
@@ -199,66 +206,6 @@ fn an_alarm_stops_a_replacement_only_if_its_member_may_run() {
 }
 
 #[test]
-fn a_removed_member_joins_again_only_if_it_was_replaced_and_the_newer_id_is_gone() {
-    let mut case = Case::new();
-    case.start(&Case::options()).unwrap().close().unwrap();
-    let note_removal = |case: &Case, change: fn(&mut MemberList)| {
-        let (mut rejoin, mut list) = (case.open(), case.list.clone());
-        change(&mut list);
-        let answer = Answer::new(url(2), None, Some(list));
-        rejoin.note_removal(&[url(1)], &[answer]).then_some(rejoin)
-    };
-    assert!(note_removal(&case, |_| {}).is_none(), "the list is outdated");
-    case.list.members[0].id = MemberId(99);
-    let others: [fn(&mut MemberList); 3] = [
-        |list| drop(list.members.remove(0)),
-        |list| list.members[0].name.clear(),
-        |list| list.cluster_id += 1,
-    ];
-    assert!(others.into_iter().all(|change| note_removal(&case, change).is_none()));
-
-    let mut rejoin = note_removal(&case, |_| {}).unwrap();
-    let callers = std::mem::take(&mut case.callers);
-    assert_says(&case.act(&mut rejoin), "Wait", "may still run on another machine");
-    assert!(case.open().can_restart().unwrap());
-    case.callers = callers;
-    assert_eq!(case.act(&mut rejoin), Action::Remove(MemberId(99)));
-    case.list.members.remove(0);
-    assert_eq!(case.act(&mut case.open()), Action::AddLearner);
-    assert!(case.open().finish().unwrap());
-    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs())));
-}
-
-#[test]
-fn an_old_volume_joins_again_if_its_machine_has_announced_the_removal() {
-    let mut case = Case::new();
-    case.start(&Case::options()).unwrap().close().unwrap();
-    let old_id = case.list.members.remove(0).id.0;
-    case.at_urls[1].list = Some(case.list.clone());
-    let mut rejoin = case.open();
-    assert!(!rejoin.note_removal(&[url(1)], &case.at_urls));
-    case.at_urls[1].given_up_ids = vec![old_id];
-    assert!(rejoin.note_removal(&[url(1)], &case.at_urls));
-    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
-}
-
-#[test]
-fn an_old_volume_takes_the_learner_that_was_added_for_this_process() {
-    let mut case = Case::new();
-    case.start(&Case::options()).unwrap().close().unwrap();
-    let peer_urls = vec![url(1)];
-    case.list.members[0] =
-        Member { id: MemberId(99), peer_urls, is_learner: true, ..Member::default() };
-    let mut rejoin = case.open();
-    assert!(rejoin.note_removal(&[url(1)], &[Answer::new(url(2), None, Some(case.list.clone()))]));
-    let callers = std::mem::take(&mut case.callers);
-    assert_says(&case.act(&mut rejoin), "Wait", "may still run on another machine");
-    assert!(case.open().can_restart().unwrap());
-    case.callers = callers;
-    assert_says(&case.act(&mut rejoin), "Start(Join", "member_id: 99");
-}
-
-#[test]
 fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     let stopped_learner = || {
         let mut case = Case::new();
@@ -325,7 +272,7 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
     }
     let mut case = stopped_learner();
     case.list.members.remove(0);
-    assert_says(&case.act(&mut case.open()), "Refuse", "lists no member");
+    assert_says(&case.act(&mut case.open()), "Refuse", "stays out");
 }
 
 #[test]
@@ -354,12 +301,15 @@ fn a_second_replacement_before_the_end_of_the_first_keeps_both_ids() {
     (case.list.members[0].id, case.list.members[0].is_learner) = (MemberId(99), true);
     assert_eq!(case.act(&mut case.open()), Action::Remove(MemberId(99)));
     let rejoin = case.open();
-    assert_eq!((rejoin.old_ids(), rejoin.was_voter()), (vec![first.0, 99], true));
+    assert_eq!(
+        (rejoin.old_ids(), rejoin.status(&case.policy).was_voter),
+        (vec![first.0, 99], true)
+    );
     assert_eq!(rejoin.reason(), Some("it has no data"));
 }
 
 #[test]
-fn a_learner_that_was_removed_before_it_has_served_keeps_the_delay_at_its_start() {
+fn a_learner_that_was_removed_before_it_has_served_stays_out_after_a_restart() {
     for (rejoin_delay_at_start, has_asked, action) in
         [(false, false, "AddLearner"), (true, false, "Wait"), (true, true, "AddLearner")]
     {
@@ -441,58 +391,6 @@ fn a_log_that_does_not_fit_the_db_file_is_no_sign_of_a_faulty_disk() {
 }
 
 #[test]
-fn only_a_list_from_after_the_removal_tells_whether_the_member_was_replaced() {
-    let mut case = Case::new();
-    case.start(&Case::options()).unwrap().close().unwrap();
-    let shows = |case: &Case| {
-        case.open().shows_removal(&[Answer::new(url(2), None, Some(case.list.clone()))])
-    };
-    assert!(!case.open().shows_removal(&[]) && !shows(&case));
-    case.list.members.remove(0);
-    assert!(shows(&case));
-    case.list.cluster_id += 1;
-    assert!(!shows(&case));
-}
-
-#[test]
-fn a_removed_member_returns_only_if_a_voter_of_the_quorum_knows_of_the_removal() {
-    let mut case = Case::new();
-    let mut rejoin = case.returning(Duration::ZERO);
-    case.list.members.remove(0);
-    assert!(rejoin.note_removal(&[url(1)], &[]));
-    // This may be the list of a founder that has lost its data.
-    assert_says(&case.act(&mut rejoin), "Wait", "lists no member");
-    assert!(case.open().can_restart().unwrap());
-    case.at_urls[1].knows_removal = true;
-    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
-    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs())));
-
-    // A second copy within the same second gets another name.
-    let mut rejoin = case.returning(Duration::ZERO);
-    assert!(rejoin.note_removal(&[url(1)], &[]));
-    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
-    assert!(case.has(&format!("/data/member/pintle/old-{}/wal", case.clock.unix().as_secs() + 1)));
-}
-
-#[test]
-fn a_member_that_has_seen_its_removal_exits_or_waits_for_the_delay() {
-    let (mut case, delay) = (Case::new(), Duration::from_secs(300));
-    case.list.members.remove(0);
-    case.at_urls[1].knows_removal = true;
-    let removed = |delay| {
-        let mut rejoin = case.returning(delay);
-        rejoin.note_serving().unwrap();
-        rejoin.note_removal(&[url(1)], &[]).then_some(rejoin)
-    };
-    assert!(removed(Duration::ZERO).is_none());
-    let mut rejoin = removed(delay).unwrap();
-    assert_says(&case.act(&mut rejoin), "Wait", "--rejoin-delay");
-    assert!(case.open().can_restart().unwrap());
-    case.clock.advance(delay);
-    assert_eq!(case.act(&mut rejoin), Action::AddLearner);
-}
-
-#[test]
 fn the_removal_of_a_learner_delays_a_new_member_but_no_replacement() {
     for is_new in [true, false] {
         let mut case = Case::new();
@@ -517,27 +415,9 @@ fn the_removal_of_a_learner_delays_a_new_member_but_no_replacement() {
 }
 
 #[test]
-fn a_member_that_will_stay_a_learner_leaves_a_place_for_a_replacement() {
-    let mut case = Case::new();
-    case.list.members.remove(0);
-    (case.policy.may_add, case.policy.max_voters) = (true, Some(2));
-    assert_eq!(case.act(&mut case.open()), Action::AddLearner);
-    case.set_status(1, |status| status.max_learners = 1);
-    assert_says(&case.act(&mut case.open()), "Wait", "Raise --max-learners");
-    let mut waiting = case.open();
-    case.act(&mut waiting);
-    case.policy.max_voters = Some(3);
-    assert_says(&case.act(&mut waiting), "Wait", "Raise --max-learners");
-    case.set_status(1, |status| status.max_learners = 2);
-    assert_eq!(case.act(&mut waiting), Action::AddLearner);
-    let promotion = waiting.promotion(MemberId(9), Some(3));
-    assert!(promotion.is_needless(&case.list), "the vote may be that of a member that heals");
-}
-
-#[test]
 fn a_removed_member_returns_although_its_log_does_not_tell_its_id() {
     let mut case = Case::new();
-    let mut rejoin = case.returning(Duration::ZERO);
+    let mut rejoin = case.returning();
     case.disk.remove_dir_all(Path::new("/data/member/wal")).unwrap();
     assert!(rejoin.note_damage(&Fatal::Metadata("bad".to_owned())));
     case.list.members.remove(0);
@@ -590,7 +470,7 @@ fn a_running_member_is_replaceable_exactly_if_it_would_replace_itself() {
 #[test]
 fn a_damaged_member_keeps_its_files_if_it_was_removed_or_the_cluster_is_another() {
     let changes: [(fn(&mut Case), _); 2] = [
-        (|case| drop(case.list.members.remove(0)), "If it was removed"),
+        (|case| drop(case.list.members.remove(0)), "pintle member add m1 --learner"),
         (|case| case.list.cluster_id += 1, "may be the only copy"),
     ];
     for (change, words) in changes {

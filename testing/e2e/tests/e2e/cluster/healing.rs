@@ -181,20 +181,6 @@ fn a_member_whose_volume_was_missing_once_joins_again_and_a_removed_one_stays_ou
 }
 
 #[test]
-fn a_volume_that_returns_between_the_removal_and_the_addition_joins_again() {
-    // Members that have just connected accept the removal, but refuse the addition for a while.
-    let mut cluster = start("between", 3, &[]);
-    cluster.stop(1).unwrap();
-    cluster.save_data(1).unwrap();
-    cluster.restart_empty(1).unwrap();
-    wait_for_log(&cluster, 1, "removed the old id");
-    cluster.kill(1).unwrap();
-    cluster.roll_back(1).unwrap();
-    cluster.restart_without_waiting(1).unwrap();
-    assert_whole(&cluster);
-}
-
-#[test]
 fn a_copy_of_a_machine_waits_also_if_all_others_have_lost_their_data() {
     let mut cluster = start("clone", 3, &[AT_ONCE]);
     let id = cluster.wait_until_voter(2).unwrap();
@@ -273,7 +259,7 @@ fn a_member_returns_after_its_removal_but_does_not_join_an_empty_founder() {
     }
     assert_whole(&cluster);
     cluster.remove(2).unwrap();
-    assert!(cluster.wait_for_exit(2).unwrap().success());
+    cluster.wait_for_reason(2, "stays out").unwrap();
     cluster.restart_without_waiting(2).unwrap();
     assert_whole(&cluster);
 

@@ -11,7 +11,9 @@ use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use state::MemberChange;
 
 use super::Task;
+use crate::cluster::cases::Case;
 use crate::cluster::event_queue::{Event, HostIndex};
+use crate::cluster::host::url;
 use crate::cluster::network::Delivery;
 use crate::cluster::{Cluster, ClusterBug};
 use crate::violation::CheckResult;
@@ -61,69 +63,88 @@ impl Cluster {
         }
     }
 
-    /// Returns the answers at all peer URLs. The own URL of a clone leads to the clone.
+    /// Returns the answers at the peer URLs. The own URL of a clone leads to the clone. An empty
+    /// founder knows only the other founders, and the members that it has heard of.
     pub(super) fn ask_peer_urls(&mut self, host: HostIndex) -> Vec<Answer> {
-        let own_urls = self.healers[host].policy.peer_urls.clone();
+        let policy = self.healers[host].policy.clone();
         let mut answers = Vec::new();
         for other in 0..self.hosts.len() {
-            let urls = &self.healers[other].policy.peer_urls;
-            if other != host && (self.healers[other].is_clone || *urls == own_urls) {
-                continue;
+            let healer = &self.healers[other];
+            if other == host || (!healer.is_clone && healer.policy.peer_urls != policy.peer_urls) {
+                answers.extend(self.ask_host(host, other));
             }
-            let url = urls[0].clone();
-            if self.gets_answer(host, other) {
-                let member = self.hosts[other].member.as_ref();
-                let answer = Answer::new(url, self.peer_status(other), member.map(member_list));
-                let given_up_ids = member.map(Stepped::given_up_ids).unwrap_or_default();
-                answers.push(Answer { given_up_ids, ..answer });
-            } else if self.plan.bug == Some(ClusterBug::SilenceMeansEmpty) {
-                let empty = |own| PeerStatus { state: DataState::Empty, ..own };
-                answers.push(Answer::new(url, self.peer_status(host).map(empty), None));
+        }
+        let (has_member, rejoin) = (self.hosts[host].member.is_some(), &self.process(host).rejoin);
+        if let Some(founders) =
+            policy.initial_members.filter(|_| !has_member && !rejoin.is_in_progress())
+        {
+            let urls = founders.into_iter().flat_map(|founder| founder.peer_urls);
+            let urls: Vec<_> = urls.chain(rejoin.known_urls()).collect();
+            if answers.iter().all(|answer| answer.list.is_none() || !urls.contains(&answer.url)) {
+                answers.retain(|answer| urls.contains(&answer.url));
             }
         }
         answers
     }
 
-    /// Tells the members that a host reaches that it is about to remove its id.
-    pub(super) fn announce_removal(&self, host: HostIndex, id: MemberId) {
-        for (other, machine) in self.hosts.iter().enumerate() {
-            let is_reached = machine.is_running() && !self.network.is_cut(host, other);
-            if let Some(member) = machine.member.as_ref().filter(|_| is_reached) {
-                member.announce_removal(id.0);
-            }
+    fn ask_host(&mut self, host: HostIndex, other: HostIndex) -> Option<Answer> {
+        let url = self.healers[other].policy.peer_urls[0].clone();
+        if !self.gets_answer(host, other) {
+            let status = PeerStatus { state: DataState::Empty, ..self.peer_status(host)? };
+            let is_invented = self.plan.bug == Some(ClusterBug::SilenceMeansEmpty);
+            return is_invented.then(|| Answer::new(url, Some(status), None));
         }
+        let ids = self.process(host).rejoin.ids_to_ask_about();
+        let member = self.hosts[other].member.as_ref();
+        let knows_removal = member.zip(ids).is_some_and(|(member, (cluster_id, id))| {
+            member.cluster_id() == cluster_id && member.views().members.is_removed(MemberId(id))
+        });
+        let (status, list) = (self.peer_status(other), member.map(member_list));
+        Some(Answer { url, status, list, knows_removal })
     }
 
     /// Returns the status that the process of a host reports at its peer URL.
     fn peer_status(&self, host: HostIndex) -> Option<PeerStatus> {
-        let (healer, options) = (&self.healers[host], &self.hosts[host].options);
-        let rejoin = &healer.process.as_ref()?.rejoin;
-        let (state, cluster_id) = match &self.hosts[host].member {
-            Some(member) if member.has_only_initial_entries() => {
-                (DataState::Fresh, Some(member.cluster_id()))
-            }
-            Some(member) => (DataState::Member, Some(member.cluster_id())),
-            None => {
-                (rejoin.data_state(), rejoin.cluster_id().or(healer.policy.initial_cluster_id()))
-            }
+        let healer = &self.healers[host];
+        let process = healer.process.as_ref()?;
+        let Some(member) = &self.hosts[host].member else {
+            return Some(process.rejoin.status(&healer.policy));
         };
-        Some(PeerStatus {
-            process_id: healer.policy.process_id,
-            state,
-            cluster_id,
-            has_keys: false,
-            priority: options.leader_priority,
-            max_learners: options.max_learners,
-            voters_max_learners: None,
-            auto_rejoin: options.auto_rejoin,
-            wants_vote: false,
-        })
+        let mut status = member.peer_status();
+        status.process_id = healer.policy.process_id;
+        status.wants_vote = process.promotion.is_some() && !healer.is_settled;
+        if self.plan.bug == Some(ClusterBug::HiddenForce) {
+            status.removed_ids = self.by_id.keys().copied().collect();
+        }
+        Some(status)
+    }
+
+    /// Returns the answers of the strangers that have called a process, now or earlier.
+    fn ask_strangers(
+        &mut self,
+        host: HostIndex,
+        requests: &[StreamRequest],
+    ) -> Vec<(String, Option<Answer>)> {
+        if self.plan.bug == Some(ClusterBug::UnheardCalls)
+            || self.process(host).rejoin.is_in_progress()
+        {
+            return Vec::new();
+        }
+        for request in requests {
+            let caller = self.by_id[&request.from.0];
+            if self.healers[host].policy.is_stranger(request.from, &url(caller)) {
+                self.report.cases.record(Case::CallOfStranger);
+                self.process(host).strangers.insert(caller);
+            }
+        }
+        let strangers = self.process(host).strangers.clone().into_iter();
+        strangers.map(|other| (url(other), self.ask_host(host, other))).collect()
     }
 
     /// Completes the answers of a round with the requests of the others. Each member sends these to
     /// the peer URLs that it knows, so none arrives at a clone.
     pub(super) fn answers(
-        &self,
+        &mut self,
         host: HostIndex,
         at_urls: Vec<Answer>,
         quorum: Option<Quorum>,
@@ -144,10 +165,14 @@ impl Cluster {
             is_reached && other != host && waits && !self.network.is_cut(other, host)
         };
         let is_asked_by_others = (0..self.hosts.len()).any(asks);
+        let stream_requests: Vec<_> = requests.collect();
+        let strangers =
+            if quorum.is_err() { self.ask_strangers(host, &stream_requests) } else { Vec::new() };
         Answers {
             at_urls,
+            strangers,
             quorum: quorum.map_err(NoQuorum),
-            stream_requests: requests.collect(),
+            stream_requests,
             is_asked_by_others,
         }
     }
@@ -249,5 +274,6 @@ pub(super) fn own_entry(member: &Stepped) -> Option<Member> {
 pub(super) fn confirmed_list(member: &Stepped) -> Quorum {
     let alarms = member.views().alarms.get(AlarmType::Corrupt);
     let corrupt = alarms.iter().map(|alarm| MemberId(alarm.member_id)).collect();
-    Quorum { list: member_list(member), obstacle: None, corrupt }
+    let revision = member.views().reader.current_revision();
+    Quorum { list: member_list(member), revision, obstacle: None, corrupt }
 }

@@ -8,6 +8,7 @@
 //! 5. The id of a member on another machine is never removed or used.
 //! 6. Nothing heals while a `CORRUPT` alarm names another member that runs.
 //! 7. A member that finds its id replaced joins again.
+//! 8. A member keeps its role, and needs no operator after a single loss of data.
 //!
 //! Only a quorum can commit a removal, which the checks of Raft cover.
 
@@ -30,6 +31,8 @@ pub(in crate::cluster) struct IdHistory {
     rolled_back: BTreeSet<u64>,
     /// The ids whose removal a healer has asked for. That may be committed at any later time.
     pub(in crate::cluster) given_up: BTreeSet<u64>,
+    /// The same for the operator.
+    pub(in crate::cluster) dismissed: BTreeSet<u64>,
 }
 
 /// The other members that ran under a `CORRUPT` alarm when a round of questions began, each with
@@ -59,6 +62,7 @@ impl Cluster {
         answers: &Answers,
         suspects: &RunningSuspects,
     ) -> CheckResult {
+        self.check_addition_by_clone(host, action, answers)?;
         let has_quorum = answers.quorum.is_ok();
         let is_unchanged = |(other, incarnation): &(HostIndex, u64)| {
             self.hosts[*other].incarnation == *incarnation && self.is_suspect(*other)
@@ -70,7 +74,8 @@ impl Cluster {
         };
         let has_original = healer.is_clone && has_quorum && (0..host).any(is_twin);
         self.report.cases.record_if(has_original, Case::CloneBesideOriginal);
-        let is_empty = |it: &Answer| it.status.is_some_and(|it| it.state == DataState::Empty);
+        let is_empty =
+            |it: &Answer| it.status.as_ref().is_some_and(|it| it.state == DataState::Empty);
         let initial = healer.policy.initial_members.as_ref().map_or(usize::MAX, Vec::len);
         let all_are_empty = answers.at_urls.iter().filter(|it| is_empty(it)).count() >= initial;
         self.report.cases.record_if(healer.is_clone && all_are_empty, Case::CloneAmongEmptyMembers);
@@ -80,7 +85,7 @@ impl Cluster {
             ensure(is_right, Checker::Healing, || format!("{name} {problem}: {action:?}"))
         };
         match action {
-            Action::Wait(_) | Action::Refuse(_) => return Ok(()),
+            Action::Wait(_) | Action::Refuse(_) | Action::Leave(_) => return Ok(()),
             Action::Remove(id) => {
                 let is_own = self.by_id.get(&id.0).is_none_or(|owner| *owner == host);
                 check(is_own && !healer.is_clone, "removes the member of another machine")?;
@@ -99,6 +104,38 @@ impl Cluster {
         check(!(starts && healer.is_clone), "is a clone, and starts with the id of its original")?;
         check(!healer.is_dismissed, "was removed by an operator, and comes back")?;
         check(!has_alarm, "heals while a CORRUPT alarm names a member that runs")
+    }
+
+    /// Checks that a clone that has seen its original does not add it again. One that has not seen
+    /// it is like any new machine with `--join`, so it takes an operator's removal back.
+    fn check_addition_by_clone(
+        &mut self,
+        host: HostIndex,
+        action: &Action,
+        answers: &Answers,
+    ) -> CheckResult {
+        let urls = self.healers[host].policy.peer_urls.clone();
+        let is_listed = answers.quorum.as_ref().is_ok_and(|it| it.list.member_at(&urls).is_some());
+        self.process(host).has_seen_entry |= is_listed;
+        if !self.healers[host].is_clone || *action != Action::AddLearner {
+            return Ok(());
+        }
+        let original = self.healers.iter().position(|healer| healer.policy.peer_urls == urls);
+        if let Some(original) = original.filter(|at| self.healers[*at].is_dismissed) {
+            self.expect_return(original);
+        }
+        ensure(!self.process(host).has_seen_entry, Checker::Healing, || {
+            format!("a clone adds the removed member at {urls:?} again")
+        })
+    }
+
+    /// Checks a member that takes a role.
+    pub(super) fn check_role(&self, host: HostIndex, is_learner: bool) -> CheckResult {
+        let healer = &self.healers[host];
+        let is_kept = healer.is_learner.is_none_or(|before| before == is_learner);
+        ensure(is_kept || healer.may_need_operator, Checker::Healing, || {
+            format!("{} changes its role", healer.policy.name)
+        })
     }
 
     /// Checks a member that has started, and notes to which id its files belong.
@@ -131,7 +168,7 @@ impl Cluster {
         }
         let id = self.healers[host].files_id;
         ensure(id.is_none_or(|id| self.committed_state.is_removed(id)), Checker::Healing, || {
-            format!("the files of {id:x?} were moved before its removal")
+            format!("the files of {id:x?} were moved before a quorum has removed it")
         })?;
         self.check_old_copy(host, true)
     }
@@ -142,18 +179,15 @@ impl Cluster {
         ensure(is_kept, Checker::Healing, || format!("host {host} has no copy of its old files"))
     }
 
-    /// Checks whether a member is right to join again after its removal, or to exit.
-    pub(super) fn check_removal_outcome(
+    /// Checks that a member is right to exit after its removal.
+    pub(super) fn check_exit_after_removal(
         &self,
         host: HostIndex,
-        joins_again: bool,
-        answers: &[Answer],
+        answers: &Answers,
     ) -> CheckResult {
         let (healer, id) = (&self.healers[host], self.hosts[host].id);
-        if healer.is_dismissed {
-            return ensure(!joins_again, Checker::Healing, || {
-                format!("{id:x} was removed by an operator, and comes back: {answers:?}")
-            });
+        if healer.is_dismissed || self.ids.dismissed.contains(&id) {
+            return Ok(());
         }
         ensure(self.ids.given_up.contains(&id), Checker::Healing, || {
             format!("{id:x} was removed, and nobody has asked for that")
@@ -161,11 +195,13 @@ impl Cluster {
         let is_successor = |MemberId(other): MemberId| {
             other != id && self.by_id.get(&other) == Some(&host) && self.ids.served.contains(&other)
         };
-        let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
-        let mut listed = lists.flat_map(|list| &list.members).filter(|it| it.is_started());
-        let is_replaced = listed.any(|member| is_successor(member.id))
-            || answers.iter().any(|answer| answer.given_up_ids.contains(&id));
-        ensure(joins_again || !is_replaced, Checker::Healing, || {
+        let lists: Vec<_> = match &answers.quorum {
+            Ok(quorum) => vec![&quorum.list],
+            Err(_) => answers.at_urls.iter().flat_map(|answer| &answer.list).collect(),
+        };
+        let mut listed = lists.iter().flat_map(|list| &list.members).filter(|it| it.is_started());
+        let is_replaced = listed.any(|member| is_successor(member.id));
+        ensure(!is_replaced, Checker::Healing, || {
             format!("{id:x} has found its id replaced, and does not join again")
         })
     }
@@ -183,7 +219,7 @@ impl Cluster {
             .is_ok_and(|quorum| quorum.list.member_at(&healer.policy.peer_urls).is_none());
         let may_not_replace =
             !self.common.auto_rejoin && (healer.is_clone || healer.missing_volume.is_some());
-        let has_lost_place = healer.is_clone || healer.is_dismissed || healer.has_lost_data;
+        let has_lost_place = healer.is_clone || healer.is_dismissed || healer.may_need_operator;
         ensure(may_not_replace || is_unlisted && has_lost_place, Checker::Healing, || {
             format!("{} exits: {}", healer.policy.name, healer.reason)
         })
@@ -201,7 +237,7 @@ impl Cluster {
         let list = committed.members();
         let is_settled = |at: &HostIndex| {
             let (healer, id) = (&self.healers[*at], self.hosts[*at].id);
-            let is_learner = healer.policy.is_permanent_learner;
+            let is_learner = healer.is_learner == Some(true);
             let has_role =
                 list.iter().any(|member| member.id.0 == id && member.is_learner == is_learner);
             has_role && healer.is_settled && healer.serves() && healer.missing_volume.is_none()

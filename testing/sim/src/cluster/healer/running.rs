@@ -4,37 +4,41 @@
 use std::time::Duration;
 
 use node::MemberId;
-use node::rejoin::{MemberList, Promotion, check_replaceable};
+use node::rejoin::{Answer, MemberList, Promotion, check_replaceable};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use state::MemberChange;
 
 use super::calls::{confirmed_list, member_list, own_entry};
 use super::{PAUSE, Process, Request, Task};
-use crate::cluster::Cluster;
 use crate::cluster::cases::Case;
 use crate::cluster::event_queue::HostIndex;
+use crate::cluster::{Cluster, ClusterBug};
 use crate::violation::CheckResult;
 
 impl Cluster {
     pub(super) fn watch_member(&mut self, host: HostIndex) -> CheckResult {
         let member = self.hosts[host].member.as_ref().expect("the member runs");
         let is_learner = own_entry(member).is_none_or(|own| own.is_learner);
+        let list = member_list(member);
         if member.raft().fatal.is_some() {
             return self.handle_rollback(host);
         }
         if !self.healers[host].serves() {
             return self.publish(host);
         }
-        if is_learner && !self.healers[host].policy.is_permanent_learner {
+        let may_ask = is_learner && !self.healers[host].policy.is_permanent_learner;
+        if may_ask && !self.own_promotion(host).is_needless(&list) {
             let request = Request::Propose(Box::new(node::no_op_request()));
             return self.call(host, host, Task::CatchUp(self.now()), request);
         }
+        // The program decides only once.
+        self.process(host).promotion = Some(Promotion::new(MemberId(0), Some(0)));
         self.wait(host, Task::Watch, PAUSE);
         let is_in_progress = self.process(host).rejoin.is_in_progress();
         let healer = &self.healers[host];
         if (is_in_progress || !healer.is_settled) && self.now() >= healer.flipped_until {
-            return self.settle(host);
+            return self.settle(host, is_learner);
         }
         Ok(())
     }
@@ -61,7 +65,9 @@ impl Cluster {
         }
         self.process(host).serves = true;
         let healer = &mut self.healers[host];
-        (healer.has_served, healer.may_vote) = (true, !healer.policy.is_permanent_learner);
+        let stays_learner = healer.policy.is_permanent_learner
+            || (healer.is_settled && healer.is_learner == Some(true));
+        (healer.has_served, healer.may_vote) = (true, !stays_learner);
         self.ids.served.insert(self.hosts[host].id);
         self.continue_with(host, Task::Watch);
         Ok(())
@@ -69,8 +75,13 @@ impl Cluster {
 
     fn own_promotion(&mut self, host: HostIndex) -> &mut Promotion {
         let id = MemberId(self.hosts[host].id);
+        let max_voters = self.healers[host].policy.max_voters;
+        let forgets_role = self.plan.bug == Some(ClusterBug::ForgottenRole);
         let Process { promotion, rejoin, .. } = self.process(host);
-        promotion.get_or_insert_with(|| rejoin.promotion(id, None))
+        promotion.get_or_insert_with(|| match forgets_role {
+            true => Promotion::new(id, max_voters),
+            false => rejoin.promotion(id, max_voters),
+        })
     }
 
     /// Goes on with a learner that has proposed an entry at the time `since`.
@@ -84,7 +95,8 @@ impl Cluster {
         let limit = Promotion::sync_limit(options.tick * options.election_ticks);
         let is_in_time = is_synced && now <= since + limit;
         if self.own_promotion(host).note_sync(now, is_in_time) {
-            return self.call_voter(host, Task::ConfirmTurn, Request::Read);
+            let answers = self.ask_peer_urls(host);
+            return self.call_voter(host, Task::ConfirmTurn(answers), Request::Read);
         }
         self.wait(host, Task::Watch, PAUSE);
         Ok(())
@@ -93,21 +105,23 @@ impl Cluster {
     pub(super) fn ask_for_promotion(
         &mut self,
         host: HostIndex,
+        answers: &[Answer],
         confirmed: Option<MemberList>,
     ) -> CheckResult {
         let lists = self.hosts[host].member.as_ref().map(member_list).zip(confirmed);
-        if lists
-            .is_none_or(|(own, it)| self.own_promotion(host).check_turn(&own, &[], &it).is_err())
-        {
+        if lists.is_none_or(|(own, it)| {
+            self.own_promotion(host).check_turn(&own, answers, &it).is_err()
+        }) {
             self.wait(host, Task::Watch, PAUSE);
             return Ok(());
         }
+        self.check_role(host, false)?;
         let change = MemberChange::Promote(MemberId(self.hosts[host].id));
         self.call_voter(host, Task::Watch, Request::Change(change))
     }
 
     /// Ends the healing of a member that has its final role.
-    fn settle(&mut self, host: HostIndex) -> CheckResult {
+    fn settle(&mut self, host: HostIndex, is_learner: bool) -> CheckResult {
         let machine = &mut self.hosts[host];
         machine.bit_flips.undo(&machine.disk);
         let had_old_copy = machine.has_old_copy();
@@ -115,7 +129,12 @@ impl Cluster {
         self.check_old_copy(host, had_old_copy)?;
         match finished {
             Ok(is_replaced) => {
+                self.check_role(host, is_learner)?;
                 let healer = &mut self.healers[host];
+                let is_surplus = is_learner && !healer.policy.is_permanent_learner;
+                self.report.cases.record_if(is_surplus, Case::StaysLearner);
+                (healer.is_learner, healer.may_vote) = (Some(is_learner), !is_learner);
+                healer.may_need_operator = false;
                 let has_joined = !healer.has_lost_data && healer.policy.initial_members.is_none();
                 self.report.cases.record_if(has_joined && !healer.is_settled, Case::Join);
                 self.report.cases.record_if(is_replaced, Case::Replacement);
@@ -134,9 +153,7 @@ impl Cluster {
             self.wait(host, Task::Watch, PAUSE);
             return Ok(());
         }
-        if let Err(failure) = self.process(host).rejoin.note_rollback() {
-            return self.handle_failure(host, &failure);
-        }
+        self.process(host).rejoin.note_rollback();
         self.report.cases.record(Case::Rollback);
         self.stop_member_to_rejoin(host)
     }
@@ -145,7 +162,8 @@ impl Cluster {
     fn is_ready_to_rejoin(&mut self, host: HostIndex) -> bool {
         let at_urls = self.ask_peer_urls(host);
         let leader = self.leader().and_then(|leader| self.hosts[leader].member.as_ref());
-        let answers = self.answers(host, at_urls, leader.map(confirmed_list));
+        let quorum = leader.map(confirmed_list);
+        let answers = self.answers(host, at_urls, quorum);
         check_replaceable(&self.healers[host].policy, &answers).is_ok()
     }
 }

@@ -1,0 +1,139 @@
+//! The step of a member for which no quorum has confirmed a member list. It has rule 3.
+
+use state::Member;
+
+use super::{Action, Decision, Round, Step};
+use crate::Bootstrap;
+use crate::supervisor::rejoin::answers::{Answer, DataState, MemberList, PeerStatus};
+use crate::supervisor::rejoin::marker::Marker;
+
+impl Round<'_> {
+    pub(super) fn without_quorum(&self, reason: &str) -> Decision {
+        if let Some((entry, list)) = self.needed_voter() {
+            self.check_cluster_id(list)?;
+            return Ok(self.start_as(entry, list));
+        }
+        let own_id = self.local.marker.and_then(|marker| marker.cluster_id);
+        let serving = || self.answers.lists().filter(|list| list.has_served());
+        if serving().all(|list| Some(list.cluster_id) != own_id) {
+            serving().try_for_each(|list| self.check_cluster_id(list))?;
+        }
+        let (Some(members), None) = (&self.policy.initial_members, self.local.marker) else {
+            return Err(Action::Wait(format!("{reason}{}", self.advice())));
+        };
+        let obstacle = self.policy.obstacle_to_forming.clone();
+        let sign = self.check_no_cluster(members, reason).err();
+        let reasons: Vec<_> = obstacle.into_iter().chain(sign).collect();
+        if !reasons.is_empty() {
+            return Err(Action::Wait(reasons.join("; ")));
+        }
+        Ok(Step::Act(Action::Start(Bootstrap::New { members: members.clone() })))
+    }
+
+    /// Checks that there is no sign of a cluster with these initial members.
+    fn check_no_cluster(&self, members: &[Member], no_quorum: &str) -> Result<(), String> {
+        if let Some(url) = self.answers.stranger_with_data() {
+            return Err(format!(
+                "a member at {url:?} has called this one, so a cluster exists. To join it, start \
+                 this member with --join and that URL. If it has lost its quorum, see `pintle \
+                 recover`. To give it up, stop all of its members, then restart this one"
+            ));
+        }
+        let advice = self.advice();
+        let mut silent = Vec::new();
+        for member in members.iter().filter(|member| member.name != self.policy.name) {
+            let mut answers = self.answers.at(&member.peer_urls).peekable();
+            if answers.peek().is_none() {
+                silent.push(member.name.as_str());
+            } else if let Some(objection) = answers.find_map(|it| self.objection(it, no_quorum)) {
+                return Err(format!("{} {objection}{advice}", member.name));
+            }
+        }
+        if !silent.is_empty() {
+            silent.sort_unstable();
+            let names = silent.join(", ");
+            return Err(format!("no answer from {names}, which may have data: start them{advice}"));
+        }
+        // The others may all have lost their data, and wait for the original of this machine.
+        let is_found = self.answers.is_asked_by_others || !self.answers.stream_requests.is_empty();
+        if members.len() > 1 && !is_found {
+            return Err(format!(
+                "all initial members are empty, but none has reached this one at {}. If this \
+                 machine is a copy of another one, give it its own --name and URLs",
+                self.policy.peer_urls.join(",")
+            ));
+        }
+        let mut statuses = members.iter().filter_map(|it| self.answers.status_at(&it.peer_urls));
+        let listens = |status: &PeerStatus| {
+            status.state == DataState::Listening && status.process_id != self.policy.process_id
+        };
+        if !self.local.has_listened || statuses.any(listens) {
+            return Err("the initial members listen for calls of an existing cluster".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the remedy for a lost quorum, unless the answers show that none is lost.
+    fn advice(&self) -> &'static str {
+        let has_quorum = self.answers.lists().any(|list| self.answers.show_quorum_of(list));
+        let has_no_data = |member: &Member| {
+            let mut statuses = self.answers.at(&member.peer_urls).flat_map(|it| &it.status);
+            statuses.any(|status| status.state != DataState::Member)
+        };
+        let initial = self.policy.initial_members.as_ref();
+        if has_quorum || initial.is_some_and(|members| members.iter().all(has_no_data)) {
+            return "";
+        }
+        if self.local.unserved_id.is_some() {
+            return ". If this member was promoted, the others need its vote, and it has never run \
+                    on another disk, start it once without --join, --auto-rejoin and the state \
+                    auto";
+        }
+        ". Only if most members have lost their data for good, see `pintle recover`"
+    }
+
+    /// Returns the own entry if this member is a voter that has never served, so that the others
+    /// may have no quorum without it.
+    ///
+    /// It starts with its log, as in etcd. Without one, it must be the second voter: only then has
+    /// the first one every committed entry.
+    fn needed_voter(&self) -> Option<(&Member, &MemberList)> {
+        if self.local.marker.and_then(Marker::retired).is_some() {
+            return None;
+        }
+        let own_urls = &self.policy.peer_urls;
+        self.answers.at_urls.iter().find_map(|answer| {
+            let list = answer.list.as_ref().filter(|list| list.has_served())?;
+            let entry = list.member_at(own_urls).filter(|entry| !entry.is_learner)?;
+            let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
+            let mut entries = self.answers.lists().filter_map(|it| it.member_at(own_urls));
+            let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
+            let is_second = list.voters().count() == 2;
+            let has_its_entries = self.local.unserved_id.map_or(is_second, |id| id == entry.id.0);
+            (is_from_voter && !has_served && has_its_entries).then_some((entry, list))
+        })
+    }
+
+    /// Returns the reason why an initial member keeps this one from forming the cluster.
+    fn objection(&self, answer: &Answer, no_quorum: &str) -> Option<String> {
+        let (state, cluster_id, has_keys) = match (&answer.status, &answer.list) {
+            (Some(status), _) => (status.state, status.cluster_id, status.has_keys),
+            // A member of etcd that has just been added lists nobody.
+            (None, Some(list)) if !list.has_served() && !list.members.is_empty() => {
+                (DataState::Fresh, Some(list.cluster_id), false)
+            }
+            (None, _) => (DataState::Member, None, true),
+        };
+        if state == DataState::Member {
+            Some(format!("belongs to a cluster, but {no_quorum}"))
+        } else if has_keys && !self.policy.restores_snapshot {
+            Some("was restored from a snapshot: restore this member from it, too".to_owned())
+        } else if cluster_id.is_some_and(|id| Some(id) != self.policy.initial_cluster_id()) {
+            let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot \
+                           or --initial-backup";
+            Some(format!("forms another cluster: give all members the same {options}"))
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The checks of a member that someone else has removed. They are the rules 1 and 2.
+//!
+//! A cluster has all data of a member unless `--force-new-cluster` or a restore has come between
+//! them. A restore forgets the removed ids. A forced cluster keeps only one of the former ids. So
+//! the proof is that the cluster knows of the removal, and that two members that the old files
+//! list are still in it. One is enough if it has seen a quorum commit this removal.
+
+use state::{Member, MemberId};
+
+use super::{Action, Round};
+use crate::supervisor::rejoin::answers::{MemberList, Quorum};
+use crate::supervisor::rejoin::marker::{Loss, Marker, Stage};
+
+/// The content of the readable db file of a member that has served.
+#[derive(Debug)]
+pub(crate) struct OldData {
+    pub(crate) members: MemberList,
+    pub(crate) revision: i64,
+    pub(crate) has_another_history: bool,
+}
+
+impl Round<'_> {
+    /// Checks that a member that cannot use its id has an entry in the cluster, or is wanted back.
+    pub(super) fn check_wanted(&self) -> Result<(), Action> {
+        let Some(Marker { stage: Stage::Lost(loss), cluster_id, .. }) = self.local.marker else {
+            return Ok(());
+        };
+        let is_later = |list: &&MemberList| {
+            self.local.is_removed && loss.id.is_some_and(|id| !list.has(MemberId(id)))
+        };
+        let mut lists: Vec<_> = match &self.answers.quorum {
+            Ok(quorum) => vec![&quorum.list],
+            Err(_) => self.answers.lists().filter(is_later).collect(),
+        };
+        lists.retain(|list| list.has_served() && cluster_id.is_none_or(|id| id == list.cluster_id));
+        let is_own = |entry: &Member| match entry.is_started() {
+            true => entry.name == self.policy.name || !self.local.is_removed,
+            // An operator who adds a voter, as with etcd, is about to empty the data directory.
+            false => entry.is_learner || !self.local.is_removed,
+        };
+        let mut entries = lists.iter().filter_map(|list| list.member_at(&self.policy.peer_urls));
+        if self.local.is_wanted || lists.is_empty() || entries.any(is_own) {
+            return Ok(());
+        }
+        let urls = self.policy.peer_urls.join(",");
+        let reason = format!(
+            "this member stays out: {}, and the cluster has no place for it at {urls}. To \
+                 bring it back, run `pintle member add {} --learner --peer-urls={urls}`",
+            loss.reason, self.policy.name
+        );
+        Err(match (self.local.may_return, self.local.is_removed) {
+            // A supervisor would start it again, which this option takes as a wish for its return.
+            (true, _) => Action::Wait(reason),
+            (false, true) => Action::Leave(reason),
+            (false, false) => Action::Refuse(reason),
+        })
+    }
+
+    /// Checks that the cluster has everything that is in the files of this member.
+    pub(super) fn check_cluster_has_data(
+        &self,
+        loss: &Loss,
+        quorum: &Quorum,
+    ) -> Result<(), String> {
+        let mut of_voters =
+            quorum.list.voters().flat_map(|voter| self.answers.at(&voter.peer_urls));
+        if loss.id.is_some() && !of_voters.any(|answer| answer.knows_removal) {
+            return Err(keeps_files("no voter knows of its removal"));
+        }
+        let Some(old) = self.local.old_data else { return Ok(()) };
+        if old.has_another_history || old.revision > quorum.revision {
+            return Err(keeps_files("the cluster has an older revision or another history"));
+        }
+        let is_known = |member: &&Member| old.members.has(member.id);
+        let is_proven = match quorum.list.members.iter().filter(is_known).collect::<Vec<_>>()[..] {
+            [] => false,
+            [witness] => {
+                let status = self.answers.status_at(&witness.peer_urls);
+                status.zip(loss.id).is_some_and(|(status, id)| status.removed_ids.contains(&id))
+            }
+            _ => true,
+        };
+        match is_proven {
+            true => Ok(()),
+            false => Err(keeps_files("it may have been removed by --force-new-cluster")),
+        }
+    }
+}
+
+fn keeps_files(cause: &str) -> String {
+    format!(
+        "this member keeps its files, which may have writes that the cluster lacks: {cause}. To \
+         keep these writes, see `pintle recover`. To give them up, move its data directory away \
+         and start it with --join"
+    )
+}

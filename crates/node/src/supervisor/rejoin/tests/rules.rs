@@ -1,0 +1,174 @@
+//! The five rules, and the format of the marker.
+
+use state::MemberChange;
+
+use super::*;
+
+/// Returns a cluster that has removed `m1`, and a process that was started to bring it back.
+fn removed() -> (Case, Rejoin) {
+    let mut case = Case::new();
+    let mut rejoin = case.returning();
+    case.list.members.remove(0);
+    case.at_urls[1].knows_removal = true;
+    assert!(rejoin.note_removal());
+    (case, rejoin)
+}
+
+fn unused_learner() -> Member {
+    Member { id: MemberId(99), peer_urls: vec![url(1)], is_learner: true, ..Member::default() }
+}
+
+#[test]
+fn files_are_given_up_only_with_a_proof_that_the_cluster_has_their_data() {
+    let own_id = Case::new().list.members[0].id.0;
+    for (known_members, seen_removal, knows_removal, revision, words) in [
+        (2, None, true, 1, "AddLearner"),
+        (1, Some(own_id), true, 1, "AddLearner"),
+        (1, Some(7), true, 1, "by --force-new-cluster"),
+        (0, Some(own_id), true, 1, "by --force-new-cluster"),
+        (2, None, false, 1, "no voter knows"),
+        (2, None, true, 0, "an older revision"),
+    ] {
+        let (mut case, mut rejoin) = removed();
+        case.list.members[known_members..].iter_mut().for_each(|member| member.id.0 += 1);
+        case.set_status(1, |status| status.removed_ids.extend(seen_removal));
+        case.at_urls[1].knows_removal = knows_removal;
+        let mut answers = case.answers();
+        answers.quorum.as_mut().unwrap().revision = revision;
+        assert_says(&rejoin.next_action(&case.policy, &answers).unwrap(), "", words);
+        assert_eq!(case.has("/data/member/wal"), words != "AddLearner");
+    }
+}
+
+#[test]
+fn a_member_vouches_for_removals_by_a_quorum_but_not_for_forced_ones() {
+    let case = Case::new();
+    drop(case.returning());
+    // The forced entries are applied only at the next start.
+    case.start(&Options { force_new_cluster: true, ..Case::options() }).unwrap();
+    let mut member = case.start(&Case::options()).unwrap();
+    member.step(case.clock.now()).unwrap();
+    let learner = Member { peer_urls: vec![url(4)], ..unused_learner() };
+    for change in [MemberChange::Add(learner), MemberChange::Remove(MemberId(99))] {
+        member.change_members(&change);
+        member.step(case.clock.now()).unwrap();
+    }
+    drop(member);
+    assert_eq!(case.start(&Case::options()).unwrap().peer_status().removed_ids, [99]);
+}
+
+#[test]
+fn a_member_that_has_seen_its_removal_stays_out_until_a_learner_is_added_for_it() {
+    let (mut case, mut rejoin) = removed();
+    rejoin.note_serving().unwrap();
+    for _ in 0..2 {
+        assert_says(&case.act(&mut rejoin), "Wait", "pintle member add m1 --learner");
+        case.clock.advance(Duration::from_secs(3600));
+    }
+    case.list.members.insert(0, unused_learner());
+    let callers = std::mem::take(&mut case.callers);
+    assert_says(&case.act(&mut rejoin), "Wait", "may still run on another machine");
+    assert!(case.open().can_restart().unwrap());
+    case.callers = callers;
+    assert_says(&case.act(&mut rejoin), "Start(Join", "member_id: 99");
+}
+
+#[test]
+fn a_removed_member_exits_once_a_later_list_of_its_cluster_has_no_successor() {
+    let (mut case, _) = removed();
+    let mut rejoin = case.open();
+    assert!(rejoin.note_removal());
+    for (list, action) in [(Case::new().list, "Wait"), (case.list.clone(), "Leave")] {
+        case.at_urls[1].list = Some(list);
+        let answers = case.answers_without_quorum();
+        assert_says(&rejoin.next_action(&case.policy, &answers).unwrap(), action, "");
+    }
+    let successor = Member { name: "m1".to_owned(), client_urls: vec![url(1)], ..unused_learner() };
+    case.list.members.insert(0, Member { name: "other".to_owned(), ..successor.clone() });
+    assert_says(&case.act(&mut rejoin), "Leave", "");
+    case.list.members[0] = successor;
+    assert_eq!(case.act(&mut rejoin), Action::Remove(MemberId(99)));
+    assert!(rejoin.status(&case.policy).was_voter);
+}
+
+#[test]
+fn a_clone_does_not_add_its_removed_original_again_also_after_a_restart() {
+    let mut case = Case::new();
+    (case.policy.may_add, case.callers) = (true, Vec::new());
+    let mut clone = case.open();
+    assert_says(&case.act(&mut clone), "Wait", "may still run on another machine");
+    case.list.members.remove(0);
+    assert_says(&case.act(&mut clone), "Refuse", "stays out");
+    assert_says(&case.act(&mut case.open()), "Refuse", "stays out");
+}
+
+#[test]
+fn no_cluster_forms_until_each_caller_has_answered_that_it_is_empty() {
+    for has_password in [false, true] {
+        let mut case = Case::new();
+        case.policy.has_password = has_password;
+        (1..3).for_each(|at| case.set_status(at, |status| status.state = DataState::Empty));
+        let (mut rejoin, mut answers) = (case.open(), case.answers_without_quorum());
+        assert_says(&rejoin.next_action(&case.policy, &answers).unwrap(), "Wait", "listen");
+        assert_eq!(rejoin.status(&case.policy).state, DataState::Listening);
+        case.clock.advance(LISTENING_TIME);
+        for answer in [None, Some(Answer::new(url(4), None, Some(case.list.clone())))] {
+            answers.strangers = vec![(url(4), answer)];
+            assert_says(&rejoin.next_action(&case.policy, &answers).unwrap(), "Wait", "--join");
+            assert_eq!(rejoin.status(&case.policy).state, DataState::Member);
+        }
+        assert_eq!(rejoin.known_urls().count(), usize::from(!has_password));
+        answers.strangers[0].1 = Some(Answer::new(url(4), Some(PeerStatus::default()), None));
+        assert_says(&rejoin.next_action(&case.policy, &answers).unwrap(), "Start(New", "");
+        case.set_status(2, |status| status.state = DataState::Listening);
+        assert_says(&case.act_without_quorum(), "Wait", "listen");
+    }
+}
+
+#[test]
+fn a_waiting_machine_takes_the_vote_of_a_removed_voter_but_not_of_one_that_heals() {
+    for heals in [false, true] {
+        let mut case = Case::new();
+        case.list.members.remove(0);
+        (case.policy.may_add, case.policy.max_voters) = (true, Some(2));
+        assert_eq!(case.act(&mut case.open()), Action::AddLearner);
+        case.set_status(1, |status| status.max_learners = 1);
+        case.set_status(2, |status| status.was_voter = true);
+        let mut spare = case.open();
+        assert_says(&case.act(&mut spare), "Wait", "Raise --max-learners");
+        let answer = case.at_urls.pop();
+        assert_says(&case.act(&mut spare), "Wait", "pintle member remove");
+        case.list.members.pop();
+        assert_says(&case.act(&mut spare), "Wait", "");
+        case.at_urls.extend(answer.filter(|_| heals));
+        assert_says(&case.act(&mut spare), if heals { "Wait" } else { "AddLearner" }, "");
+    }
+}
+
+#[test]
+fn a_learner_keeps_its_role_after_a_restart_and_after_a_loss_of_its_data() {
+    let mut case = Case::new();
+    case.list.members[0].is_learner = true;
+    let stays = |max_voters| case.open().promotion(MemberId(9), max_voters).is_needless(&case.list);
+    assert!(stays(Some(3)) && !stays(None));
+    assert_says(&case.act(&mut case.open()), "Remove", "");
+    assert!(stays(Some(3)) && !stays(None));
+}
+
+#[test]
+fn markers_keep_their_format() {
+    for (text, has_loss, role) in [
+        ("joining a1 - 5\n", false, Role::Undecided),
+        ("joining a1 - 5\n\nit has not served yet", false, Role::Undecided),
+        ("lost - - 5\ntwo\nlines", true, Role::Undecided),
+        ("removing a1 b 5\nwhy\nit was a learner\nits earlier ids were 1f 2e", true, Role::Learner),
+        ("joining a1 b 5\nwhy\nit has not served yet\nit was a voter", true, Role::Voter),
+    ] {
+        let text = format!("pintle rejoin 1\n{text}\n");
+        let marker = Marker::decode(&text).unwrap();
+        assert_eq!(
+            (marker.encode(), marker.loss().is_some(), marker.role()),
+            (text, has_loss, role)
+        );
+    }
+}

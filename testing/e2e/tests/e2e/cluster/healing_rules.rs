@@ -1,0 +1,74 @@
+//! The rules of `node::rejoin` with real members, and an operator who removes, forces and copies.
+
+use e2e::{Cluster, Server};
+use proto::etcdserverpb::MemberAddRequest;
+
+use super::healing::{AT_ONCE, assert_exits, assert_whole, put, start, wait_for_log};
+
+#[test]
+fn members_keep_their_newer_data_from_a_forced_one() {
+    let mut cluster = start("forced", 3, &[AT_ONCE, "--rejoin-if-removed"]);
+    cluster.stop(0).unwrap();
+    put(&cluster, "newer", vec![]);
+    (1..3).for_each(|at| _ = cluster.stop(at).unwrap());
+    cluster.add_flag(0, "--force-new-cluster");
+    cluster.restart(0).unwrap();
+    (0..2).for_each(|_| put(&cluster, "other", vec![]));
+    for at in 1..3 {
+        cluster.restart_without_waiting(at).unwrap();
+        cluster.wait_for_reason(at, "removed by --force-new-cluster").unwrap();
+        assert!(cluster.member(at).data_dir().join("member/wal").exists());
+    }
+}
+
+#[test]
+fn a_removed_member_returns_with_the_command_in_its_log() {
+    let mut cluster = start("recalled", 3, &[AT_ONCE]);
+    cluster.remove(2).unwrap();
+    assert!(cluster.wait_for_exit(2).unwrap().success());
+    let url = cluster.peer_url(2).to_owned();
+    wait_for_log(&cluster, 2, &format!("`pintle member add m2 --learner --peer-urls={url}`"));
+    cluster.call_until_ok(0, &MemberAddRequest { peer_urls: vec![url], is_learner: true }).unwrap();
+    cluster.restart_without_waiting(2).unwrap();
+    assert_whole(&cluster);
+}
+
+#[test]
+fn wiped_founders_join_the_later_members_that_call_them() {
+    let mut cluster = start("reinstalled", 2, &[AT_ONCE, "--max-learners=3"]);
+    let url = cluster.peer_url(0).to_owned();
+    (0..3).for_each(|_| _ = cluster.join_member(&url, &[]).unwrap());
+    assert_whole(&cluster);
+    (0..2).for_each(|at| cluster.kill(at).unwrap());
+    (0..2).for_each(|at| cluster.restart_empty(at).unwrap());
+    assert_whole(&cluster);
+    assert!((0..2).all(|at| !cluster.member(at).log().contains("forming a new cluster")));
+}
+
+#[test]
+fn a_copy_with_current_data_stops_beside_a_leader_or_a_follower() {
+    let pintle = Server::pintle();
+    let mut cluster = Cluster::start_with_stable_leader("copied", &[&pintle; 3], &[]).unwrap();
+    for original in 0..2 {
+        cluster.check_equal_hashes().unwrap();
+        let copy = cluster.start_copy(original).unwrap();
+        assert_exits(&mut cluster, copy, "already runs on another machine");
+        put(&cluster, "key", vec![]);
+        cluster.wait_until_voter(original).unwrap();
+    }
+}
+
+#[test]
+fn a_voter_heals_after_max_learners_was_lowered() {
+    let flags = [AT_ONCE, "--max-learners=2"];
+    let mut cluster = Cluster::start("lowered", &[&Server::pintle(); 3], &flags).unwrap();
+    let learners = [(); 2].map(|()| cluster.add_serving_learner().unwrap());
+    for at in learners {
+        cluster.kill(at).unwrap();
+        cluster.remove(at).unwrap();
+    }
+    cluster.add_flag(2, "--auto-rejoin");
+    cluster.add_flag(2, "--max-learners=1");
+    cluster.restart_empty(2).unwrap();
+    wait_for_log(&cluster, 2, "this member has replaced itself");
+}

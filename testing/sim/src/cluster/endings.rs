@@ -1,0 +1,227 @@
+//! The last action of the operator in a run. These actions begin a second history, or may cost the
+//! quorum, so they come after the checks of the clients' histories.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Disk;
+use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use restore::{RestoreOptions, Steps};
+
+use super::Cluster;
+use super::cases::Case;
+use super::event_queue::HostIndex;
+use super::healer::Healer;
+use super::host::{Host, url};
+use super::plan::{ClusterBug, Ending};
+use crate::violation::{CheckResult, Checker, ensure};
+
+/// The time in which a wrong reaction would show.
+const WATCH_TIME: Duration = Duration::from_secs(6);
+
+impl Cluster {
+    pub(super) fn run_ending(&mut self) -> CheckResult {
+        let Some(ending) = self.plan.ending.filter(|_| self.common.auto_rejoin) else {
+            return Ok(());
+        };
+        // Their checks have ended.
+        self.backups = None;
+        self.watches.clear();
+        self.v2.watchers.clear();
+        self.events.remove_watch_events();
+        let is_spare_voter = |at: &HostIndex| {
+            self.healers[*at].may_vote && self.has_own_data(*at) && self.has_quorum_without(*at)
+        };
+        let Some(voter) = self.members().into_iter().find(is_spare_voter) else { return Ok(()) };
+        match ending {
+            Ending::Force => self.force_outdated_voter(voter),
+            Ending::Restore => self.restore_beside_old_machine(),
+            Ending::Reinstall => self.reinstall_founders(),
+            Ending::Copy => self.start_old_copy(voter),
+            Ending::FewerLearners => self.lower_max_learners(voter),
+        }
+    }
+
+    fn founders(&self) -> std::ops::Range<HostIndex> {
+        0..self.plan.members.unwrap_or_default()
+    }
+
+    /// Proposes puts at a member, one every 100 ms.
+    fn put_at(&mut self, host: HostIndex, count: usize) -> CheckResult {
+        let put = Some(PutRequest { key: "last".into(), ..PutRequest::default() });
+        let request = InternalRaftRequest { put, ..InternalRaftRequest::default() };
+        for _ in 0..count {
+            if let Some(member) = &mut self.hosts[host].member {
+                self.committed_state
+                    .record_proposal(member.propose(request.clone()), request.clone())?;
+            }
+            self.step(host)?;
+            self.run_until(self.now() + Duration::from_millis(100))?;
+        }
+        Ok(())
+    }
+
+    fn put_at_leader(&mut self, count: usize) -> CheckResult {
+        self.wait_until("there is a leader", |cluster| cluster.leader().is_some())?;
+        self.put_at(self.leader().expect("there is a leader"), count)
+    }
+
+    /// Stops a host in order, until [`Self::switch_on`].
+    fn shut_down(&mut self, host: HostIndex) -> CheckResult {
+        if let Some(member) = &mut self.hosts[host].member {
+            member.close().map_err(|failure| (Checker::Bootstrap, failure.to_string()))?;
+        }
+        self.switch_off(host)
+    }
+
+    fn switch_on(&mut self, host: HostIndex) -> CheckResult {
+        self.hosts[host].has_left = false;
+        self.start(host)
+    }
+
+    /// The others must keep their files, although they are wanted and the revision is higher.
+    fn force_outdated_voter(&mut self, forced: HostIndex) -> CheckResult {
+        let members = self.members();
+        self.shut_down(forced)?;
+        self.put_at_leader(3)?;
+        (0..self.hosts.len()).try_for_each(|host| self.switch_off(host))?;
+        (self.is_forked, self.hosts[forced].options.force_new_cluster) = (true, true);
+        self.switch_on(forced)?;
+        self.put_at_leader(6)?;
+        for host in members {
+            self.hosts[host].options.rejoin_if_removed = true;
+            self.healers[host].has_started = false;
+            self.switch_on(host)?;
+        }
+        self.run_until(self.now() + WATCH_TIME)
+    }
+
+    /// The restored members must keep running.
+    fn restore_beside_old_machine(&mut self) -> CheckResult {
+        let (old, restored) = (0, 1..self.founders().end);
+        if self.founders().any(|host| self.healers[host].is_dismissed) {
+            return Ok(());
+        }
+        (0..self.hosts.len()).try_for_each(|host| self.shut_down(host))?;
+        self.is_forked = true;
+        for host in restored.clone() {
+            let volume = self.hosts[old].copy_volume();
+            self.hosts[host].swap_volume(volume);
+            self.restore_in_place(host).map_err(|error| (Checker::Bootstrap, error.to_string()))?;
+            self.switch_on(host)?;
+        }
+        self.put_at_leader(3)?;
+        let runs = |it: &Self| Vec::from_iter(restored.clone().map(|at| it.hosts[at].incarnation));
+        let before = runs(self);
+        self.switch_on(old)?;
+        let checked = self.run_until(self.now() + WATCH_TIME);
+        self.report.cases.record(Case::OldMachine);
+        ensure(runs(self) == before, Checker::Healing, || {
+            "an old machine has stopped a restored member".to_owned()
+        })?;
+        checked
+    }
+
+    /// Restores the db file on the volume of a host with `--safe`, and the founders' options.
+    fn restore_in_place(&mut self, host: HostIndex) -> Result<(), Box<dyn std::error::Error>> {
+        let founders: Vec<_> = self.founders().map(|at| format!("m{at}={}", url(at))).collect();
+        let safe_at = (self.plan.bug != Some(ClusterBug::RepeatedIds)).then_some(self.now());
+        let machine = &mut self.hosts[host];
+        machine.options.wal_dir = None;
+        let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
+        disk.rename(Path::new("/data"), Path::new("/old"))?;
+        let options = RestoreOptions {
+            snapshot: "/old/member/snap/db".into(),
+            data_dir: "/data".into(),
+            wal_dir: None,
+            name: machine.options.name.clone(),
+            initial_cluster: net::InitialCluster::parse(&founders.join(","))?,
+            cluster_token: "simulation".to_owned(),
+            peer_urls: net::parse_urls(&url(host))?,
+            skip_hash_check: true,
+            bump_revision: 0,
+        };
+        restore::restore(
+            &disk,
+            &options,
+            Steps { segment_bytes: 8 << 10, safe_at, ..Steps::default() },
+        )?;
+        Ok(())
+    }
+
+    /// They must form no second cluster.
+    fn reinstall_founders(&mut self) -> CheckResult {
+        let has_later_member = self.members().iter().any(|host| !self.founders().contains(host));
+        if !has_later_member || self.founders().any(|host| self.healers[host].is_dismissed) {
+            return Ok(());
+        }
+        self.founders().try_for_each(|host| self.wipe(host))?;
+        self.run_until(self.now() + WATCH_TIME)
+    }
+
+    /// The copy must stop, and its original must go on. The others act as members of etcd do, which
+    /// give their streams to whoever has asked last.
+    fn start_old_copy(&mut self, original: HostIndex) -> CheckResult {
+        self.shut_down(original)?;
+        let mut copy =
+            Host::new(self.hosts[original].options.clone(), &mut self.random, &self.digest);
+        copy.swap_volume(self.hosts[original].copy_volume());
+        copy.is_unreached = self.plan.bug != Some(ClusterBug::CloneSeemsReached);
+        self.put_at_leader(3)?;
+        // Nobody would send heartbeats to the copy of a leader.
+        self.hosts[original].options.leader_priority = -1;
+        self.switch_on(original)?;
+        let index = self.committed_state.committed();
+        self.wait_until("the original has caught up", |it| {
+            it.acknowledged_index(original) >= index
+        })?;
+        if self.leader() == Some(original) {
+            return Ok(());
+        }
+        let started = copy.bootstrap(self.now(), &self.digest, None);
+        started.map_err(|failure| (Checker::Bootstrap, failure.to_string()))?;
+        let mut healer = Healer::new(&copy.options, url(original), false);
+        healer.is_clone = true;
+        let (at, run) = (self.hosts.len(), self.hosts[original].incarnation);
+        self.copy = Some(at);
+        self.hosts.push(copy);
+        self.healers.push(healer);
+        self.put_at_leader(60)?;
+        self.report.cases.record(Case::CopyStops);
+        let is_unharmed =
+            self.hosts[original].incarnation == run && self.healers[original].is_settled;
+        ensure(self.hosts[at].has_left && is_unharmed, Checker::Healing, || {
+            format!("a copy goes on, or has harmed its original (unharmed: {is_unharmed})")
+        })
+    }
+
+    /// Returns the host at which a message for a member arrives. A copy gets half of them.
+    pub(super) fn stream_owner(&mut self, to: HostIndex) -> HostIndex {
+        let is_of_receiver = |at: &HostIndex| {
+            self.hosts[*at].is_running() && self.hosts[*at].id == self.hosts[to].id
+        };
+        self.copy.filter(is_of_receiver).filter(|_| self.random.chance(1, 2)).unwrap_or(to)
+    }
+
+    /// The wiped voter must heal, and get the same member list as the others.
+    fn lower_max_learners(&mut self, wiped: HostIndex) -> CheckResult {
+        for host in self.members() {
+            let id = self.hosts[host].id;
+            while !self.healers[host].may_vote && !self.committed_state.is_removed(id) {
+                self.dismiss(host)?;
+                self.put_at_leader(3)?;
+            }
+        }
+        self.put_at_leader(10)?;
+        let voters = self.committed_state.members().into_iter().map(|it| self.by_id[&it.id.0]);
+        for host in Vec::from_iter(voters) {
+            self.shut_down(host)?;
+            self.hosts[host].options.max_learners = 1;
+            self.switch_on(host)?;
+        }
+        self.wipe(wiped)?;
+        self.report.cases.record_if(self.common.max_learners > 1, Case::FewerLearners);
+        self.wait_until_whole()
+    }
+}
