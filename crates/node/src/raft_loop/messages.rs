@@ -98,7 +98,8 @@ impl RaftLoop {
                 let max_age = self.options.election_timeout * 2;
                 return self.held_forwarded.push(self.now, max_age, message);
             }
-            if self.backlog_delays_forwarded() && !self.may_overtake_backlog(entries) {
+            let lacks_room = self.backlog_delays_forwarded() && !self.may_overtake_backlog(entries);
+            if lacks_room || self.awaits_successor() {
                 let max_age = self.context.limits.request_timeout;
                 return self.held_forwarded.push(self.now, max_age, message);
             }

@@ -150,7 +150,9 @@ impl RaftLoop {
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
         let has_proposals = !self.held_proposals.is_empty() && !self.must_callers_wait();
-        let has_forwarded = !self.held_forwarded.is_empty() && !self.backlog_delays_forwarded();
+        let has_forwarded = !self.held_forwarded.is_empty()
+            && !self.backlog_delays_forwarded()
+            && !self.awaits_successor();
         let nothing_held = !has_proposals && self.held_changes.is_empty() && !has_forwarded;
         if nothing_held || !self.accepts_proposals() {
             return false;

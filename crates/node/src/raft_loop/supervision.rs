@@ -11,7 +11,9 @@ use super::{Parts, RaftLoop};
 use crate::Question;
 use crate::context::Context;
 use crate::quorum::quorum;
-use crate::supervisor::{KnownMember, LeaderAction, LeaderObservations, LogPositions, Reason};
+use crate::supervisor::{
+    DiskState, KnownMember, LeaderAction, LeaderObservations, LogPositions, Reason,
+};
 
 impl RaftLoop {
     /// Runs a step of the supervisor. Returns whether it has had any actions.
@@ -33,6 +35,12 @@ impl RaftLoop {
 
     pub(super) fn is_muted(&self) -> bool {
         self.context.supervisor().is_muted(self.now, || own_index(&self.parts.raft.status()))
+    }
+
+    /// Returns whether this leader can neither store nor send a new entry, so that the coming
+    /// election would lose it. A starting etcd repeats a lost request only after seven seconds.
+    pub(super) fn awaits_successor(&self) -> bool {
+        self.context.member_status.disk_state() == DiskState::Stalled && self.is_muted()
     }
 
     pub(super) fn note_pre_vote(&mut self, from: NodeId) {
