@@ -281,7 +281,11 @@ impl Cluster {
         for event in [Event::Fault, Event::DataLoss, Event::Operator] {
             self.events.schedule_after(Duration::from_millis(self.random.below(3000)), event);
         }
-        self.run_until(self.plan.time * 2 / 3)?;
+        // All founders must listen at the same time, which can take long among the faults.
+        while self.leader().is_none() && self.now() < self.plan.time {
+            self.run_until(self.now() + Duration::from_millis(100))?;
+        }
+        self.run_until(self.now() + self.plan.time * 2 / 3)?;
         self.roll_back_volume()?;
         self.run_until(self.now() + self.plan.time / 3)
     }

@@ -38,7 +38,9 @@ impl Cluster {
     /// The same, with a copy of the member's data.
     pub fn start_copy(&mut self, original: usize) -> anyhow::Result<usize> {
         let index = self.prepare_clone(original)?;
-        self.copy_data(original, &self.member(index).data_dir())?;
+        let data_dir = self.member(index).data_dir();
+        data_dir.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        self.copy_data(original, &data_dir)?;
         self.restart_without_waiting(index).map(|()| index)
     }
 

@@ -52,7 +52,7 @@ impl Cluster {
         self.events.schedule_after(pause, Event::DataLoss);
         let host = self.any_host();
         let healer = &self.healers[host];
-        if self.is_calm || healer.is_clone || healer.is_dismissed {
+        if self.is_calm || healer.is_clone {
             return Ok(());
         }
         let (is_settled, serves) = (self.has_own_data(host), healer.serves());
@@ -78,7 +78,8 @@ impl Cluster {
     /// Returns whether a host has a voter with all of its data, and nobody is about to remove it.
     pub(super) fn has_own_data(&self, host: HostIndex) -> bool {
         let healer = &self.healers[host];
-        let is_leaving = healer.is_dismissed || self.ids.given_up.contains(&self.hosts[host].id);
+        let id = self.hosts[host].id;
+        let is_leaving = self.ids.dismissed.contains(&id) || self.ids.given_up.contains(&id);
         healer.is_settled && healer.missing_volume.is_none() && !is_leaving
     }
 
@@ -122,6 +123,10 @@ impl Cluster {
     }
 
     pub(super) fn wipe(&mut self, host: HostIndex) -> CheckResult {
+        if self.healers[host].is_dismissed {
+            // Without its files, the machine counts as a new one.
+            self.expect_return(host);
+        }
         let empty = Volume::empty(&mut self.random);
         self.swap_volume(host, empty, None).map(drop)
     }

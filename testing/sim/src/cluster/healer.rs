@@ -230,7 +230,8 @@ impl Cluster {
 
     /// Continues with a task at once, or much later on a busy machine.
     fn continue_with(&mut self, host: HostIndex, task: Task) {
-        let is_slow = !self.is_calm && self.random.chance(1, 8);
+        let steps_per_delay = if self.ids.served.is_empty() { 30 } else { 8 };
+        let is_slow = !self.is_calm && self.random.chance(1, steps_per_delay);
         let pause = self.random.below(if is_slow { 3000 } else { 10 });
         self.wait(host, task, Duration::from_millis(pause));
     }
@@ -252,7 +253,8 @@ impl Cluster {
         self.hosts[host].clock.set(self.now());
         let task = std::mem::replace(&mut self.process(host).task, Task::Open);
         let is_healing = !self.healers[host].is_settled && !matches!(task, Task::Watch);
-        if is_healing && !self.is_calm && self.random.chance(1, 40) {
+        let steps_per_crash = if self.ids.served.is_empty() { 400 } else { 40 };
+        if is_healing && !self.is_calm && self.random.chance(1, steps_per_crash) {
             let cut = self.random.chance(1, 2);
             return self.crash_host(host, cut);
         }

@@ -40,8 +40,8 @@ impl Cluster {
         let machines = self.healers.iter().filter(|healer| !healer.is_clone).count();
         match self.random.below(100) {
             0 | 1 if machines < MAX_MEMBERS => self.add_joining_host(),
-            2..6 if self.plan.healing == Healing::MinorityLoss => return self.dismiss_any(),
-            6..9 if self.common.auto_rejoin => return self.recall(),
+            2..8 if self.plan.healing == Healing::MinorityLoss => return self.dismiss_any(),
+            8..13 if self.common.auto_rejoin => return self.recall(),
             _ => {}
         }
         Ok(())
@@ -67,19 +67,32 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks for the removal of a member that the others can do without.
+    /// Asks for the removal of a member that the others can do without, also while it heals.
     fn dismiss_any(&mut self) -> CheckResult {
         let host = self.random.index(self.hosts.len());
-        let voters = (0..self.hosts.len()).filter(|at| self.has_own_data(*at)).count();
-        let is_spare = voters > 3 && self.has_own_data(host) && self.has_quorum_without(host);
-        if is_spare { self.dismiss(host) } else { Ok(()) }
+        let healer = &self.healers[host];
+        if healer.is_clone || healer.is_dismissed || !self.has_quorum_without(host) {
+            return Ok(());
+        }
+        if self.has_own_data(host) {
+            return self.dismiss(host);
+        }
+        // It may be empty or have asked for this itself, so it may either return or stay out.
+        let mut members = self.committed_state.members().into_iter();
+        let entry = members.find(|member| member.peer_urls == healer.policy.peer_urls);
+        self.healers[host].may_need_operator = true;
+        entry.map_or(Ok(()), |entry| self.remove_id(entry.id))
     }
 
     pub(super) fn dismiss(&mut self, host: HostIndex) -> CheckResult {
+        self.healers[host].is_dismissed |= self.leader().is_some();
+        self.remove_id(MemberId(self.hosts[host].id))
+    }
+
+    fn remove_id(&mut self, id: MemberId) -> CheckResult {
         let Some(leader) = self.leader() else { return Ok(()) };
-        self.healers[host].is_dismissed = true;
-        self.ids.dismissed.insert(self.hosts[host].id);
-        let change = MemberChange::Remove(MemberId(self.hosts[host].id));
+        self.ids.dismissed.insert(id.0);
+        let change = MemberChange::Remove(id);
         self.call_member(leader, |member| {
             member.change_members(&change);
         })
@@ -110,7 +123,8 @@ impl Cluster {
     /// Switches the host of a removed member on again. The sign for its return may get lost.
     pub(super) fn expect_return(&mut self, host: HostIndex) {
         let healer = &mut self.healers[host];
-        (healer.is_dismissed, healer.is_settled, healer.may_vote) = (false, false, false);
+        (healer.is_dismissed, healer.is_settled) = (false, false);
+        healer.may_vote &= !self.committed_state.is_removed(self.hosts[host].id);
         healer.may_need_operator = true;
         self.hosts[host].has_left = false;
         self.events.schedule_after(Duration::from_secs(1), Event::Start { host });

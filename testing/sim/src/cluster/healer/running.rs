@@ -134,7 +134,7 @@ impl Cluster {
                 let is_surplus = is_learner && !healer.policy.is_permanent_learner;
                 self.report.cases.record_if(is_surplus, Case::StaysLearner);
                 (healer.is_learner, healer.may_vote) = (Some(is_learner), !is_learner);
-                healer.may_need_operator = false;
+                healer.may_need_operator = self.ids.dismissed.contains(&self.hosts[host].id);
                 let has_joined = !healer.has_lost_data && healer.policy.initial_members.is_none();
                 self.report.cases.record_if(has_joined && !healer.is_settled, Case::Join);
                 self.report.cases.record_if(is_replaced, Case::Replacement);
