@@ -327,7 +327,6 @@ impl Fatal {
             | Self::DbWithoutLog(_)
             | Self::LogBehindDb { .. }
             | Self::Metadata(_)
-            | Self::UnreachedWithOldLog
             | Self::State(state::Error::Record { .. }) => true,
             Self::Storage(error) | Self::State(state::Error::Storage(error)) => error.is_damage(),
             Self::Db(error) => error.is_damage(),

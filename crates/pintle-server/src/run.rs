@@ -237,12 +237,12 @@ async fn serve(
     let ready = async {
         let rolled_back = async {
             let Some((healer, dialer)) = &mut healer else { return std::future::pending().await };
-            healer.watch_start(config, dialer, running.node()).await;
+            healer.watch_start(config, dialer, running.node()).await
         };
         tokio::select! {
             biased;
             joined = join(config, running) => joined?,
-            () = rolled_back => return Ok(End::Rejoin),
+            healed = rolled_back => return rejoin_after(healed),
         }
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
@@ -256,8 +256,7 @@ async fn serve(
             };
             healer.settle(config, dialer, running.node()).await?;
             phase.send_replace(Phase::Ready);
-            healer.watch(config, dialer, running.node()).await;
-            Ok(())
+            healer.watch(config, dialer, running.node()).await
         };
         tokio::select! {
             biased;

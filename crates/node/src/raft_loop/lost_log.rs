@@ -2,7 +2,7 @@
 //!
 //! The guarantee: such a member helps no deposed leader to commit, and gets the leader's data. It
 //! may have lost a vote too, so it takes entries only after a quorum of the other members has
-//! confirmed the leader.
+//! confirmed the leader. With `--auto-rejoin`, it takes nothing, and leaves the rest to healing.
 //!
 //! A copy of a member's machine has an old log too. It must not acknowledge entries in the name of
 //! its original, so it takes none, and stops, unless another member connects to it.
@@ -17,7 +17,6 @@ use raft::{
 use super::RaftLoop;
 use super::read_index::round_context;
 use crate::Fatal;
-use crate::context::Context;
 use crate::wire::Payload;
 
 /// The time in which another member connects to one that runs at its peer URL.
@@ -45,17 +44,6 @@ impl RaftLoop {
         if let Some(fatal) = self.parts.raft.fatal()
             && !log_lost.is_set()
         {
-            if self.options.auto_rejoin {
-                let Context { environment, member_dir, cluster_id, member_id, .. } = &*self.context;
-                let ids = (*cluster_id, *member_id);
-                crate::rejoin::record_rollback(
-                    environment,
-                    member_dir,
-                    ids,
-                    self.context.first_status.was_voter,
-                    fatal.to_string(),
-                )?;
-            }
             log_lost.set(true);
             self.context.member_log().raft_log_lost(fatal);
             self.leader_check.stop_at = Some(self.now + TIME_TO_BE_REACHED);

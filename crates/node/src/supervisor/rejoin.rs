@@ -7,7 +7,7 @@
 //! doubt. The simulation checks these rules:
 //!
 //! 1. **Intact data is given up only to a cluster that provably has all of it**
-//!    (`decision/removal`).
+//!    (`decision/removal`, and [`Rejoin::note_rollback`]).
 //! 2. **An operator's removal stands.** Only an entry at the member's peer URLs brings it back, or
 //!    a start with `--rejoin-if-removed` after the removal.
 //! 3. **No cluster forms while there is any sign of an existing one.** All initial members, and all
@@ -255,7 +255,7 @@ impl Rejoin {
         if answers.iter().any(|answer| answer.knows_removal) {
             return Ok(self.note_removal());
         }
-        if answers.iter().flat_map(|answer| &answer.list).any(|list| list.has(MemberId(id))) {
+        if answers::all_voters_list(answers, MemberId(id)) {
             self.own_id = Some(MemberId(id));
         }
         match answers::other_cluster(answers, cluster_id, peer_urls) {
@@ -295,7 +295,6 @@ impl Rejoin {
         let is_mismatch = matches!(
             failure,
             Fatal::DbWithoutLog(_)
-                | Fatal::UnreachedWithOldLog
                 | Fatal::LogBehindDb { .. }
                 | Fatal::DbBehindSnapshot { .. }
                 | Fatal::V2Snapshot(wal::Error::Io { .. })
@@ -319,8 +318,7 @@ impl Rejoin {
     }
 
     fn mark_as_served(&mut self) -> Result<(), Fatal> {
-        // The raft loop may have replaced the marker.
-        if let Some(mut marker) = self.files.read_current_marker(false)?
+        if let Some(mut marker) = self.marker.clone()
             && let Stage::Unserved(loss) = marker.stage
         {
             marker.stage = Stage::Joining(loss);
@@ -359,9 +357,16 @@ impl Rejoin {
         copies.into_iter().fold(now, |time, copy| time + u64::from(copy == time))
     }
 
-    /// Notes that the member has found its log rolled back. The raft loop has recorded that.
-    pub fn note_rollback(&mut self) {
+    /// Records that the member has found its log rolled back, which a restart would hide. The caller
+    /// must have seen that the cluster has its data: the others may have begun anew with the same ids.
+    pub fn note_rollback(&mut self) -> Result<(), Fatal> {
         self.note_loss("its log was rolled back".to_owned());
+        self.marker.iter().try_for_each(|marker| self.files.write_marker(marker))
+    }
+
+    /// Returns whether the member replaces itself, and has had a vote.
+    pub fn was_voter(&self) -> bool {
+        self.marker.as_ref().is_some_and(|marker| marker.role() == Role::Voter)
     }
 
     /// Takes the steps that change only the own files, and returns the next one that involves
@@ -399,6 +404,8 @@ impl Rejoin {
                 is_removed: self.is_removed,
                 kept_id: self.own_id.filter(|id| !self.has_given_up(*id)),
                 old_data: self.old_data.as_ref(),
+                has_files: !self.known_files.is_empty(),
+                is_forced: self.options.force_new_cluster,
                 is_strict: self.options.strict_reconfig_check,
                 is_delayed: now < self.delayed_until,
                 has_voter_left,
@@ -505,9 +512,9 @@ impl Rejoin {
     /// Deletes the marker of a member that has caught up and has its final role, and all old copies
     /// but the newest. Returns whether the member has replaced itself.
     pub fn finish(&mut self) -> Result<bool, Fatal> {
-        // The raft loop may have replaced the marker.
-        let marker = self.files.read_current_marker(false)?;
-        let Some(marker) = marker.filter(|it| it.retired().is_none()) else { return Ok(false) };
+        let Some(marker) = self.marker.clone().filter(|it| it.retired().is_none()) else {
+            return Ok(false);
+        };
         self.files.delete_older_copies(marker.time)?;
         self.files.delete_marker()?;
         self.marker = None;
@@ -529,20 +536,6 @@ fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<()
         0 => Ok(()),
         _ => Err(Fatal::DbWithoutLog(datadir::MemberDir::of(&options.data_dir).snap_dir())),
     }
-}
-
-/// Records that a running member has found its log rolled back, which a restart would hide.
-pub(crate) fn record_rollback(
-    environment: &Environment,
-    member_dir: &datadir::MemberDir,
-    (cluster_id, id): (u64, u64),
-    was_voter: bool,
-    reason: String,
-) -> Result<(), Fatal> {
-    let time = environment.clock.unix().as_secs();
-    let role = if was_voter { Role::Voter } else { Role::Undecided };
-    let stage = Stage::Lost(Loss { role, ..Loss::new(Some(id), reason, None) });
-    Marker { stage, cluster_id: Some(cluster_id), time }.write(&*environment.disk, member_dir)
 }
 
 /// Returns the parts of the status that are the same while a member waits and while it runs.
@@ -567,7 +560,10 @@ pub(crate) fn status_at_start(
 ) -> Result<PeerStatus, Fatal> {
     let files = Files::new(environment, options);
     let marker = files.read_current_marker(options.force_new_cluster)?;
-    match marker.as_ref().and_then(Marker::retired) {
+    // An operator has removed an empty member, and may have added it again.
+    let is_harmless =
+        |marker: &Marker| matches!(marker.stage, Stage::Lost(_)) && files.extent().is_empty();
+    match marker.as_ref().filter(|marker| !is_harmless(marker)).and_then(Marker::retired) {
         Some(loss) => Err(Fatal::Bootstrap(format!(
             "this member has lost data, and has begun to replace itself ({}; recorded in {}): \
              start it with --auto-rejoin, or replace it by hand",

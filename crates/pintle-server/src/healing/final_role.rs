@@ -28,11 +28,15 @@ impl Healer {
         if config.healing.auto_rejoin {
             self.metrics.register(node);
         }
-        if config.healing.auto_promote && node.status().is_learner() {
+        let wants_vote = config.healing.auto_promote || self.rejoin.was_voter();
+        if wants_vote && node.status().is_learner() {
             node.status().set_wants_vote(true);
             self.get_promoted(config, dialer, node).await;
             node.status().set_wants_vote(false);
             self.admin.disconnect();
+        }
+        if node.status().has_lost_log() {
+            return Ok(());
         }
         for old_id in self.rejoin.old_ids() {
             disarm_alarms(node, old_id).await;
@@ -41,10 +45,7 @@ impl Healer {
             self.metrics.rejoins.inc();
             tracing::info!("this member has replaced itself");
         }
-        if config.healing.auto_promote
-            && node.status().is_learner()
-            && !node.status().has_lost_log()
-        {
+        if wants_vote && node.status().is_learner() {
             stay_learner(node);
         }
         warn_of_even_voters(node);

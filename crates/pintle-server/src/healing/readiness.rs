@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use config::{ClusterState, MemberConfig};
 use node::rejoin::{Answers, StreamRequest, check_replaceable};
-use node::{MemberId, Node};
+use node::{Fatal, MemberId, Node};
 use peer::Dialer;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::{Instant, sleep};
 
 use super::questions::Questions;
-use super::{Healer, LONG_PAUSE, SHORT_PAUSE, identity, own_list, urls_in_options};
+use super::{Healer, LONG_PAUSE, SHORT_PAUSE, WaitLog, identity, own_list, urls_in_options};
 use crate::bootstrap;
 
 /// The interval of checks while they succeed, and members, alarms and connections stay the same.
@@ -61,26 +61,35 @@ impl Healer {
         config: &MemberConfig,
         dialer: &Dialer,
         node: &Node,
-    ) {
+    ) -> Result<(), Fatal> {
         while !node.status().has_lost_log() {
             sleep(SHORT_PAUSE).await;
         }
-        self.watch(config, dialer, node).await;
+        self.watch(config, dialer, node).await
     }
 
     /// Keeps `pintle_member_rejoin_ready` current. Returns when the member has found its log rolled
-    /// back, and can replace itself. Until then it follows the leader, which may need it.
-    pub(crate) async fn watch(&mut self, config: &MemberConfig, dialer: &Dialer, node: &Node) {
+    /// back, and can replace itself.
+    pub(crate) async fn watch(
+        &mut self,
+        config: &MemberConfig,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), Fatal> {
         if !config.healing.auto_rejoin {
             return std::future::pending().await;
         }
         let (mut ready, mut last_seen) = (Ok(()), None);
         let (mut next_check, mut pause) = (Instant::now(), LONG_PAUSE);
+        let mut is_rolled_back = false;
         // The time at which the current problem is logged, once.
         let mut log_at = Some(Instant::now() + QUIET_TIME);
         loop {
             self.remember_members(node);
-            let is_rolled_back = node.status().has_lost_log();
+            if !is_rolled_back && node.status().has_lost_log() {
+                is_rolled_back = true;
+                self.record_rollback(node).await?;
+            }
             let (alarms, callers) = (node.status().alarms(), node.membership().callers());
             let seen = Some((own_list(node), alarms, callers, is_rolled_back));
             if seen != last_seen {
@@ -89,7 +98,7 @@ impl Healer {
             if Instant::now() >= next_check {
                 ready = self.rehearse(config, dialer, node).await;
                 if ready.is_ok() && is_rolled_back {
-                    return self.rejoin.note_rollback();
+                    return Ok(());
                 }
                 pause = match ready {
                     Ok(()) => CHECK_INTERVAL,
@@ -106,6 +115,21 @@ impl Healer {
                 Err(_) => {}
             }
             sleep(LONG_PAUSE).await;
+        }
+    }
+
+    /// Never returns unless the cluster has the data of this member.
+    async fn record_rollback(&mut self, node: &Node) -> Result<(), Fatal> {
+        if node.maintenance().is_data_in_cluster().await {
+            return self.rejoin.note_rollback();
+        }
+        self.metrics.is_ready.set(0);
+        let reason = "its log is shorter than the leader expects, but the cluster may lack its data. \
+                      If the others have the wrong disks, correct that and restart all members. \
+                      Otherwise stop this member, move its data directory away, and start it";
+        let mut log = WaitLog::new("this member keeps its files, and does not replace itself");
+        loop {
+            log.pause(reason.to_owned()).await;
         }
     }
 

@@ -236,6 +236,9 @@ impl Cluster {
         let OldCopy { host, volume, id, .. } = copy;
         let (current_id, leader_id) = (self.hosts[host].id, MemberId(self.hosts[leader].id));
         let led = self.stable_leader();
+        // Without the option, the raft loop catches up before the member is replaced.
+        let catches_up = self.random.chance(1, 2);
+        self.hosts[host].options.auto_rejoin = !catches_up;
         self.crash_host_for(host, false, 1000)?;
         self.swap_volume(host, volume, Some(id))?;
         self.committed_state.raft.forget_votes(id);
@@ -250,7 +253,9 @@ impl Cluster {
             has_stopped(it) || it.stable_leader() != led
         })?;
         let is_found = has_stopped(self);
-        self.report.cases.record_if(is_unknown && is_found, Case::RollbackBeforeLeader);
+        self.report
+            .cases
+            .record_if(catches_up && is_unknown && is_found, Case::RollbackBeforeLeader);
         Ok(())
     }
 }

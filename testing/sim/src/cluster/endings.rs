@@ -167,6 +167,7 @@ impl Cluster {
         let mut copy =
             Host::new(self.hosts[original].options.clone(), &mut self.random, &self.digest);
         copy.swap_volume(self.hosts[original].copy_volume());
+        copy.options.auto_rejoin = self.random.chance(1, 2);
         copy.is_unreached = self.plan.bug != Some(ClusterBug::CloneSeemsReached);
         self.put_at_leader(3)?;
         // Nobody would send heartbeats to the copy of a leader.

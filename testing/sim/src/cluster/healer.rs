@@ -193,7 +193,10 @@ impl Cluster {
         healer.policy.max_voters = self.plan.members.filter(|_| self.plan.limits_voters);
         let rejoin_delay_at_start = std::mem::replace(&mut healer.has_started, true)
             && self.plan.bug != Some(ClusterBug::EveryStartIsWanted);
-        let options = self.hosts[host].options.clone();
+        let options = node::Options {
+            auto_rejoin: self.common.auto_rejoin,
+            ..self.hosts[host].options.clone()
+        };
         match Rejoin::open(
             &environment,
             node::Options { process_id, rejoin_delay_at_start, ..options },

@@ -99,6 +99,14 @@ impl Answer {
     }
 }
 
+/// Returns whether all other voters list an id. Fewer may have been removed together with it.
+pub(super) fn all_voters_list(answers: &[Answer], id: MemberId) -> bool {
+    let listing = || answers.iter().filter(|it| it.list.as_ref().is_some_and(|list| list.has(id)));
+    let agrees =
+        |voter: &Member| voter.id == id || listing().any(|it| voter.peer_urls.contains(&it.url));
+    listing().flat_map(|answer| &answer.list).any(|list| list.voters().all(agrees))
+}
+
 /// Returns the number of voters that replace themselves, and are missing in a list meanwhile.
 pub(super) fn count_unlisted_voters(answers: &[Answer], list: &MemberList) -> usize {
     let is_unlisted =
@@ -127,10 +135,16 @@ pub fn choose_cluster<'a>(
             details.collect::<String>()
         ));
     };
+    let describe = |list: &MemberList| {
+        let answer = answers.iter().find(|answer| answer.list.as_ref() == Some(list));
+        format!("{:x} at {}", list.cluster_id, answer.map_or("", |answer| &answer.url))
+    };
     match lists.iter().find(|list| list.cluster_id != first.cluster_id) {
         Some(other) => Err(format!(
-            "the URLs of the other members lead to two clusters, {:x} and {:x}",
-            first.cluster_id, other.cluster_id
+            "the URLs of the other members lead to two clusters, {} and {}: stop the outdated one, \
+             or name only the right one in --join",
+            describe(first),
+            describe(other)
         )),
         None => Ok((first.cluster_id, lists)),
     }

@@ -90,6 +90,10 @@ pub(super) struct Local<'a> {
     /// The last id that this process has seen at its URLs, unless it has asked for its removal.
     pub(super) kept_id: Option<MemberId>,
     pub(super) old_data: Option<&'a OldData>,
+    /// Whether it has a log or a db file.
+    pub(super) has_files: bool,
+    /// `--force-new-cluster`.
+    pub(super) is_forced: bool,
     /// `--strict-reconfig-check`, which the others probably have too.
     pub(super) is_strict: bool,
     /// Whether it has seen a removal within `--rejoin-delay`.
@@ -170,7 +174,7 @@ impl Round<'_> {
     fn with_quorum(&self, quorum: &Quorum) -> Decision {
         let Policy { name, peer_urls, .. } = self.policy;
         let list = &quorum.list;
-        self.check_cluster_id(list)?;
+        self.check_may_join(list)?;
         let entry = list.member_at(peer_urls);
         if let Some(namesake) =
             list.members.iter().find(|it| it.name == *name && Some(*it) != entry)
@@ -458,6 +462,15 @@ impl Round<'_> {
         }
         let MemberList { cluster_id, members } = list.clone();
         Step::Act(Action::Start(Bootstrap::Join { cluster_id, member_id: entry.id.0, members }))
+    }
+
+    fn check_may_join(&self, list: &MemberList) -> Result<(), Action> {
+        if self.local.is_forced {
+            let reason = "--force-new-cluster is set, so this member would remove all others at \
+                          its next start: remove the option to let it join";
+            return Err(Action::Refuse(reason.to_owned()));
+        }
+        self.check_cluster_id(list)
     }
 
     fn check_cluster_id(&self, list: &MemberList) -> Result<(), Action> {

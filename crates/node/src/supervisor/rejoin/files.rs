@@ -42,6 +42,10 @@ pub(super) struct Extent {
 }
 
 impl Extent {
+    pub(super) fn is_empty(self) -> bool {
+        !self.has_log && self.db_bytes == 0
+    }
+
     pub(super) fn exceeds(self, earlier: Self) -> bool {
         (self.has_log && !earlier.has_log) || self.db_bytes > earlier.db_bytes
     }

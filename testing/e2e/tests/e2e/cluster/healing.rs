@@ -144,6 +144,8 @@ fn a_rollback_is_not_forgotten_while_the_member_waits_for_a_quorum() {
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
     wait_for_log(&cluster, 1, "was its data directory");
+    let marker = cluster.member(1).data_dir().join("member/pintle/rejoin");
+    e2e::wait_until(TIMEOUT, || marker.exists().then_some(())).expect("the rollback is recorded");
 
     cluster.restart_without_waiting(1).unwrap();
     cluster.wait_for_reason(1, "waits to join").unwrap();

@@ -72,3 +72,35 @@ fn a_voter_heals_after_max_learners_was_lowered() {
     cluster.restart_empty(2).unwrap();
     wait_for_log(&cluster, 2, "this member has replaced itself");
 }
+
+#[test]
+fn a_member_keeps_its_data_from_a_cluster_that_was_formed_again_with_the_same_ids() {
+    let mut cluster = start("formed-again", 3, &[AT_ONCE]);
+    cluster.check_equal_hashes().unwrap();
+    cluster.stop(1).unwrap();
+    cluster.save_data(1).unwrap();
+    (0..3).for_each(|at| cluster.kill(at).unwrap());
+    (0..3).for_each(|at| cluster.restart_empty(at).unwrap());
+    assert_whole(&cluster);
+    cluster.move_leader(0).unwrap();
+    (0..50).for_each(|_| put(&cluster, "other", vec![]));
+    cluster.check_equal_hashes().unwrap();
+    cluster.kill(1).unwrap();
+    cluster.roll_back(1).unwrap();
+    cluster.restart_without_waiting(1).unwrap();
+    // The order of the leader's messages decides which check comes first.
+    let keeps = || cluster.member(1).log().contains("member keeps its").then_some(());
+    e2e::wait_until(crate::timing::TIMEOUT, keeps).expect("it keeps its data");
+    assert!(!cluster.member(1).data_dir().join("member/pintle/rejoin").exists());
+}
+
+#[test]
+fn a_wiped_voter_gets_its_vote_back_without_auto_promote_but_does_not_join_while_it_is_forced() {
+    let mut cluster = start("left-options", 3, &[AT_ONCE, "--auto-promote=false"]);
+    cluster.add_flag(0, "--force-new-cluster");
+    cluster.restart_empty(0).unwrap();
+    assert_exits(&mut cluster, 0, "remove the option to let it join");
+    cluster.add_flag(0, "--force-new-cluster=false");
+    cluster.restart_without_waiting(0).unwrap();
+    assert_whole(&cluster);
+}

@@ -21,7 +21,8 @@ impl Cluster {
         let member = self.hosts[host].member.as_ref().expect("the member runs");
         let is_learner = own_entry(member).is_none_or(|own| own.is_learner);
         let list = member_list(member);
-        if member.raft().fatal.is_some() {
+        let may_catch_up = !self.hosts[host].options.auto_rejoin && !self.healers[host].serves();
+        if member.raft().fatal.is_some() && !may_catch_up {
             return self.handle_rollback(host);
         }
         if !self.healers[host].serves() {
@@ -147,13 +148,24 @@ impl Cluster {
 
     /// Stops a member whose log was rolled back, once the others can do without it.
     fn handle_rollback(&mut self, host: HostIndex) -> CheckResult {
+        let store = |at: HostIndex| Some(&self.hosts[at].member.as_ref()?.views().reader);
+        let own = store(host).and_then(|store| store.hash_kv(0).ok());
+        let theirs = own.and_then(|own| store(self.leader()?)?.hash_kv(own.revision).ok());
+        if own.is_none() || own != theirs {
+            // Without a proof, the member asks the operator to move its files away.
+            self.check_rollback(host)?;
+            self.report.cases.record(Case::Rollback);
+            return self.wipe(host);
+        }
+        if let Err(failure) = self.process(host).rejoin.note_rollback() {
+            return self.handle_failure(host, &failure);
+        }
         self.check_rollback(host)?;
         self.healers[host].is_settled = false;
         if !self.is_ready_to_rejoin(host) {
             self.wait(host, Task::Watch, PAUSE);
             return Ok(());
         }
-        self.process(host).rejoin.note_rollback();
         self.report.cases.record(Case::Rollback);
         self.stop_member_to_rejoin(host)
     }

@@ -10,7 +10,7 @@ use crate::supervisor::rejoin::marker::Marker;
 impl Round<'_> {
     pub(super) fn without_quorum(&self, reason: &str) -> Decision {
         if let Some((entry, list)) = self.needed_voter() {
-            self.check_cluster_id(list)?;
+            self.check_may_join(list)?;
             return Ok(self.start_as(entry, list));
         }
         let own_id = self.local.marker.and_then(|marker| marker.cluster_id);
@@ -98,7 +98,8 @@ impl Round<'_> {
     /// It starts with its log, as in etcd. Without one, it must be the second voter: only then has
     /// the first one every committed entry.
     fn needed_voter(&self) -> Option<(&Member, &MemberList)> {
-        if self.local.marker.and_then(Marker::retired).is_some() {
+        let retired = self.local.marker.and_then(Marker::retired);
+        if retired.is_some() && self.local.has_files {
             return None;
         }
         let own_urls = &self.policy.peer_urls;
@@ -110,7 +111,8 @@ impl Round<'_> {
             let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
             let is_second = list.voters().count() == 2;
             let has_its_entries = self.local.unserved_id.map_or(is_second, |id| id == entry.id.0);
-            (is_from_voter && !has_served && has_its_entries).then_some((entry, list))
+            let is_new = retired.is_none_or(|loss| loss.id != Some(entry.id.0));
+            (is_from_voter && is_new && !has_served && has_its_entries).then_some((entry, list))
         })
     }
 

@@ -172,3 +172,25 @@ fn markers_keep_their_format() {
         );
     }
 }
+
+#[test]
+fn an_empty_member_that_was_removed_can_be_added_again_as_the_second_voter() {
+    let mut case = Case::new();
+    case.write_marker(&format!("lost {:x} 99 0\nremoved", case.list.cluster_id));
+    case.list.members.pop();
+    case.list.members[0].client_urls.clear();
+    case.at_urls[1].list = Some(case.list.clone());
+    assert!(status_at_start(&case.environment(), &Case::options()).is_ok());
+    assert_says(&case.act_without_quorum(), "Start(Join", "");
+}
+
+#[test]
+fn an_outdated_list_does_not_keep_a_wanted_member_out() {
+    for (listing, action) in [([3, 4], "AddLearner"), ([2, 3], "Wait")] {
+        let ((case, mut rejoin), old) = (removed(), Case::new().list);
+        let ids = (old.cluster_id, old.members[0].id.0);
+        let answers = listing.map(|at| Answer::new(url(at), None, Some(old.clone())));
+        assert_eq!(rejoin.note_answers_at_start(ids, &[url(1)], &answers), Ok(false));
+        assert_says(&case.act(&mut rejoin), action, "");
+    }
+}
