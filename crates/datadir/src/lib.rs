@@ -44,6 +44,8 @@ pub enum OwnFile {
     V2Keys,
     /// The ids whose removal this member has seen a quorum commit.
     Removals,
+    /// The position that the log had reached before it was rolled back.
+    RolledBack,
     /// The remaining times of leases at the stop of a sole voter.
     UnrenewedLeases,
     /// The directory with temporary files of continuous backups.
@@ -109,6 +111,7 @@ impl MemberDir {
             OwnFile::Rejoin => "rejoin",
             OwnFile::V2Keys => "v2-keys",
             OwnFile::Removals => "removals",
+            OwnFile::RolledBack => "rolled-back",
             OwnFile::UnrenewedLeases => "unrenewed-leases",
             OwnFile::BackupScratch => "backup.tmp",
         })

@@ -148,7 +148,9 @@ impl Bootstrapper<'_> {
             member_log.starting(has_log.then(|| log.raft.status().hard_state.commit.0));
         }
         member_log.started(state.views().members.cluster_version());
-        let built = self.build(state, log);
+        let is_forced = self.options.force_new_cluster;
+        let mut built = self.build(state, log);
+        built.raft_loop.load_lost_position(is_forced || !has_log)?;
         built.raft_loop.check_history_marker()?;
         Ok(built)
     }

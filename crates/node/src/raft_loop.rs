@@ -5,8 +5,8 @@
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
 //! `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`,
-//! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `history`, `history_marker`,
-//! `held_forwarded`, `v2`, `serving_learner`.
+//! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `lost_position`, `history`,
+//! `history_marker`, `held_forwarded`, `v2`, `serving_learner`.
 
 mod apply;
 mod backlog;
@@ -22,6 +22,7 @@ mod leases;
 mod log;
 pub(crate) mod log_writer;
 mod lost_log;
+mod lost_position;
 mod messages;
 mod old_entries;
 mod propose;

@@ -415,7 +415,7 @@ impl Cluster {
         ensure(before.is_none_or(|before| before == host), Checker::Bootstrap, || {
             format!("two hosts have member {id:x}")
         })?;
-        self.check_started_id(host)?;
+        self.note_started_id(host);
         self.committed_state.raft.restarted(id);
         let pause = self.random.below(300_000);
         self.events.schedule_after(

@@ -29,6 +29,8 @@ pub(super) struct LeaderCheck {
     is_confirmed: bool,
     /// The time at which the member stops, until another one has connected to it.
     stop_at: Option<Duration>,
+    /// Term and index that the log had reached, if an earlier process has found it rolled back.
+    pub(super) lost_position: Option<(u64, u64)>,
 }
 
 impl RaftLoop {
@@ -44,6 +46,9 @@ impl RaftLoop {
         if let Some(fatal) = self.parts.raft.fatal()
             && !log_lost.is_set()
         {
+            if let (raft::Fatal::LogLost { commit, .. }, true) = (fatal, self.options.auto_rejoin) {
+                self.save_lost_position(commit.0)?;
+            }
             log_lost.set(true);
             self.context.member_log().raft_log_lost(fatal);
             self.leader_check.stop_at = Some(self.now + TIME_TO_BE_REACHED);

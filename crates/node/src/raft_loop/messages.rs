@@ -104,7 +104,7 @@ impl RaftLoop {
                 return self.held_forwarded.push(self.now, max_age, message);
             }
         }
-        if self.backlog_drops(&message) {
+        if self.backlog_drops(&message) || self.is_vote_for_old_log(&message) {
             return;
         }
         if matches!(message.body, Body::TransferLeader) {
@@ -166,7 +166,7 @@ impl RaftLoop {
             }
             if matches!(message.body, Body::Snapshot { .. }) {
                 self.outgoing_snapshots.waiting.push(message.to);
-            } else {
+            } else if !self.is_vote_for_old_log(&message) {
                 self.outbox.push(wire::message_to_pb(message));
             }
         }

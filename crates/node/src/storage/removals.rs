@@ -1,8 +1,8 @@
 //! The file `member/pintle/removals`, with the last ids whose removal this member has seen a quorum
 //! commit. The cluster has all writes that these members had, unlike after `--force-new-cluster`.
 //!
-//! The first line is `pintle removals 1`, with the version of the format. Each further one has an id
-//! in hexadecimal. The file is not synced: without an id, that member only keeps its old files.
+//! The first line is `pintle removals 1`, with the version of the format. Each further one has an
+//! id in hexadecimal. The file is not synced: without an id, that member only keeps its old files.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -48,7 +48,7 @@ impl Removals {
                 .write_all_at([FIRST_LINE, &lines].concat().as_bytes(), 0)
         });
         if let Err(error) = written {
-            tracing::warn!(path = %path.display(), %error, "failed to record the removal of a member");
+            tracing::warn!(path = %path.display(), %error, "failed to record a removal");
         }
     }
 }

@@ -13,9 +13,9 @@
 //! 3. **No cluster forms while there is any sign of an existing one.** All initial members, and all
 //!    others that have called, must answer that they are empty (`decision/no_quorum`).
 //! 4. **One outdated machine cannot harm healthy members.** A member removes or takes only the
-//!    entry with its own name and peer URLs, and only if a quorum looks for that member at this very
-//!    process. A copy with data stops (`raft_loop/lost_log`, `peer::copies`), and a safe restore
-//!    gives new ids (`restore::safe`).
+//!    entry with its own name and peer URLs, and only if a quorum looks for that member at this
+//!    very process. A copy with data stops (`raft_loop/lost_log`, `peer::copies`), and a safe
+//!    restore gives new ids (`restore::safe`).
 //! 5. **A member's role depends neither on the order of starts nor on today's options.** It is
 //!    decided when the member first joins, and a replacement keeps it (`promotion`).
 //!
@@ -72,8 +72,8 @@ use marker::{Loss, Marker, Role, Stage};
 
 /// A member that is damaged this soon after a replacement exits: its disk is probably faulty.
 const MIN_TIME_BETWEEN_DAMAGES: Duration = Duration::from_secs(3600);
-/// The time before a cluster forms. Members of pintle and etcd call a missing one about every second,
-/// or more often.
+/// The time before a cluster forms. Members of pintle and etcd call a missing one about every
+/// second, or more often.
 const LISTENING_TIME: Duration = Duration::from_secs(2);
 
 /// The data of this member belongs to another cluster than the one that the others run.
@@ -357,11 +357,10 @@ impl Rejoin {
         copies.into_iter().fold(now, |time, copy| time + u64::from(copy == time))
     }
 
-    /// Records that the member has found its log rolled back, which a restart would hide. The caller
-    /// must have seen that the cluster has its data: the others may have begun anew with the same ids.
-    pub fn note_rollback(&mut self) -> Result<(), Fatal> {
+    /// Begins the replacement of a member whose log was rolled back. The caller must have seen that
+    /// it is possible, and that the cluster has its data: it may have begun anew with the same ids.
+    pub fn note_rollback(&mut self) {
         self.note_loss("its log was rolled back".to_owned());
-        self.marker.iter().try_for_each(|marker| self.files.write_marker(marker))
     }
 
     /// Returns whether the member replaces itself, and has had a vote.

@@ -104,7 +104,8 @@ impl<'a> Questions<'a> {
                 self.ask_quorum(admin, id, &lists, &at_urls).await
             }
             chosen => {
-                let reasons = chosen.err().into_iter().chain(self.find_other_cluster(&at_urls));
+                let reason = chosen.err().map(|NoQuorum(reason)| reason);
+                let reasons = reason.into_iter().chain(self.find_other_cluster(&at_urls));
                 Err(Vec::from_iter(reasons).join("; "))
             }
         };

@@ -14,10 +14,10 @@ use node::rejoin::{Answers, StreamRequest, check_replaceable};
 use node::{Fatal, MemberId, Node};
 use peer::Dialer;
 use prometheus::{IntCounter, IntGauge};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::questions::Questions;
-use super::{Healer, LONG_PAUSE, SHORT_PAUSE, WaitLog, identity, own_list, urls_in_options};
+use super::{Healer, LONG_PAUSE, SHORT_PAUSE, identity, own_list, urls_in_options};
 use crate::bootstrap;
 
 /// The interval of checks while they succeed, and members, alarms and connections stay the same.
@@ -26,6 +26,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// A problem is logged after this time, as members start and join one after the other.
 const QUIET_TIME: Duration = Duration::from_secs(30);
+
+/// The time in which a member with a rolled-back log must find that it can replace itself.
+const ROLLBACK_TIME: Duration = Duration::from_secs(6);
 
 /// The metrics, which outlast the registry of one run of the member.
 pub(super) struct HealingMetrics {
@@ -54,22 +57,22 @@ impl HealingMetrics {
 }
 
 impl Healer {
-    /// Like [`Healer::watch`], before the member serves. A leader of etcd sends nothing more to a
-    /// member that was rolled back, so that one would never get so far.
+    /// Like [`Healer::watch`], before the member serves. One that was rolled back never gets so
+    /// far.
     pub(crate) async fn watch_start(
         &mut self,
         config: &MemberConfig,
         dialer: &Dialer,
         node: &Node,
     ) -> Result<(), Fatal> {
-        while !node.status().has_lost_log() {
+        while !config.healing.auto_rejoin || !node.status().has_lost_log() {
             sleep(SHORT_PAUSE).await;
         }
-        self.watch(config, dialer, node).await
+        self.heal_rollback(config, dialer, node).await
     }
 
     /// Keeps `pintle_member_rejoin_ready` current. Returns when the member has found its log rolled
-    /// back, and can replace itself.
+    /// back.
     pub(crate) async fn watch(
         &mut self,
         config: &MemberConfig,
@@ -81,25 +84,20 @@ impl Healer {
         }
         let (mut ready, mut last_seen) = (Ok(()), None);
         let (mut next_check, mut pause) = (Instant::now(), LONG_PAUSE);
-        let mut is_rolled_back = false;
         // The time at which the current problem is logged, once.
         let mut log_at = Some(Instant::now() + QUIET_TIME);
         loop {
             self.remember_members(node);
-            if !is_rolled_back && node.status().has_lost_log() {
-                is_rolled_back = true;
-                self.record_rollback(node).await?;
+            if node.status().has_lost_log() {
+                return self.heal_rollback(config, dialer, node).await;
             }
             let (alarms, callers) = (node.status().alarms(), node.membership().callers());
-            let seen = Some((own_list(node), alarms, callers, is_rolled_back));
+            let seen = Some((own_list(node), alarms, callers));
             if seen != last_seen {
                 (last_seen, next_check, pause) = (seen, Instant::now(), LONG_PAUSE / 2);
             }
             if Instant::now() >= next_check {
                 ready = self.rehearse(config, dialer, node).await;
-                if ready.is_ok() && is_rolled_back {
-                    return Ok(());
-                }
                 pause = match ready {
                     Ok(()) => CHECK_INTERVAL,
                     Err(_) => (pause * 2).min(MAX_RETRY_PAUSE),
@@ -118,19 +116,34 @@ impl Healer {
         }
     }
 
-    /// Never returns unless the cluster has the data of this member.
-    async fn record_rollback(&mut self, node: &Node) -> Result<(), Fatal> {
+    /// Begins to replace a member whose log is rolled back, or fails as etcd does. After a restart,
+    /// the member can help to elect a leader that has the lost entries.
+    async fn heal_rollback(
+        &mut self,
+        config: &MemberConfig,
+        dialer: &Dialer,
+        node: &Node,
+    ) -> Result<(), Fatal> {
+        self.remember_members(node);
+        let mut reason = "there is no proof that the cluster has its data".to_owned();
         if node.maintenance().is_data_in_cluster().await {
-            return self.rejoin.note_rollback();
+            "the others have no quorum".clone_into(&mut reason);
+            let rehearsals = async {
+                while let Err(obstacle) = self.rehearse(config, dialer, node).await {
+                    reason = obstacle;
+                    sleep(SHORT_PAUSE).await;
+                }
+            };
+            if timeout(ROLLBACK_TIME, rehearsals).await.is_ok() {
+                self.rejoin.note_rollback();
+                return Ok(());
+            }
         }
-        self.metrics.is_ready.set(0);
-        let reason = "its log is shorter than the leader expects, but the cluster may lack its data. \
-                      If the others have the wrong disks, correct that and restart all members. \
-                      Otherwise stop this member, move its data directory away, and start it";
-        let mut log = WaitLog::new("this member keeps its files, and does not replace itself");
-        loop {
-            log.pause(reason.to_owned()).await;
-        }
+        Err(Fatal::Bootstrap(format!(
+            "this member keeps its files: its log is shorter than the leader expects, and it \
+             cannot replace itself ({reason}). If the others have a quorum and the right data, \
+             move its data directory away and start it again"
+        )))
     }
 
     async fn rehearse(

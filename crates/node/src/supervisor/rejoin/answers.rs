@@ -122,7 +122,7 @@ pub fn choose_cluster<'a>(
     answers: &'a [Answer],
     own_cluster_id: Option<u64>,
     errors: &[String],
-) -> Result<(u64, Vec<&'a MemberList>), String> {
+) -> Result<(u64, Vec<&'a MemberList>), NoQuorum> {
     let lists = answers.iter().filter_map(|answer| answer.list.as_ref());
     let mut lists: Vec<_> = lists.filter(|list| list.has_served()).collect();
     if lists.iter().any(|list| Some(list.cluster_id) == own_cluster_id) {
@@ -130,22 +130,22 @@ pub fn choose_cluster<'a>(
     }
     let Some(first) = lists.first() else {
         let details = errors.iter().map(|error| format!(" ({error})"));
-        return Err(format!(
+        return Err(NoQuorum(format!(
             "no member that serves clients answers{}",
             details.collect::<String>()
-        ));
+        )));
     };
     let describe = |list: &MemberList| {
         let answer = answers.iter().find(|answer| answer.list.as_ref() == Some(list));
         format!("{:x} at {}", list.cluster_id, answer.map_or("", |answer| &answer.url))
     };
     match lists.iter().find(|list| list.cluster_id != first.cluster_id) {
-        Some(other) => Err(format!(
+        Some(other) => Err(NoQuorum(format!(
             "the URLs of the other members lead to two clusters, {} and {}: stop the outdated one, \
              or name only the right one in --join",
             describe(first),
             describe(other)
-        )),
+        ))),
         None => Ok((first.cluster_id, lists)),
     }
 }

@@ -301,8 +301,8 @@ impl Round<'_> {
 
     fn check_no_delay(&self) -> Result<(), Action> {
         let reason = "a member was just removed, so this one waits for --rejoin-delay in case the \
-                      cluster is being made smaller. To let it join now, restart it (in Kubernetes, \
-                      delete its pod)";
+                      cluster is being made smaller. To let it join now, restart it (in \
+                      Kubernetes, delete its pod)";
         if self.local.is_delayed { Err(Action::Wait(reason.to_owned())) } else { Ok(()) }
     }
 

@@ -19,12 +19,13 @@ use crate::storage::marker_file;
 use crate::{Environment, Fatal, Options};
 
 /// The files of pintle that belong to the old id, as its log and its db file do.
-const OLD_FILES: [OwnFile; 5] = [
+const OLD_FILES: [OwnFile; 6] = [
     OwnFile::DbChecksums,
     OwnFile::DbDamaged,
     OwnFile::AnotherHistory,
     OwnFile::V2Keys,
     OwnFile::Removals,
+    OwnFile::RolledBack,
 ];
 
 #[derive(Debug)]

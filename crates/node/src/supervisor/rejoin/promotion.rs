@@ -81,7 +81,8 @@ impl Promotion {
             return Err(PromotionDelay::ListsDiffer);
         }
         let goes_first = |member: &&Member| {
-            // One that is silent, or is still getting its data, may be a voter that replaces itself.
+            // One that is silent, or is still getting its data, may be a voter that replaces
+            // itself.
             let is_first = |status: &PeerStatus| {
                 !member.is_started()
                     || status.was_voter

@@ -357,7 +357,8 @@ fn warns_of_the_state_that_the_new_cluster_inherits() {
     }
 }
 
-/// Restores with `--safe`, some seconds after a fixed time. Returns revision, first id and warnings.
+/// Restores with `--safe`, some seconds after a fixed time. Returns revision, first id and
+/// warnings.
 fn restore_safely(fixture: &Fixture, options: &RestoreOptions, seconds: u64) -> (i64, u64, String) {
     let options = RestoreOptions { data_dir: format!("/at-{seconds}").into(), ..options.clone() };
     let safe_at = Some(std::time::Duration::from_secs(1_800_000_000 + seconds));

@@ -132,27 +132,28 @@ fn a_flipped_bit_is_healed_without_a_restart_but_not_twice_in_an_hour() {
 }
 
 #[test]
-fn a_rollback_is_not_forgotten_while_the_member_waits_for_a_quorum() {
+fn a_rolled_back_member_that_restarts_votes_only_for_one_with_the_lost_writes() {
     let (pintle, flags) = (Server::pintle(), ["--auto-rejoin", AT_ONCE]);
     // Only the leader that got the acknowledgements knows of them.
     let mut cluster = Cluster::start_with_stable_leader("rollback", &[&pintle; 3], &flags).unwrap();
-    let old_id = cluster.id(1).unwrap();
     cluster.save_data(1).unwrap();
     cluster.kill(2).unwrap();
     (0..10).for_each(|_| put(&cluster, "key", vec![]));
+    let revision = cluster.revision(0).unwrap();
     cluster.kill(1).unwrap();
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
-    wait_for_log(&cluster, 1, "was its data directory");
-    let marker = cluster.member(1).data_dir().join("member/pintle/rejoin");
-    e2e::wait_until(TIMEOUT, || marker.exists().then_some(())).expect("the rollback is recorded");
+    assert_exits(&mut cluster, 1, "no proof that the cluster has its data");
 
-    cluster.restart_without_waiting(1).unwrap();
-    cluster.wait_for_reason(1, "waits to join").unwrap();
-    wait_for_log(&cluster, 1, "has lost data");
-    cluster.restart(2).unwrap();
-    assert_ne!(cluster.wait_until_voter(1).unwrap(), old_id);
-    assert_whole(&cluster);
+    cluster.kill(0).unwrap();
+    (0..3).for_each(|at| FLAGS.iter().for_each(|flag| cluster.add_flag(at, flag)));
+    (1..3).for_each(|at| cluster.restart_without_waiting(at).unwrap());
+    wait_for_log(&cluster, 1, "votes only for one that has the lost entries");
+    wait_for_log(&cluster, 2, "the cluster has no leader");
+    cluster.kill(2).unwrap();
+    cluster.restart(0).unwrap();
+    cluster.wait_until_voter(1).unwrap();
+    assert_eq!(cluster.revision(1).unwrap(), revision);
 }
 
 #[test]
@@ -277,6 +278,10 @@ fn a_member_returns_after_its_removal_but_does_not_join_an_empty_founder() {
 
 /// Rolls the second member back behind writes that needed it, and waits until it has healed.
 fn roll_back_follower(cluster: &mut Cluster) {
+    // The proof needs a write in the db file, which the hash commits.
+    let first = PutRequest { key: "first".into(), ..PutRequest::default() };
+    cluster.call_until_ok(1, &first).unwrap();
+    cluster.call_until_ok(1, &HashRequest {}).unwrap();
     cluster.save_data(1).unwrap();
     cluster.pause(2).unwrap();
     (0..10).for_each(|_| put(cluster, "key", vec![]));

@@ -27,8 +27,6 @@ use crate::violation::{CheckResult, Checker, ensure};
 pub(in crate::cluster) struct IdHistory {
     /// The ids that have served clients.
     pub(super) served: BTreeSet<u64>,
-    /// The ids that have found their log rolled back.
-    rolled_back: BTreeSet<u64>,
     /// The ids whose removal a healer has asked for. That may be committed at any later time.
     pub(in crate::cluster) given_up: BTreeSet<u64>,
     /// The same for the operator.
@@ -138,23 +136,19 @@ impl Cluster {
         })
     }
 
-    /// Checks a member that has started, and notes to which id its files belong.
-    pub(in crate::cluster) fn check_started_id(&mut self, host: HostIndex) -> CheckResult {
-        let Some(healer) = self.healers.get_mut(host) else { return Ok(()) };
+    /// Notes to which id the files of a member that has started belong.
+    pub(in crate::cluster) fn note_started_id(&mut self, host: HostIndex) {
+        let Some(healer) = self.healers.get_mut(host) else { return };
         let id = self.hosts[host].id;
         if healer.files_id.replace(id) != Some(id) && !self.ids.served.contains(&id) {
             // An id that has never served may start again on an empty disk.
             self.committed_state.raft.forget_votes(id);
-            self.ids.rolled_back.remove(&id);
         }
-        let is_retired = self.ids.rolled_back.contains(&id) && !self.committed_state.is_removed(id);
-        ensure(!is_retired, Checker::Healing, || format!("{id:x} starts again after a rollback"))
     }
 
     /// Checks that a member that reports a rollback has lost data.
-    pub(super) fn check_rollback(&mut self, host: HostIndex) -> CheckResult {
+    pub(super) fn check_rollback(&self, host: HostIndex) -> CheckResult {
         let id = self.hosts[host].id;
-        self.ids.rolled_back.insert(id);
         ensure(self.healers[host].has_lost_data, Checker::Healing, || {
             format!("{id:x} reports a rollback, but has lost nothing")
         })

@@ -146,27 +146,22 @@ impl Cluster {
         }
     }
 
-    /// Stops a member whose log was rolled back, once the others can do without it.
+    /// Stops a member whose log was rolled back. It exits unless it can be replaced.
     fn handle_rollback(&mut self, host: HostIndex) -> CheckResult {
         let store = |at: HostIndex| Some(&self.hosts[at].member.as_ref()?.views().reader);
         let own = store(host).and_then(|store| store.hash_kv(0).ok());
         let theirs = own.and_then(|own| store(self.leader()?)?.hash_kv(own.revision).ok());
-        if own.is_none() || own != theirs {
-            // Without a proof, the member asks the operator to move its files away.
-            self.check_rollback(host)?;
-            self.report.cases.record(Case::Rollback);
-            return self.wipe(host);
-        }
-        if let Err(failure) = self.process(host).rejoin.note_rollback() {
-            return self.handle_failure(host, &failure);
-        }
-        self.check_rollback(host)?;
         self.healers[host].is_settled = false;
+        self.check_rollback(host)?;
         if !self.is_ready_to_rejoin(host) {
-            self.wait(host, Task::Watch, PAUSE);
-            return Ok(());
+            return self.crash_host(host, false);
         }
         self.report.cases.record(Case::Rollback);
+        if own.is_none() || own != theirs {
+            // Without a proof, the member asks the operator to move its files away.
+            return self.wipe(host);
+        }
+        self.process(host).rejoin.note_rollback();
         self.stop_member_to_rejoin(host)
     }
 

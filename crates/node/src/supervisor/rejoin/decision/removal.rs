@@ -46,8 +46,8 @@ impl Round<'_> {
         let reason = format!(
             "this member stays out: {}, and the cluster has no place for it at {urls}. If nobody \
              has meant to remove it, look for --force-new-cluster on the others, and keep its \
-             files. To bring it back, run `pintle member add {} --learner --peer-urls={urls}`, or in \
-             Kubernetes delete its pod",
+             files. To bring it back, run `pintle member add {} --learner --peer-urls={urls}`, \
+             or in Kubernetes delete its pod",
             loss.reason, self.policy.name
         );
         Err(match (self.local.may_return, self.local.is_removed) {
