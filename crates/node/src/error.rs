@@ -297,6 +297,14 @@ pub enum Fatal {
          it: see docs/operate/another-history.md"
     )]
     AnotherHistory(String),
+    /// The log lacks entries that this id has acknowledged, and the member has `--auto-rejoin`.
+    #[error(
+        "the log is shorter than the leader expects: was this disk rolled back or copied, or do \
+         the others have the wrong disks? This member keeps its data. If the others have a quorum \
+         and the right data, move its data directory away and start it: see \
+         docs/operate/members.md"
+    )]
+    RolledBack,
     /// Another process with the id of this member answers at its peer URL.
     #[error(
         "this member already runs on another machine, so this one has a copy of its data. To test \

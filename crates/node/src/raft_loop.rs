@@ -344,6 +344,7 @@ impl RaftLoop {
         for event in input.peer_events.drain(..) {
             self.handle_peer_event(event)?;
         }
+        self.report_lost_log()?;
         for command in input.commands.drain(..) {
             self.run_command(command)?;
         }
@@ -372,7 +373,6 @@ impl RaftLoop {
             }
         }
         self.plan_next_batch(has_proposed);
-        self.report_lost_log()?;
         self.snapshot_if_due()?;
         self.seal_if_due()?;
         self.context.member_status.syncs_log.set(self.pending_appends.is_syncing());

@@ -49,6 +49,7 @@ impl Error {
         let text = text_of(fatal);
         match fatal {
             Fatal::Bootstrap(_)
+            | Fatal::RolledBack
             | Fatal::RunsElsewhere
             | Fatal::UnreachedWithOldLog
             | Fatal::DbWithoutLog(_)

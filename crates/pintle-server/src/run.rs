@@ -235,15 +235,7 @@ async fn serve(
     };
     let quotas = async { Some(quota_file.as_mut()?.watch(services).await) };
     let ready = async {
-        let rolled_back = async {
-            let Some((healer, dialer)) = &mut healer else { return std::future::pending().await };
-            healer.watch_start(config, dialer, running.node()).await
-        };
-        tokio::select! {
-            biased;
-            joined = join(config, running) => joined?,
-            healed = rolled_back => return rejoin_after(healed),
-        }
+        join(config, running).await?;
         services.announce();
         healer.iter_mut().for_each(|(healer, _)| healer.leave_waiting_room());
         listeners.serve_clients(server).map_err(as_kind(Error::Listen))?;
@@ -256,11 +248,11 @@ async fn serve(
             };
             healer.settle(config, dialer, running.node()).await?;
             phase.send_replace(Phase::Ready);
-            healer.watch(config, dialer, running.node()).await
+            Ok(healer.watch(config, dialer, running.node()).await)
         };
         tokio::select! {
             biased;
-            healed = healing => rejoin_after(healed),
+            Err(fatal) = healing => Err(Error::from_fatal(&fatal)),
             never = warn_of_founder_options(config, running) => match never {},
             () = running.watch() => Ok(End::Stop(StopReason::Requested)),
         }
@@ -313,10 +305,6 @@ async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error
         own.peer_urls.join(","),
         own.id
     )))
-}
-
-fn rejoin_after(rollback: Result<(), Fatal>) -> Result<End, Error> {
-    rollback.map(|()| End::Rejoin).map_err(|fatal| Error::from_fatal(&fatal))
 }
 
 /// Warns once there are other members, if this one would form a cluster of its own after a loss of

@@ -427,8 +427,13 @@ impl Cluster {
 
     /// Handles the failure of a member, which must be caused by a disk failure or its removal.
     fn handle_failure(&mut self, host: HostIndex, failure: &Fatal) -> CheckResult {
-        if self.copy == Some(host) && matches!(failure, Fatal::UnreachedWithOldLog) {
+        if self.copy == Some(host)
+            && matches!(failure, Fatal::UnreachedWithOldLog | Fatal::RolledBack)
+        {
             return self.switch_off(host);
+        }
+        if matches!(failure, Fatal::RolledBack) {
+            return self.handle_rollback(host);
         }
         if matches!(failure, Fatal::Removed) {
             return if self.heals() { self.handle_removal(host) } else { self.switch_off(host) };

@@ -527,12 +527,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "Do not sync writes to disk. A crash loses acknowledged writes.",
     ),
     extension("join", URLS, "", "Peer or client URLs of a cluster to join if there is no data."),
-    extension(
-        "auto-rejoin",
-        BOOL,
-        "false",
-        "Replace this member if its data is lost, damaged or rolled back.",
-    ),
+    extension("auto-rejoin", BOOL, "false", "Replace this member if its data is lost or damaged."),
     extension("auto-promote", BOOL, "false", "Have this member promoted while it is a learner.")
         .second_line("On by default with --join or --auto-rejoin."),
     extension("max-voters", UINT32, "7", "Stay a learner if the cluster has this many voters.")

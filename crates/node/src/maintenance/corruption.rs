@@ -18,21 +18,6 @@ use crate::status::Status;
 use crate::transport::{PeerError, PeerHash};
 
 impl Maintenance<'_> {
-    /// Returns whether the leader has the whole history of the keys of this member, whose log seems
-    /// rolled back. There is no proof after a further compaction, or for keys of the v2 API.
-    pub async fn is_data_in_cluster(self) -> bool {
-        let has_v2_keys = self.driver.views().v2_tree.reader().has_client_nodes();
-        let Some(peers) = self.context.peers.get().filter(|_| !has_v2_keys) else { return false };
-        let Ok(own) = self.hash_kv(0).await else { return false };
-        if own.revision <= own.compact_revision.max(1) {
-            // Without a write, any cluster that began empty or from the same snapshot would match.
-            return false;
-        }
-        let leader = self.context.member_status.leader.read();
-        let theirs = peers.hash_kv(leader, own.revision).await.map(|answer| answer.hash);
-        theirs.is_ok_and(|it| (it.hash, it.compact_revision) == (own.hash, own.compact_revision))
-    }
-
     /// Compares the keys of this member with those of the others, before it serves clients. Fails
     /// with [`Error::Inconsistent`] if they differ.
     pub async fn check_corruption_at_start(self) -> Result<(), Error> {

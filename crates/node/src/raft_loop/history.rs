@@ -57,11 +57,6 @@ impl History {
 impl RaftLoop {
     /// Returns whether raft may get this message. Fails if the cluster has another history.
     pub(super) fn check_history(&mut self, message: &Message<Payload>) -> Result<bool, Fatal> {
-        // The cluster may have begun anew with the same ids. Healing first looks for a proof that
-        // it has not, so the leader must not overwrite the data meanwhile.
-        if self.options.auto_rejoin && self.parts.raft.fatal().is_some() {
-            return Ok(false);
-        }
         if !self.options.history_check {
             return Ok(true);
         }

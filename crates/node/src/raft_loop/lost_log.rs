@@ -2,7 +2,8 @@
 //!
 //! The guarantee: such a member helps no deposed leader to commit, and gets the leader's data. It
 //! may have lost a vote too, so it takes entries only after a quorum of the other members has
-//! confirmed the leader. With `--auto-rejoin`, it takes nothing, and leaves the rest to healing.
+//! confirmed the leader. With `--auto-rejoin`, it stops instead, because it cannot tell whether its
+//! own disk is the wrong one, or those of the others.
 //!
 //! A copy of a member's machine has an old log too. It must not acknowledge entries in the name of
 //! its original, so it takes none, and stops, unless another member connects to it.
@@ -48,6 +49,7 @@ impl RaftLoop {
         {
             if let (raft::Fatal::LogLost { commit, .. }, true) = (fatal, self.options.auto_rejoin) {
                 self.save_lost_position(commit.0)?;
+                return Err(Fatal::RolledBack);
             }
             log_lost.set(true);
             self.context.member_log().raft_log_lost(fatal);

@@ -7,7 +7,7 @@
 //! doubt. The simulation checks these rules:
 //!
 //! 1. **Intact data is given up only to a cluster that provably has all of it**
-//!    (`decision/removal`, and [`Rejoin::note_rollback`]).
+//!    (`decision/removal`). There is no such proof for a log that seems rolled back.
 //! 2. **An operator's removal stands.** Only an entry at the member's peer URLs brings it back, or
 //!    a start with `--rejoin-if-removed` after the removal.
 //! 3. **No cluster forms while there is any sign of an existing one.** All initial members, and all
@@ -24,7 +24,7 @@
 //!
 //! | stage | if | then | next stage |
 //! |---|---|---|---|
-//! | any | its files are damaged or rolled back, or someone else removes it | | `Lost` |
+//! | any | its files are damaged, or someone else removes it | | `Lost` |
 //! | none | it is empty, and so are all others | it forms the cluster | none |
 //! | none, `Joining` | it is empty and not listed | it adds a learner | the same |
 //! | none, `Joining` | it is empty, and listed as an unused learner | it starts | `Unserved` |
@@ -355,12 +355,6 @@ impl Rejoin {
         let copies = self.files.old_copies().unwrap_or_default();
         let now = self.environment.clock.unix().as_secs();
         copies.into_iter().fold(now, |time, copy| time + u64::from(copy == time))
-    }
-
-    /// Begins the replacement of a member whose log was rolled back. The caller must have seen that
-    /// it is possible, and that the cluster has its data: it may have begun anew with the same ids.
-    pub fn note_rollback(&mut self) {
-        self.note_loss("its log was rolled back".to_owned());
     }
 
     /// Returns whether the member replaces itself, and has had a vote.

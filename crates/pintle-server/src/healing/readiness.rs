@@ -7,17 +7,18 @@
 //! such a URL is right. It also misses a URL that leads only to this member under another name,
 //! because that looks like a load balancer.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use config::{ClusterState, MemberConfig};
 use node::rejoin::{Answers, StreamRequest, check_replaceable};
-use node::{Fatal, MemberId, Node};
+use node::{MemberId, Node};
 use peer::Dialer;
 use prometheus::{IntCounter, IntGauge};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::questions::Questions;
-use super::{Healer, LONG_PAUSE, SHORT_PAUSE, identity, own_list, urls_in_options};
+use super::{Healer, LONG_PAUSE, identity, own_list, urls_in_options};
 use crate::bootstrap;
 
 /// The interval of checks while they succeed, and members, alarms and connections stay the same.
@@ -26,9 +27,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// A problem is logged after this time, as members start and join one after the other.
 const QUIET_TIME: Duration = Duration::from_secs(30);
-
-/// The time in which a member with a rolled-back log must find that it can replace itself.
-const ROLLBACK_TIME: Duration = Duration::from_secs(6);
 
 /// The metrics, which outlast the registry of one run of the member.
 pub(super) struct HealingMetrics {
@@ -57,28 +55,13 @@ impl HealingMetrics {
 }
 
 impl Healer {
-    /// Like [`Healer::watch`], before the member serves. One that was rolled back never gets so
-    /// far.
-    pub(crate) async fn watch_start(
-        &mut self,
-        config: &MemberConfig,
-        dialer: &Dialer,
-        node: &Node,
-    ) -> Result<(), Fatal> {
-        while !config.healing.auto_rejoin || !node.status().has_lost_log() {
-            sleep(SHORT_PAUSE).await;
-        }
-        self.heal_rollback(config, dialer, node).await
-    }
-
-    /// Keeps `pintle_member_rejoin_ready` current. Returns when the member has found its log rolled
-    /// back.
+    /// Keeps `pintle_member_rejoin_ready` current.
     pub(crate) async fn watch(
         &mut self,
         config: &MemberConfig,
         dialer: &Dialer,
         node: &Node,
-    ) -> Result<(), Fatal> {
+    ) -> Infallible {
         if !config.healing.auto_rejoin {
             return std::future::pending().await;
         }
@@ -88,9 +71,6 @@ impl Healer {
         let mut log_at = Some(Instant::now() + QUIET_TIME);
         loop {
             self.remember_members(node);
-            if node.status().has_lost_log() {
-                return self.heal_rollback(config, dialer, node).await;
-            }
             let (alarms, callers) = (node.status().alarms(), node.membership().callers());
             let seen = Some((own_list(node), alarms, callers));
             if seen != last_seen {
@@ -116,51 +96,16 @@ impl Healer {
         }
     }
 
-    /// Begins to replace a member whose log is rolled back, or fails as etcd does. After a restart,
-    /// the member can help to elect a leader that has the lost entries.
-    async fn heal_rollback(
-        &mut self,
-        config: &MemberConfig,
-        dialer: &Dialer,
-        node: &Node,
-    ) -> Result<(), Fatal> {
-        self.remember_members(node);
-        let mut reason = "there is no proof that the cluster has its data".to_owned();
-        if node.maintenance().is_data_in_cluster().await {
-            "the others have no quorum".clone_into(&mut reason);
-            let rehearsals = async {
-                while let Err(obstacle) = self.rehearse(config, dialer, node).await {
-                    reason = obstacle;
-                    sleep(SHORT_PAUSE).await;
-                }
-            };
-            if timeout(ROLLBACK_TIME, rehearsals).await.is_ok() {
-                self.rejoin.note_rollback();
-                return Ok(());
-            }
-        }
-        Err(Fatal::Bootstrap(format!(
-            "this member keeps its files: its log is shorter than the leader expects, and it \
-             cannot replace itself ({reason}). If the others have a quorum and the right data, \
-             move its data directory away and start it again"
-        )))
-    }
-
     async fn rehearse(
         &mut self,
         config: &MemberConfig,
         dialer: &Dialer,
         node: &Node,
     ) -> Result<(), String> {
-        let mut urls = urls_in_options(config).await;
-        if node.status().has_lost_log() {
-            // This process goes on, and keeps what it has seen.
-            urls.extend(self.rejoin.known_urls());
-        } else {
-            logging::silenced(check_initial_members(config))
-                .await
-                .map_err(|error| error.to_string())?;
-        }
+        let urls = urls_in_options(config).await;
+        logging::silenced(check_initial_members(config))
+            .await
+            .map_err(|error| error.to_string())?;
         let questions = Questions::new(config, dialer.clone(), urls.into_iter());
         let questions = questions.in_cluster(Some(node.cluster_id())).with_stand_in(own_list(node));
         if questions.knows_no_other_member() {
@@ -170,9 +115,7 @@ impl Healer {
         // The next connection checks the credentials again.
         self.admin.disconnect();
         // After a wipe, the member would not know which of two clusters is its own.
-        if !node.status().has_lost_log()
-            && let Some(problem) = questions.find_other_cluster(&answers.at_urls)
-        {
+        if let Some(problem) = questions.find_other_cluster(&answers.at_urls) {
             return Err(problem);
         }
         let (to, callers) = (MemberId(node.member_id()), node.membership().callers());

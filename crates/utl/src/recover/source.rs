@@ -298,6 +298,10 @@ impl Source {
             self.warn(text, "");
             candidate.is_log_intact = false;
         }
+        if self.dirs.has_marker(disk, OwnFile::RolledBack) {
+            self.warn("is from a member whose log was rolled back: it may lack writes", "");
+            candidate.is_log_intact = false;
+        }
         if self.has_another_history {
             let text = "is from a member that has stopped because the others had another history";
             self.warn(

@@ -73,6 +73,11 @@ fn a_cluster_restores_its_backups_around_a_gap() {
     reach_case(43, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.gaps));
 }
 
+#[test]
+fn a_cluster_restores_its_backups_although_an_object_is_lost() {
+    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
+}
+
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.
 fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
     let BackupReport { restores, crossings, refusals, compared_bases, pruned, .. } = sum.backups;
@@ -82,7 +87,6 @@ fn unseen(sum: &ClusterReport) -> Vec<&'static str> {
         ("refused restores", refusals),
         ("compared bases", compared_bases),
         ("pruned objects", pruned),
-        ("lost objects", sum.backups.lost_objects),
         ("stalled uploaders", sum.backups.stalls),
         ("checks of healthy backups", sum.backups.health_checks),
         ("long applies", sum.cases.of(Case::LongApply)),
@@ -107,7 +111,7 @@ fn a_restart_at_the_time_of_an_earlier_start_repeats_no_request_id() {
 #[test]
 fn members_catch_up_although_a_read_of_old_entries_fails() {
     let plan = ClusterPlan { has_large_store: true, ..ClusterPlan::default() };
-    reach_cluster_case(26, Case::FailedLogRead, |_| plan);
+    reach_cluster_case(39, Case::FailedLogRead, |_| plan);
 }
 
 #[test]
@@ -175,7 +179,7 @@ fn late_member_changes_do_not_prevent_recovery() {
 /// it removes entries.
 #[test]
 fn a_snapshot_keeps_the_commit_index_for_later_restarts() {
-    reach_cluster_case(79, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
+    reach_cluster_case(101, Case::SnapshotBeyondLoggedCommit, ClusterPlan::mixed);
 }
 
 /// A member may crash while it commits many entries, and be the only one to know that they are

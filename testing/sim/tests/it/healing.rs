@@ -16,7 +16,7 @@ fn no_member_heals_while_a_corrupt_alarm_names_one_that_runs() {
 
 #[test]
 fn a_clone_does_not_remove_its_original() {
-    passes(2, Case::CloneBesideOriginal);
+    passes(3, Case::CloneBesideOriginal);
 }
 
 #[test]
@@ -36,26 +36,26 @@ fn a_member_with_a_lost_log_gets_its_confirmation_from_a_leader_that_it_does_not
 
 #[test]
 fn a_leader_hands_over_to_a_preferred_member_among_all_other_faults() {
-    passes(20, Case::PriorityTransfer);
+    passes(22, Case::PriorityTransfer);
 }
 
 #[test]
 fn a_clone_forms_no_cluster_although_all_others_have_lost_their_data() {
-    passes(122, Case::CloneAmongEmptyMembers);
+    passes(368, Case::CloneAmongEmptyMembers);
 }
 
 #[test]
 fn a_member_without_a_leader_sends_its_clients_away_among_all_other_faults() {
-    passes(89, Case::ClientsMoved);
+    passes(97, Case::ClientsMoved);
 }
 
 #[test]
 fn the_rules_hold_whatever_the_operator_does() {
     passes(0, Case::Recall);
-    passes(0, Case::StaysLearner);
-    passes(0, Case::ForcedOut);
-    passes(0, Case::OldMachine);
+    passes(2, Case::StaysLearner);
+    passes(26, Case::ForcedOut);
+    passes(1, Case::OldMachine);
     passes(0, Case::CallOfStranger);
-    passes(0, Case::CopyStops);
-    passes(0, Case::FewerLearners);
+    passes(22, Case::CopyStops);
+    passes(2, Case::FewerLearners);
 }

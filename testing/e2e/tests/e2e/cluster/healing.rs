@@ -143,7 +143,7 @@ fn a_rolled_back_member_that_restarts_votes_only_for_one_with_the_lost_writes() 
     cluster.kill(1).unwrap();
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
-    assert_exits(&mut cluster, 1, "no proof that the cluster has its data");
+    assert_exits(&mut cluster, 1, "shorter than the leader expects");
 
     cluster.kill(0).unwrap();
     (0..3).for_each(|at| FLAGS.iter().for_each(|flag| cluster.add_flag(at, flag)));
@@ -157,7 +157,7 @@ fn a_rolled_back_member_that_restarts_votes_only_for_one_with_the_lost_writes() 
 }
 
 #[test]
-fn a_rolled_back_member_replaces_itself_while_it_runs() {
+fn a_rolled_back_member_exits_and_heals_once_its_files_are_moved_away() {
     let (pintle, flags) = (Server::pintle(), ["--auto-rejoin", AT_ONCE]);
     let mut cluster = Cluster::start_with_stable_leader("rolled", &[&pintle; 3], &flags).unwrap();
     roll_back_follower(&mut cluster);
@@ -276,12 +276,8 @@ fn a_member_returns_after_its_removal_but_does_not_join_an_empty_founder() {
     assert_eq!([1, 2].map(|at| cluster.revision(at).unwrap()), [revision; 2]);
 }
 
-/// Rolls the second member back behind writes that needed it, and waits until it has healed.
+/// Rolls the second member back behind writes that needed it, and heals it as it advises.
 fn roll_back_follower(cluster: &mut Cluster) {
-    // The proof needs a write in the db file, which the hash commits.
-    let first = PutRequest { key: "first".into(), ..PutRequest::default() };
-    cluster.call_until_ok(1, &first).unwrap();
-    cluster.call_until_ok(1, &HashRequest {}).unwrap();
     cluster.save_data(1).unwrap();
     cluster.pause(2).unwrap();
     (0..10).for_each(|_| put(cluster, "key", vec![]));
@@ -289,6 +285,8 @@ fn roll_back_follower(cluster: &mut Cluster) {
     cluster.kill(1).unwrap();
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
+    assert_exits(cluster, 1, "move its data directory away");
+    cluster.restart_empty(1).unwrap();
     wait_for_log(cluster, 1, "this member has replaced itself");
 }
 

@@ -88,10 +88,7 @@ fn a_member_keeps_its_data_from_a_cluster_that_was_formed_again_with_the_same_id
     cluster.kill(1).unwrap();
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
-    // The order of the leader's messages decides which check comes first.
-    let keeps = || cluster.member(1).log().contains("member keeps its").then_some(());
-    e2e::wait_until(crate::timing::TIMEOUT, keeps).expect("it keeps its data");
-    assert!(!cluster.member(1).data_dir().join("member/pintle/rejoin").exists());
+    assert_exits(&mut cluster, 1, "member keeps its data");
 }
 
 #[test]

@@ -21,12 +21,11 @@ impl Cluster {
         let member = self.hosts[host].member.as_ref().expect("the member runs");
         let is_learner = own_entry(member).is_none_or(|own| own.is_learner);
         let list = member_list(member);
-        let may_catch_up = !self.hosts[host].options.auto_rejoin && !self.healers[host].serves();
-        if member.raft().fatal.is_some() && !may_catch_up {
-            return self.handle_rollback(host);
-        }
         if !self.healers[host].serves() {
             return self.publish(host);
+        }
+        if member.raft().fatal.is_some() {
+            return self.handle_rollback(host);
         }
         let may_ask = is_learner && !self.healers[host].policy.is_permanent_learner;
         if may_ask && !self.own_promotion(host).is_needless(&list) {
@@ -146,23 +145,13 @@ impl Cluster {
         }
     }
 
-    /// Stops a member whose log was rolled back. It exits unless it can be replaced.
-    fn handle_rollback(&mut self, host: HostIndex) -> CheckResult {
-        let store = |at: HostIndex| Some(&self.hosts[at].member.as_ref()?.views().reader);
-        let own = store(host).and_then(|store| store.hash_kv(0).ok());
-        let theirs = own.and_then(|own| store(self.leader()?)?.hash_kv(own.revision).ok());
+    /// Handles a member whose log was rolled back. If the others can do without it, the operator
+    /// moves its files away.
+    pub(in crate::cluster) fn handle_rollback(&mut self, host: HostIndex) -> CheckResult {
         self.healers[host].is_settled = false;
         self.check_rollback(host)?;
-        if !self.is_ready_to_rejoin(host) {
-            return self.crash_host(host, false);
-        }
         self.report.cases.record(Case::Rollback);
-        if own.is_none() || own != theirs {
-            // Without a proof, the member asks the operator to move its files away.
-            return self.wipe(host);
-        }
-        self.process(host).rejoin.note_rollback();
-        self.stop_member_to_rejoin(host)
+        if self.is_ready_to_rejoin(host) { self.wipe(host) } else { self.crash_host(host, false) }
     }
 
     /// Rehearses the replacement, with the member list of the leader.
