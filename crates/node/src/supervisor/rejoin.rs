@@ -286,7 +286,11 @@ impl Rejoin {
     ///
     /// Nothing is written yet: a restart finds the damage again, unless it has been repaired.
     pub fn note_damage(&mut self, failure: &Fatal) -> bool {
-        if !self.options.auto_rejoin || self.options.force_new_cluster || !failure.is_damage() {
+        // A member that was wiped before it had served has taken its id again, but the leader
+        // remembers its acknowledgements. Such a member has no data of its own.
+        let has_used_id = matches!(failure, Fatal::RolledBack) && self.is_in_progress();
+        let may_heal = self.options.auto_rejoin && !self.options.force_new_cluster;
+        if !may_heal || !(failure.is_damage() || has_used_id) {
             return false;
         }
         let time = self.environment.clock.unix().as_secs();
@@ -295,6 +299,7 @@ impl Rejoin {
         let is_mismatch = matches!(
             failure,
             Fatal::DbWithoutLog(_)
+                | Fatal::RolledBack
                 | Fatal::LogBehindDb { .. }
                 | Fatal::DbBehindSnapshot { .. }
                 | Fatal::V2Snapshot(wal::Error::Io { .. })

@@ -323,6 +323,16 @@ fn separate_logs_and_directories_that_were_set_aside_are_read() {
 }
 
 #[test]
+fn a_log_that_was_rolled_back_does_not_count_as_complete() {
+    let (disk, _) = cluster_with_a_lagging_member().kill();
+    assert!(run(&disk, "recover /m0 /m2").1.contains("no acknowledged write is lost"));
+    disk.create_dir_all(Path::new("/m2/member/pintle")).unwrap();
+    disk.open(Path::new("/m2/member/pintle/rolled-back"), Access::Create).unwrap();
+    let (_, text) = run(&disk, "recover /m0 /m2");
+    assert!(text.contains("was rolled back") && text.contains("may be lost"), "{text}");
+}
+
+#[test]
 fn wiped_members_that_have_formed_a_cluster_with_the_same_ids_are_not_chosen_silently() {
     let mut cluster = Cluster::start(3, 1);
     cluster.acknowledge_puts(5);

@@ -54,6 +54,8 @@ cases! {
     Damage,
     /// A member finds its log rolled back.
     Rollback,
+    /// A member that was wiped while it joined has taken its id again, and needs a new one.
+    WipeWhileJoining,
     /// A log is rolled back to before the entry that has added the leader.
     RollbackBeforeLeader,
     /// A clone gets a member list from a quorum while its original runs.

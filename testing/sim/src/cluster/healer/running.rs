@@ -151,6 +151,10 @@ impl Cluster {
         self.healers[host].is_settled = false;
         self.check_rollback(host)?;
         self.report.cases.record(Case::Rollback);
+        if self.process(host).rejoin.note_damage(&node::Fatal::RolledBack) {
+            self.report.cases.record(Case::WipeWhileJoining);
+            return self.stop_member_to_rejoin(host);
+        }
         if self.is_ready_to_rejoin(host) { self.wipe(host) } else { self.crash_host(host, false) }
     }
 

@@ -194,3 +194,13 @@ fn an_outdated_list_does_not_keep_a_wanted_member_out() {
         assert_says(&case.act(&mut rejoin), action, "");
     }
 }
+
+#[test]
+fn a_rolled_back_member_replaces_itself_only_while_it_still_joins() {
+    let case = Case::new();
+    assert!(!case.returning().note_damage(&Fatal::RolledBack));
+    case.write_marker("joining - - 0\n\nit has not served yet");
+    let mut rejoin = case.open();
+    assert!(rejoin.note_damage(&Fatal::RolledBack));
+    assert_says(&case.act(&mut rejoin), "Remove", "");
+}
