@@ -301,7 +301,7 @@ pub enum Fatal {
     #[error(
         "the log is shorter than the leader expects: was this disk rolled back or copied, or do \
          the others have the wrong disks? This member keeps its data. If the others have a quorum \
-         and the right data, move its data directory away and start it: see \
+         and the right data, move its data directory and any --wal-dir away and start it: see \
          docs/operate/members.md"
     )]
     RolledBack,

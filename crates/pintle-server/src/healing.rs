@@ -90,19 +90,17 @@ impl Healer {
     }
 
     /// With `--rejoin-if-removed`, asks the others once before the member starts with its own log.
-    /// Returns whether it was removed. With `--strict-membership` too, fails if they run another
-    /// cluster without it.
-    pub(crate) async fn is_removed_at_start(
+    /// With `--strict-membership` too, fails if they run another cluster without it.
+    pub(crate) async fn ask_before_restart(
         &mut self,
         config: &MemberConfig,
         dialer: Dialer,
-    ) -> anyhow::Result<bool> {
-        let Some(ids) = self.rejoin.ids_to_ask_about() else { return Ok(false) };
+    ) -> anyhow::Result<()> {
+        let Some(ids) = self.rejoin.ids_to_ask_about() else { return Ok(()) };
         let questions = Questions::new(config, dialer, urls_in_options(config).await.into_iter());
-        let questions = questions.about_removal_of(Some(ids)).with_stand_in(MemberList::default());
+        let questions = questions.with_stand_in(MemberList::default());
         let answers = questions.ask_others(&self.admin).await;
-        let joins_again = self.rejoin.note_answers_at_start(ids, &own_peer_urls(config), &answers);
-        Ok(joins_again?)
+        Ok(self.rejoin.note_answers_at_start(ids, &own_peer_urls(config), &answers)?)
     }
 
     /// Returns whether a member that has stopped for its removal asks if it has a place again.

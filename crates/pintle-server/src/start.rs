@@ -135,8 +135,12 @@ async fn find_cluster(
     let mut healer = healer.filter(|_| config.healing.asks_others);
     let is_restart = match &mut healer {
         Some(healer) => {
-            let dialer = || peer_dialer(config, None, &listeners.peer_tls);
-            healer.can_restart()? && !healer.is_removed_at_start(config, dialer()?).await?
+            let can_restart = healer.can_restart()?;
+            if can_restart {
+                let dialer = peer_dialer(config, None, &listeners.peer_tls)?;
+                healer.ask_before_restart(config, dialer).await?;
+            }
+            can_restart
         }
         None => has_wal(config),
     };

@@ -17,7 +17,8 @@
 //!    very process. A copy with data stops (`raft_loop/lost_log`, `peer::copies`), and a safe
 //!    restore gives new ids (`restore::safe`).
 //! 5. **A member's role depends neither on the order of starts nor on today's options.** It is
-//!    decided when the member first joins, and a replacement keeps it (`promotion`).
+//!    decided when the member first joins, and a replacement keeps it (`promotion`). With
+//!    `--max-voters=0`, every learner is meant to vote.
 //!
 //! A member that has lost data never uses its id again, because it has forgotten votes and
 //! acknowledgements. It copies no data while a `CORRUPT` alarm names another member that may run.
@@ -244,17 +245,15 @@ impl Rejoin {
         }
     }
 
-    /// Notes what the others answer about [`Self::ids_to_ask_about`]. Returns whether the member
-    /// must not start with its log, or the reason why it must exit.
+    /// Notes what the others answer before the member starts with its log. It learns of a removal
+    /// only from the members that this log lists: a machine of an earlier cluster may know the same
+    /// ids.
     pub fn note_answers_at_start(
         &mut self,
         (cluster_id, id): (u64, u64),
         peer_urls: &[String],
         answers: &[Answer],
-    ) -> Result<bool, OtherCluster> {
-        if answers.iter().any(|answer| answer.knows_removal) {
-            return Ok(self.note_removal());
-        }
+    ) -> Result<(), OtherCluster> {
         if answers::all_voters_list(answers, MemberId(id)) {
             self.own_id = Some(MemberId(id));
         }
@@ -264,7 +263,7 @@ impl Rejoin {
                 own: cluster_id,
                 other,
             }),
-            _ => Ok(false),
+            _ => Ok(()),
         }
     }
 

@@ -288,13 +288,14 @@ impl Cluster {
 
     fn open(&mut self, host: HostIndex) -> CheckResult {
         match self.process(host).rejoin.can_restart() {
-            Ok(true) if !self.is_removed_at_start(host)? => {
+            Ok(true) => {
+                self.ask_before_restart(host)?;
                 let is_joining = self.process(host).rejoin.is_in_progress();
                 let members = self.healers[host].policy.initial_members.clone();
                 let bootstrap = members.map(|members| Bootstrap::New { members });
                 self.start_healed_member(host, bootstrap.filter(|_| !is_joining))
             }
-            Ok(_) => {
+            Ok(false) => {
                 self.continue_with(host, Task::Ask);
                 Ok(())
             }
@@ -302,12 +303,12 @@ impl Cluster {
         }
     }
 
-    fn is_removed_at_start(&mut self, host: HostIndex) -> CheckResult<bool> {
-        let Some(ids) = self.process(host).rejoin.ids_to_ask_about() else { return Ok(false) };
+    fn ask_before_restart(&mut self, host: HostIndex) -> CheckResult {
+        let Some(ids) = self.process(host).rejoin.ids_to_ask_about() else { return Ok(()) };
         let answers = self.ask_peer_urls(host);
         let urls = self.healers[host].policy.peer_urls.clone();
-        let is_removed = self.process(host).rejoin.note_answers_at_start(ids, &urls, &answers);
-        is_removed.map_err(|error| (Checker::Healing, error.to_string()))
+        let noted = self.process(host).rejoin.note_answers_at_start(ids, &urls, &answers);
+        noted.map_err(|error| (Checker::Healing, error.to_string()))
     }
 
     fn start_healed_member(

@@ -268,6 +268,11 @@ impl Round<'_> {
     /// place until it is certain that the member can join.
     fn give_up(&self, loss: &Loss, entry: Option<&Member>, quorum: &Quorum) -> Decision {
         if let Some(own) = entry.filter(|entry| loss.id.is_none_or(|id| id == entry.id.0)) {
+            if self.local.is_removed {
+                let reason = "one member says that this one was removed, but a quorum lists it: \
+                              stop the machine that was forced, or is from an earlier cluster";
+                return Err(Action::Refuse(reason.to_owned()));
+            }
             return self.replace(own, quorum, &loss.reason);
         }
         self.check_cluster_has_data(loss, quorum).map_err(Action::Wait)?;

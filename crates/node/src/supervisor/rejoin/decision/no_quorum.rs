@@ -84,6 +84,10 @@ impl Round<'_> {
         if has_quorum || initial.is_some_and(|members| members.iter().all(has_no_data)) {
             return "";
         }
+        if self.local.is_removed {
+            return ". If --force-new-cluster has removed this member by mistake, and the forced \
+                    one is wiped now, restart this member";
+        }
         if self.local.unserved_id.is_some() {
             return ". If this member was promoted, the others need its vote, and it has never run \
                     on another disk, start it once without --join, --auto-rejoin and the state \

@@ -44,10 +44,11 @@ impl Round<'_> {
         }
         let urls = self.policy.peer_urls.join(",");
         let reason = format!(
-            "this member stays out: {}, and the cluster has no place for it at {urls}. If nobody \
-             has meant to remove it, look for --force-new-cluster on the others, and keep its \
-             files. To bring it back, run `pintle member add {} --learner --peer-urls={urls}`, \
-             or in Kubernetes delete its pod",
+            "this member stays out: {}, and the cluster has no learner for it at {urls}. If \
+             nobody has meant to remove it, look for --force-new-cluster on the others, and keep \
+             its files. To bring it back, run `pintle member add {} --learner \
+             --peer-urls={urls}`, or in Kubernetes delete its pod. If you have added it as a \
+             voter, move its files away",
             loss.reason, self.policy.name
         );
         Err(match (self.local.may_return, self.local.is_removed) {
@@ -92,7 +93,7 @@ impl Round<'_> {
 fn keeps_files(cause: &str) -> String {
     format!(
         "this member keeps its files, which may have writes that the cluster lacks: {cause}. To \
-         keep these writes, see `pintle recover`. To give them up, move its data directory away \
-         and start it with --join"
+         keep these writes, see `pintle recover`. To give them up, move its data directory and \
+         any --wal-dir away and start it with --join, or in Kubernetes delete its claim and its pod"
     )
 }

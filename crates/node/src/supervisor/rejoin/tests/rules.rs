@@ -190,7 +190,7 @@ fn an_outdated_list_does_not_keep_a_wanted_member_out() {
         let ((case, mut rejoin), old) = (removed(), Case::new().list);
         let ids = (old.cluster_id, old.members[0].id.0);
         let answers = listing.map(|at| Answer::new(url(at), None, Some(old.clone())));
-        assert_eq!(rejoin.note_answers_at_start(ids, &[url(1)], &answers), Ok(false));
+        assert_eq!(rejoin.note_answers_at_start(ids, &[url(1)], &answers), Ok(()));
         assert_says(&case.act(&mut rejoin), action, "");
     }
 }
@@ -203,4 +203,14 @@ fn a_rolled_back_member_replaces_itself_only_while_it_still_joins() {
     let mut rejoin = case.open();
     assert!(rejoin.note_damage(&Fatal::RolledBack));
     assert_says(&case.act(&mut rejoin), "Remove", "");
+}
+
+#[test]
+fn an_outdated_machine_cannot_make_a_listed_member_give_up_its_files() {
+    let mut case = Case::new();
+    let (mut rejoin, ids) = (case.returning(), (case.list.cluster_id, case.list.members[0].id.0));
+    case.at_urls[1].knows_removal = true;
+    rejoin.note_answers_at_start(ids, &[url(1)], &case.at_urls).unwrap();
+    assert!(rejoin.can_restart().unwrap() && rejoin.note_removal());
+    assert_says(&case.act(&mut rejoin), "Refuse", "a quorum lists it");
 }
