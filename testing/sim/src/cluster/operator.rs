@@ -165,6 +165,16 @@ impl Cluster {
     /// Handles a process that has refused to go on.
     pub(super) fn handle_refusal(&mut self, host: HostIndex, answers: &Answers) -> CheckResult {
         let healer = &self.healers[host];
+        let quorum = answers.quorum.as_ref().ok();
+        let entry = quorum.and_then(|quorum| quorum.list.member_at(&healer.policy.peer_urls));
+        let has_other_disk = healer.is_clone || healer.missing_volume.is_some();
+        if let Some(entry) = entry.filter(|_| !self.common.auto_rejoin && !has_other_disk)
+            && healer.may_need_operator
+        {
+            // It has joined again while its volume was missing, so it is replaced by hand.
+            self.remove_id(entry.id)?;
+            return self.set_up_again(host);
+        }
         self.check_refusal(host, answers)?;
         if healer.is_dismissed {
             self.switch_off(host)
