@@ -516,8 +516,11 @@ impl Bootstrapper<'_> {
     }
 
     /// Returns the members to connect to until the log has listed them.
-    fn bootstrap_peers(&self) -> Vec<Peer> {
+    fn bootstrap_peers(&self, state: &State) -> Vec<Peer> {
         match &self.options.bootstrap {
+            // Today's options may name a machine of an earlier cluster with the same ids, which
+            // could tell this member that it was removed.
+            Some(Bootstrap::New { .. }) if state.applied().index > 0 => Vec::new(),
             Some(Bootstrap::New { members } | Bootstrap::Join { members, .. }) => {
                 members.iter().cloned().map(Peer::from).collect()
             }
@@ -539,7 +542,7 @@ impl Bootstrapper<'_> {
             last_v2_request,
             corrected_members,
         } = log;
-        let bootstrap_peers = self.bootstrap_peers();
+        let bootstrap_peers = self.bootstrap_peers(&state);
         let now = self.environment.clock.now();
         let (metrics, unix) = (Arc::default(), self.environment.clock.unix());
         let commit = raft.status().hard_state.commit.0;

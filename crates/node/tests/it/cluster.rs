@@ -556,3 +556,14 @@ fn a_put_inside_a_snapshot_is_answered_at_once_and_one_after_it_succeeds() {
     assert_eq!(cluster.outcomes[&inside], Err("request timed out".to_owned()));
     assert!(cluster.outcomes[later.last().unwrap()].is_ok());
 }
+
+#[test]
+fn a_member_with_data_calls_no_machine_that_only_its_options_name() {
+    let mut cluster = TestCluster::new(3);
+    cluster.step();
+    cluster.member(0).close().unwrap();
+    cluster.kill(0);
+    cluster.members[0].options.bootstrap = TestCluster::new(4).members[0].options.bootstrap.clone();
+    cluster.start(0);
+    assert_eq!(cluster.members[0].transport.peers.lock().unwrap().len(), 2);
+}

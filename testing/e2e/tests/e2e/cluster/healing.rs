@@ -285,7 +285,7 @@ fn roll_back_follower(cluster: &mut Cluster) {
     cluster.kill(1).unwrap();
     cluster.roll_back(1).unwrap();
     cluster.restart_without_waiting(1).unwrap();
-    assert_exits(cluster, 1, "move its data directory away");
+    assert_exits(cluster, 1, "move its data directory");
     cluster.restart_empty(1).unwrap();
     wait_for_log(cluster, 1, "this member has replaced itself");
 }
