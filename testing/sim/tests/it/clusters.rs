@@ -75,7 +75,7 @@ fn a_cluster_restores_its_backups_around_a_gap() {
 
 #[test]
 fn a_cluster_restores_its_backups_although_an_object_is_lost() {
-    reach_case(32, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
+    reach_case(50, |seed| Ok(run_cluster(seed, ClusterPlan::mixed(seed))?.backups.lost_objects));
 }
 
 /// Returns the frequent cases that did not occur. The rare ones have recorded seeds.

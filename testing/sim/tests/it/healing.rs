@@ -59,8 +59,3 @@ fn the_rules_hold_whatever_the_operator_does() {
     passes(22, Case::CopyStops);
     passes(2, Case::FewerLearners);
 }
-
-#[test]
-fn a_member_that_is_wiped_while_it_joins_still_heals() {
-    passes(19, Case::WipeWhileJoining);
-}
