@@ -19,19 +19,21 @@ pub(crate) enum Comparison {
     Unknown,
 }
 
-/// Compares two runs from the entry at `index` back to the last request. `read` returns `None` for
-/// a segment that is unreadable.
+/// Compares two runs from the entry at `index` back to the last request. Each has its own
+/// reader, which returns `None` for a segment that is unreadable.
 pub(crate) fn compare(
     [one, other]: [&Run; 2],
     mut index: u64,
-    read: impl Fn(&SegmentName) -> Result<Option<Vec<Record>>, Error>,
+    [read_one, read_other]: [impl Fn(&SegmentName) -> Result<Option<Vec<Record>>, Error>; 2],
 ) -> Result<Comparison, Error> {
     if one.id.cluster_id != other.id.cluster_id {
         return Ok(Comparison::Different);
     }
     let mut evidence = Vec::new();
     while let (Some(ours), Some(theirs)) = (one.segment_with(index), other.segment_with(index)) {
-        let (Some(our_log), Some(their_log)) = (read(ours)?, read(theirs)?) else { break };
+        let (Some(our_log), Some(their_log)) = (read_one(ours)?, read_other(theirs)?) else {
+            break;
+        };
         evidence.extend([*ours, *theirs]);
         let until = |log: Vec<Record>| log.into_iter().filter(move |it| it.entry.index() <= index);
         for (our, their) in until(our_log).rev().zip(until(their_log).rev()) {
@@ -59,10 +61,18 @@ fn may_be_same(one: &Record, other: &Record) -> bool {
 
 /// Compares two runs at the last entry that both have uploaded.
 pub(crate) fn compare_ends(store: &Store, runs: [&Run; 2]) -> Result<Comparison, Error> {
-    compare(runs, last_common_index(runs), |name| match segment::read(store, name) {
+    compare(runs, last_common_index(runs), [|name: &_| read_if_possible(store, name); 2])
+}
+
+/// Returns the entries of a segment, or `None` if another attempt could not read them either.
+pub(crate) fn read_if_possible(
+    store: &Store,
+    name: &SegmentName,
+) -> Result<Option<Vec<Record>>, Error> {
+    match segment::read(store, name) {
         Err(error) if error.unreadable_object().is_some() => Ok(None),
         records => records.map(Some),
-    })
+    }
 }
 
 fn last_common_index(runs: [&Run; 2]) -> u64 {

@@ -27,7 +27,7 @@
 //! Files in reading order: `names`, `target`, `directory`, `keys`, `object`, `store`, `segment`,
 //! `manifest`; `listing`, `catalog`, `history`, `facts`, `comparison`, `owner`; `secrets`,
 //! `buffer`, `identity`, `shipper`, `uploader`; `routes`, `plan`, `times`, `replay`, `restore`,
-//! `verify`, `prune`.
+//! `newest`, `verify`, `prune`.
 
 mod buffer;
 mod catalog;
@@ -41,6 +41,7 @@ mod keys;
 mod listing;
 mod manifest;
 mod names;
+mod newest;
 mod object;
 mod owner;
 mod plan;
@@ -68,6 +69,7 @@ pub use identity::Identity;
 pub use keys::{KeyFileError, Keys, KeysError};
 pub use listing::has_later_run;
 pub use names::{BaseName, InvalidLabel, Position, RunId, SegmentName, UnixMillis, check_label};
+pub use newest::NewestPoint;
 pub use owner::{Candidate, Ownership, find_owner};
 pub use plan::{Plan, Point};
 pub use prune::{Retention, find_expired, find_objects_of_run};

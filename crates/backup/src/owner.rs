@@ -88,7 +88,7 @@ impl Catalog {
     }
 
     /// Returns the runs of the histories that neither a claim nor a restore has ended.
-    pub fn contending_runs(&self) -> Vec<&Run> {
+    pub(crate) fn contending_runs(&self) -> Vec<&Run> {
         self.contenders().into_iter().flat_map(|history| self.runs_of(history)).collect()
     }
 

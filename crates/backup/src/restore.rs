@@ -32,7 +32,10 @@ impl Restore<'_> {
         let (mut left_out, mut warnings) = (Vec::<String>::new(), Vec::new());
         let mut first: Option<(HistoryId, Position, E)> = None;
         loop {
-            let routes = Routes::find(self.store, &self.catalog)?;
+            let routes = match (self.point, self.run) {
+                (Point::Newest, None) => Routes::find_for_newest(self.store, &self.catalog)?,
+                _ => Routes::find(self.store, &self.catalog)?,
+            };
             let planned = routes.plan(self.point, self.run);
             let is_as_good = |history, end| {
                 planned

@@ -37,10 +37,24 @@ pub struct Routes<'a> {
 impl<'a> Routes<'a> {
     /// Finds the routes. It reads only the segments in which one run may continue another.
     pub fn find(store: &'a Store, catalog: &'a Catalog) -> Result<Self, Error> {
+        Self::find_into(store, catalog, |_| true)
+    }
+
+    /// Like [`Routes::find`], if only the newest point of the owner matters. No route goes on into
+    /// a run with a base of its own, which leads as far. That saves two downloads for each old run.
+    pub(crate) fn find_for_newest(store: &'a Store, catalog: &'a Catalog) -> Result<Self, Error> {
+        Self::find_into(store, catalog, |run| run.bases.is_empty())
+    }
+
+    fn find_into(
+        store: &'a Store,
+        catalog: &'a Catalog,
+        may_enter: fn(&Run) -> bool,
+    ) -> Result<Self, Error> {
         let mut routes = Self { store, catalog, all: Vec::new(), unread: RefCell::default() };
         for run in &catalog.runs {
             for base in &run.bases {
-                let route = routes.route_from(run, *base)?;
+                let route = routes.route_from(run, *base, may_enter)?;
                 routes.all.push(route);
             }
         }
@@ -58,7 +72,12 @@ impl<'a> Routes<'a> {
         &self.catalog.runs[at.expect("routes have only runs of their catalog")]
     }
 
-    fn route_from(&self, mut run: &'a Run, base: BaseName) -> Result<Route, Error> {
+    fn route_from(
+        &self,
+        mut run: &'a Run,
+        base: BaseName,
+        may_enter: fn(&Run) -> bool,
+    ) -> Result<Route, Error> {
         let (history, segments, evidence) = (run.history, Vec::new(), Vec::new());
         let mut route = Route { history, base, segments, end: base.position, next: None, evidence };
         let mut next = run.bases.iter().find(|it| it.position.index > base.position.index);
@@ -68,7 +87,7 @@ impl<'a> Routes<'a> {
             if route.next.is_some() {
                 return Ok(route);
             }
-            let Some((other, evidence)) = self.find_continuation(run, route.end)? else {
+            let Some((other, evidence)) = self.find_continuation(run, route.end, may_enter)? else {
                 return Ok(route);
             };
             route.evidence.extend(evidence);
@@ -81,6 +100,7 @@ impl<'a> Routes<'a> {
         &self,
         run: &Run,
         end: Position,
+        may_enter: fn(&Run) -> bool,
     ) -> Result<Option<(&'a Run, Vec<SegmentName>)>, Error> {
         let is_useful = |other: &&Run| match other.bases.first() {
             Some(base) if base.position.index <= end.index => {
@@ -89,7 +109,7 @@ impl<'a> Routes<'a> {
             _ => other.segment_with(end.index + 1).is_some(),
         };
         let others = self.catalog.runs_of(run.history).filter(|other| other.id != run.id);
-        for other in others.filter(is_useful) {
+        for other in others.filter(|other| may_enter(other)).filter(is_useful) {
             if let Comparison::Same(evidence) = self.compare(run, other, end.index)? {
                 return Ok(Some((other, evidence)));
             }
@@ -99,7 +119,7 @@ impl<'a> Routes<'a> {
 
     /// Compares two runs from the entry at `index` back to the last request.
     pub(crate) fn compare(&self, one: &Run, other: &Run, index: u64) -> Result<Comparison, Error> {
-        compare([one, other], index, |name| self.read(name))
+        compare([one, other], index, [|name: &_| self.read(name); 2])
     }
 
     /// Returns the entries of a segment; `None` if it is unreadable. That must hide no route.

@@ -20,6 +20,7 @@ use super::*;
 
 mod bad_days;
 mod merges;
+mod newest;
 mod origins;
 mod owners;
 mod times;
@@ -128,7 +129,13 @@ impl Place {
     fn restore(&self, point: Point, run: Option<usize>) -> Result<State, Error> {
         let (catalog, disk) = (self.catalog(), Arc::new(SimDisk::new(0)) as Arc<dyn Disk>);
         let run = run.map(|at| catalog.runs[at].id);
-        let plan = Routes::find(&self.store, &catalog)?.plan(point, run)?;
+        let plan = Routes::find(&self.store, &catalog)?.plan(point, run);
+        if (point, run) == (Point::Newest, None) {
+            let quick = Routes::find_for_newest(&self.store, &catalog)?.plan(point, run);
+            let end = |plan: &Plan| (plan.history, plan.end.index);
+            assert_eq!(quick.as_ref().ok().map(end), plan.as_ref().ok().map(end));
+        }
+        let plan = plan?;
         let db = DbFile { disk: &disk, path: Path::new("/db"), is_scratch: true };
         Replay::begin(&self.store, &plan, db, &|_, _| {})?.finish(|_, _| Ok(()))
     }

@@ -2,16 +2,18 @@
 //!
 //! The guarantee: members form a cluster only if all of them have found the same point of the
 //! target's owner. A target that is empty, unreadable or disputed makes them wait; they never start
-//! empty. They also wait if their own backups go elsewhere and show that the cluster has lived on.
-//! And they form none in the place of a cluster that had other voters, which may still run.
+//! empty. With further targets in `--backup-url`, they take the one that gets furthest, and wait
+//! unless it provably has all that the others have. And they form no cluster in the place of one
+//! that had other voters, which may still run.
 
 use std::cell::Cell;
+use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use backup::{Catalog, DbFile, Keys, Plan, Point, Position, Restore, Routes, Run, RunId, Store};
+use backup::{Catalog, DbFile, Keys, NewestPoint, Plan, Point, Restore, Routes, Store};
 use config::MemberConfig;
 use env::{Clock as _, Disk, RealClock, RealDisk};
 use node::Member;
@@ -31,9 +33,6 @@ use crate::bootstrap::{self, ClusterSpec};
 /// The time after which the newest point is looked for again. The last member of the former cluster
 /// may have uploaded more since.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
-/// The time by which one of two healthy targets may be ahead of the other, in milliseconds. With a
-/// longer lead, the members wait for the operator's choice.
-const MAX_LEAD_MILLIS: u64 = 5000;
 /// The interval in which the progress of a restore is logged.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// The time for which a member of the former cluster is asked whether it runs.
@@ -56,10 +55,8 @@ pub(super) struct InitialBackup {
 struct Found {
     /// The target that has it.
     source: Source,
-    plan: Plan,
     /// The token of the cluster that is restored from it.
     token: String,
-    warnings: Vec<String>,
 }
 
 /// A target, with a store that repeats failed requests.
@@ -122,9 +119,8 @@ impl InitialBackup {
                 let sources = others.iter().map(|other| &other.source).chain([initial]);
                 self.stores.extend(sources.map(|source| source.store.clone()));
             }
-            let cluster = self.cluster.clone();
-            let search =
-                move || opened.and_then(|(it, others)| find_newest(&it, &cluster, &others));
+            let given = self.cluster.token.clone();
+            let search = move || opened.and_then(|(it, others)| find_newest(&it, &others, &given));
             match spawn(search) {
                 Ok(search) => self.search = Some(search),
                 Err(error) => self.found = Err(error.to_string()),
@@ -161,7 +157,7 @@ impl InitialBackup {
             run = %plan.last_run(),
             "restored the initial backup"
         );
-        for warning in found.warnings.into_iter().chain(warnings) {
+        for warning in warnings {
             tracing::warn!(warning, "restored the initial backup");
         }
         Ok(())
@@ -184,55 +180,33 @@ fn spawn<T: Send + 'static>(
     Ok(result)
 }
 
-/// Returns the newest point, unless one of the other targets may have later data.
-fn find_newest(
-    initial: &Source,
-    cluster: &ClusterSpec,
-    others: &[OtherTarget],
-) -> Result<Found, String> {
-    let first = initial.find_newest(&cluster.token)?;
-    let Plan { history, end, .. } = first.plan;
-    let mut newest = first;
+/// Returns the newest point of all targets, if its replay passes through the ends of the others.
+/// `given` is the token in the options.
+fn find_newest(initial: &Source, others: &[OtherTarget], given: &str) -> Result<Found, String> {
+    let first = NewestPoint::find(&initial.store).and_then(|it| it.ok_or(backup::Error::Empty));
+    let mut points = vec![(initial, first.map_err(describe)?)];
     for other in others {
-        let Some(later) = other.find_later_end(&newest.plan)? else { continue };
-        let is_close = other.is_spare
-            && later.end.time.0.abs_diff(end.time.0) <= MAX_LEAD_MILLIS
-            && later.run.cluster_id == history.cluster_id
-            && later.end.index > end.index;
-        let url = &other.source.url;
-        if !is_close {
+        points.extend(other.find_newest()?.map(|point| (&other.source, point)));
+    }
+    points.sort_by_key(|(_, point)| Reverse(point.plan.end.index));
+    let (source, newest) = points.remove(0);
+    for (other, point) in points {
+        if !newest.passes_through(&point).map_err(describe)? {
             return Err(format!(
-                "--backup-url {url} has a backup of its own, with {}: to restore that, name it in \
-                 --initial-backup. Otherwise, set an unused --backup-url",
-                later.end
+                "{} ends with {}, but {} has a backup of its own or an outdated one, with {}: check \
+                 that both are mounted. Then name the right one in --initial-backup, and take the \
+                 other out of --backup-url",
+                source.url, newest.plan.end, other.url, point.plan.end
             ));
         }
-        // All members must choose the same point, and each may have a directory of its own.
-        if url.is_bucket() || cluster.members.members().len() == 1 {
-            newest =
-                other.source.find_newest(&cluster.token).map_err(|it| format!("{url}: {it}"))?;
-        } else {
-            newest.warnings.push(format!("the last writes are left out: {url} has {}", later.end));
-        }
     }
-    Ok(newest)
+    let token = newest.plan.cluster_token(given, shared_revision(newest.highest_revision));
+    Ok(Found { source: source.clone(), token })
 }
 
 impl Source {
     fn open(config: &MemberConfig, url: &TargetUrl) -> Result<Self, String> {
         Ok(Self { url: url.clone(), store: open_store(config, url)? })
-    }
-
-    fn find_newest(&self, given: &str) -> Result<Found, String> {
-        let catalog = Catalog::read(&self.store).map_err(describe)?;
-        let routes = Routes::find(&self.store, &catalog).map_err(describe)?;
-        let plan = routes.plan(Point::Newest, None).map_err(describe)?;
-        // A wrong key is noticed before any member restores. Other errors may have a detour.
-        if let Err(error @ backup::Error::UnknownKey(_)) = routes.check_base(&plan.base) {
-            return Err(describe(error));
-        }
-        let token = plan.cluster_token(given, shared_revision(routes.highest_revision(None)));
-        Ok(Found { source: self.clone(), plan, token, warnings: Vec::new() })
     }
 }
 
@@ -255,45 +229,18 @@ fn other_targets(config: &MemberConfig, initial: &TargetUrl) -> Result<Vec<Other
 }
 
 impl OtherTarget {
-    /// Returns the end of data that is later than the plan. Unless the target is a spare, any other
-    /// cluster counts.
-    fn find_later_end(&self, plan: &Plan) -> Result<Option<RunEnd>, String> {
-        let Self { source: Source { url, .. }, store, is_spare } = self;
-        let doubt = |cause: &str| {
-            format!(
-                "{url} may have newer data; if it is lost, take it out of --backup-url: {cause}"
-            )
+    /// Returns `None` for the unused target of a cluster that begins as the copy of another one.
+    fn find_newest(&self) -> Result<Option<NewestPoint>, String> {
+        let cause = match NewestPoint::find(&self.store) {
+            Ok(None) if self.is_spare => "it is empty, or is not mounted".to_owned(),
+            Ok(point) => return Ok(point),
+            Err(error) => error.to_string(),
         };
-        let catalog =
-            Catalog::read_logs_of(store, |_| false).map_err(|it| doubt(&it.to_string()))?;
-        let runs =
-            if *is_spare { catalog.contending_runs() } else { Vec::from_iter(&catalog.runs) };
-        let is_planned = |run: &Run| run.id.cluster_id == plan.history.cluster_id;
-        let has_successor =
-            catalog.runs.iter().any(is_planned) && !runs.iter().copied().any(is_planned);
-        let later = runs.into_iter().filter_map(|run| {
-            // A cluster that was wiped or restored since can have a lower index and revision.
-            let is_younger = run.id.start > plan.end.time;
-            let end = run.end().filter(|end| match is_planned(run) {
-                true => end.index > plan.end.index || (is_younger && end.index < plan.end.index),
-                false => {
-                    !is_spare || has_successor || is_younger || end.revision > plan.end.revision
-                }
-            })?;
-            Some(RunEnd { run: run.id, end })
-        });
-        let later = later.max_by_key(|it| (it.end.revision, it.end.index));
-        let mut ends = catalog.runs.iter().filter(|run| is_planned(run)).filter_map(Run::end);
-        if *is_spare && later.is_none() && ends.all(|end| end.index < plan.base.position.index) {
-            return Err(doubt("it is empty or outdated, or is not mounted"));
-        }
-        Ok(later)
+        let url = &self.source.url;
+        Err(format!(
+            "{url} may have newer data; if it is lost, take it out of --backup-url: {cause}"
+        ))
     }
-}
-
-struct RunEnd {
-    run: RunId,
-    end: Position,
 }
 
 fn describe(error: backup::Error) -> String {
