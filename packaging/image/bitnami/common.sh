@@ -71,17 +71,17 @@ ctl() (
   if [ "${ETCD_AUTO_TLS:-}" = true ]; then
     set -- "$@" --insecure-skip-tls-verify
   elif [ -f "${ETCD_CERT_FILE:-}" ]; then
-    unset ETCDCTL_CERT ETCDCTL_KEY
     set -- "$@" --cert="$ETCD_CERT_FILE" --key="${ETCD_KEY_FILE:-}"
   fi
   if [ -f "${ETCD_TRUSTED_CA_FILE:-}" ]; then
-    unset ETCDCTL_CACERT
     set -- "$@" --cacert="$ETCD_TRUSTED_CA_FILE"
   fi
-  unset ETCDCTL_ENDPOINTS
+  case ${ETCD_EXTRA_AUTH_FLAGS:-} in *--user*:*) unset ETCDCTL_PASSWORD ;; esac
+  # The scripts read the default output.
+  unset ETCDCTL_WRITE_OUT
   IFS=' ,;'
   # shellcheck disable=SC2086 # a list of flags
-  exec etcdctl --endpoints="$endpoints" "$@" ${ETCD_EXTRA_AUTH_FLAGS:-}
+  exec_etcdctl --endpoints="$endpoints" "$@" ${ETCD_EXTRA_AUTH_FLAGS:-}
 )
 
 # Prints the client URLs of the other members: their hosts in ETCD_INITIAL_CLUSTER with the scheme

@@ -42,6 +42,22 @@ variable_name() {
   echo "$1" | tr a-z- A-Z_
 }
 
+# Replaces this process by etcdctl. The flags take the place of their variables, which the user may
+# have set for the container: etcdctl refuses to have both.
+exec_etcdctl() {
+  for argument; do
+    case ${argument%%=*} in
+      --) break ;;
+      *[!a-z-]*) ;;
+      --?*)
+        argument=${argument#--}
+        unset "ETCDCTL_$(variable_name "${argument%%=*}")"
+        ;;
+    esac
+  done
+  exec etcdctl "$@"
+}
+
 # Turns each ETCD_CFG_NAME into a variable of etcd. NAME is in the notation of the config file, in
 # which the options of TLS are in the sections client-transport-security and
 # peer-transport-security.
@@ -85,6 +101,13 @@ has_others() {
   [ -n "$(peer_urls_of_others)" ]
 }
 
+# Returns whether --force-new-cluster makes this member a cluster of its own.
+is_forced() {
+  has_data || return
+  case " $flags " in *'-force-new-cluster '* | *'-force-new-cluster=true '*) return 0 ;; esac
+  case ${ETCD_FORCE_NEW_CLUSTER:-} in 1 | [Tt]*) ;; *) return 1 ;; esac
+}
+
 # Lets the member join its cluster and replace itself, and form a cluster unless its state is
 # `existing`. The arguments are the snapshot and the backup for a new cluster; each may be empty.
 set_cluster_options() {
@@ -92,7 +115,7 @@ set_cluster_options() {
   # Each container that an operator starts is meant to vote.
   set_option max-voters 0
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
-    set_option join "$(peer_urls_of_others)"
+    is_forced || set_option join "$(peer_urls_of_others)"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
     # Not with data: in an upgrade, this script reaches pods whose older server refuses `auto`.
     has_others && unset ETCD_INITIAL_CLUSTER_STATE && set_option initial-cluster-state auto

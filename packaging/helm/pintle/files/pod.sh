@@ -22,13 +22,10 @@ ctl() (
 )
 
 # Calls etcdctl with the password of root, if there is one.
-as_root() {
-  if [ -z "$root_password" ]; then
-    etcdctl "$@"
-  else
-    ETCDCTL_USER=root ETCDCTL_PASSWORD=$root_password etcdctl "$@"
-  fi
-}
+as_root() (
+  [ -z "$root_password" ] || export ETCDCTL_USER=root ETCDCTL_PASSWORD="$root_password"
+  exec_etcdctl "$@"
+)
 
 # Reads the initial members, the state of the cluster, and the options of etcdctl. They are in a
 # file, not in the variables of the pod, so that a change does not restart the pod, and so that
@@ -217,6 +214,8 @@ root_password=
 if [ "$command" = remove-from ] && [ ! -e "${ETCD_ROOT_PASSWORD_FILE:-}" ]; then
   unset ETCD_ROOT_PASSWORD_FILE
 fi
+# This script reads the default output.
+[ "$command" = ctl ] || unset ETCDCTL_WRITE_OUT
 read_settings
 case $command in
   start) start "$@" ;;

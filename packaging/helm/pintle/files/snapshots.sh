@@ -1,15 +1,16 @@
 # shellcheck shell=sh
 # Saves snapshots and deletes old ones. Needs member.sh.
 
-# Saves a snapshot from the first member that sends one, and deletes old ones:
+# Saves a snapshot from the first member that is up to date, and deletes old ones:
 # save_snapshot DIRECTORY COUNT URLS
 save_snapshot() {
   # An interrupted job leaves a file.
   rm -f "$1"/db-*.part
   while file=$1/db-$(date -u +%Y-%m-%d_%H-%M-%S) && [ -e "$file" ]; do sleep 1; done
   for url in $(echo "$3" | tr , ' '); do
-    if ctl "$url" snapshot save "$file.part"; then
-      etcdutl snapshot status "$file.part"
+    # A member that is cut off would send old data. It cannot answer this read.
+    if ctl "$url" get health >/dev/null && ctl "$url" snapshot save "$file.part" &&
+      etcdutl snapshot status "$file.part"; then
       keep_other_history "$1" "$file.part" "$2"
       mv "$file.part" "$file"
       sync "$1" 2>/dev/null || :

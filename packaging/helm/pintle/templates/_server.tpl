@@ -30,11 +30,14 @@
 
 {{/*
 "new" if the pods may form a cluster, otherwise "existing". Pods that are ready have data, so a new cluster would hide its loss,
-unless there are no volumes or no other members, or a snapshot or backup is to be restored.
+unless there are no volumes or no other members, or a snapshot or backup is to be restored. The state also stays
+"existing" in an upgrade during an outage, when no pod is ready.
 */}}
 {{- define "pintle.initialClusterState" -}}
 {{- include "pintle.readExisting" . -}}
-{{- $hasData := and (dig "status" "readyReplicas" 0 .existing.statefulSet) .Values.persistence.enabled
+{{- $scripts := lookup "v1" "ConfigMap" (include "pintle.namespace" .) (printf "%s-scripts" (include "pintle.fullname" .)) -}}
+{{- $wasExisting := contains "ETCD_INITIAL_CLUSTER_STATE='existing'" (dig "data" "cluster.env" "" $scripts) -}}
+{{- $hasData := and (or $wasExisting (dig "status" "readyReplicas" 0 .existing.statefulSet)) .Values.persistence.enabled
   (gt (int .Values.replicaCount) 1) (not .Values.startFromSnapshot.enabled)
   (not (include "pintle.backup" . | fromYaml).initialUrl) -}}
 {{- .Values.initialClusterState | default (empty $hasData | ternary "new" "existing") -}}

@@ -546,3 +546,23 @@ fn quotas_reach_a_running_pod_and_wrong_ones_do_not() {
     pods.wait_for(0, &put, |output| output.code == 0);
     assert_ne!(Chart::find("helm-wrong-quota").template(&[&rule("many")]).code, 0);
 }
+
+#[test]
+#[ignore = "needs Helm"]
+fn a_pod_without_a_quorum_gives_no_snapshot_and_can_be_forced() {
+    const VALUES: &str =
+        "--set=replicaCount=2,auth.rbac.create=false,disasterRecovery.enabled=true";
+    let mut pods = Pods::install("helm-survivor", &[VALUES]);
+    (0..2).for_each(|pod| pods.start(pod));
+    pods.wait_for_members(2);
+    pods.delete_pod(1);
+    let output = pods.run_job("etcd-snapshotter");
+    assert!(output.code != 0 && output.stderr.contains("no member has sent"), "{output:?}");
+
+    pods.delete_pod(0);
+    let force =
+        "--set-string=extraEnvVars[0].name=ETCD_FORCE_NEW_CLUSTER,extraEnvVars[0].value=true";
+    pods.upgrade(&[VALUES, "--set=initialClusterState=existing", force]);
+    pods.start(0);
+    pods.wait_for_members(1);
+}

@@ -223,6 +223,14 @@ fn the_image_with_a_shell_replaces_bitnamis() {
     assert_eq!(image.run(&volume, &root, &get).stdout, "blue\n");
     member.interrupt().unwrap();
 
+    // A volume of etcd lacks this file. The user's settings for etcdctl must not stop the script.
+    std::fs::remove_file(volume.join("data/member/auth-enabled")).unwrap();
+    let flags = format!("--user root:{PASSWORD}");
+    let own = [("ETCDCTL_WRITE_OUT", "json"), ("ETCD_EXTRA_AUTH_FLAGS", &flags)];
+    let member = image.start(&volume, &[settings, own].concat(), &[]);
+    image.wait_until_healthy(&member, &volume, &root);
+    member.interrupt().unwrap();
+
     // After the loss of the data, the newest snapshot is restored.
     std::fs::remove_dir_all(volume.join("data")).unwrap();
     let recovery = [&settings[..], &backup[..1], &[("ETCD_DISASTER_RECOVERY", "yes")]].concat();

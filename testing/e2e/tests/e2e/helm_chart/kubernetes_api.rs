@@ -67,6 +67,11 @@ fn kubernetes_accepts_an_installation_and_upgrades() {
     assert_eq!(upgraded.code, 0, "{upgraded:?}");
     assert!(hooks().contains("helm.sh/hook: pre-upgrade,pre-rollback\n"));
     assert!(manifest().contains("ETCD_INITIAL_CLUSTER_STATE='existing'"));
+    // A pipeline runs during an outage.
+    let down = r#"--patch={"status": {"readyReplicas": 0}}"#;
+    apiserver.kubectl(&["patch", "statefulset/etcd", "--subresource=status", down]);
+    assert_eq!(upgrade("replicaCount=3").code, 0);
+    assert!(manifest().contains("ETCD_INITIAL_CLUSTER_STATE='existing'"));
 
     assert_eq!(upgrade("replicaCount=0").code, 0);
     let refused = upgrade("replicaCount=1");
