@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use config::{ClusterState, MemberConfig};
-use node::rejoin::{Action, Answers, MemberList, Policy, Rejoin};
+use node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin};
 use node::{Bootstrap, Environment, Fatal, MemberId, Node};
 use peer::Dialer;
 use tokio::time::{Instant, sleep};
@@ -187,7 +187,7 @@ impl Healer {
                 },
             };
             room.set_reason(&reason, may_form && questions.is_unformed(&answers).await);
-            log.pause(reason).await;
+            log.pause_at_most(longest_pause(&answers), reason).await;
         }
     }
 
@@ -330,6 +330,13 @@ async fn urls_in_options(config: &MemberConfig) -> Vec<String> {
     members.flatten().map(ToString::to_string).collect()
 }
 
+/// Returns a short pause while founders are about to form their cluster. One that misses the moment
+/// has to join, for which it needs their client URLs.
+fn longest_pause(answers: &Answers) -> Duration {
+    let mut statuses = answers.at_urls.iter().flat_map(|answer| &answer.status);
+    if statuses.any(|it| it.state == DataState::Listening) { SHORT_PAUSE } else { LONG_PAUSE }
+}
+
 fn log_start(bootstrap: &Bootstrap, answers: &Answers) {
     match bootstrap {
         Bootstrap::New { .. } => {
@@ -358,6 +365,10 @@ impl WaitLog {
 
     /// Logs the reason if that is due, and waits for the next attempt.
     async fn pause(&mut self, reason: String) {
+        self.pause_at_most(LONG_PAUSE, reason).await;
+    }
+
+    async fn pause_at_most(&mut self, longest: Duration, reason: String) {
         if self.since.is_none() {
             tracing::info!(reason, "{}", self.message);
         }
@@ -368,6 +379,6 @@ impl WaitLog {
             self.warned_at = Some(Instant::now());
             tracing::warn!(reason, "{}", self.message);
         }
-        sleep(LONG_PAUSE).await;
+        sleep(longest).await;
     }
 }

@@ -133,9 +133,11 @@ impl Admin {
         let is_other_voter = |member: &&Member| {
             !member.is_learner && !member.peer_urls.iter().any(|url| own_peer_urls.contains(url))
         };
-        let urls = members.filter(is_other_voter).flat_map(|member| &member.client_urls);
+        let urls = members
+            .filter(is_other_voter)
+            .flat_map(|member| client_urls(member, self.user.is_some()));
         let mut asking = JoinSet::new();
-        for url in urls.cloned().collect::<BTreeSet<_>>() {
+        for url in urls.collect::<BTreeSet<_>>() {
             let mut client = self.client_of((url.clone(), None), self.user_at(&url)?)?;
             let own_urls = own_peer_urls.to_vec();
             asking.spawn(async move {
@@ -152,7 +154,9 @@ impl Admin {
                 Err(error) => errors.insert(format!(" ({url}: {error})")),
             };
         }
-        Err(format!("no quorum has confirmed the members{}", String::from_iter(errors)))
+        let advice = ". If they run, this member must reach their --advertise-client-urls";
+        let advice = if errors.is_empty() { "" } else { advice };
+        Err(format!("no quorum has confirmed the members{}{advice}", String::from_iter(errors)))
     }
 
     /// Checks that the user may change the members. Returns the status of the other member.
@@ -201,6 +205,22 @@ impl Admin {
         let reply = session.client.unary(request).await;
         reply.map_err(|error| format!("the cluster did not {what}: {}", explain(error)))
     }
+}
+
+/// Returns the URLs at which a member may serve clients. One that advertises `0.0.0.0` or
+/// `localhost` is also looked for at the host of its peer URL. A password is not sent there in the
+/// place of `localhost`, because another program may have that port.
+fn client_urls(member: &Member, has_password: bool) -> Vec<String> {
+    let parse = |url: &String| Url::parse(url).ok().filter(|url| !url.scheme().is_unix());
+    let peer = member.peer_urls.iter().find_map(parse);
+    let is_local = |url: &Url| {
+        url.ip_address().is_some_and(|it| it.is_unspecified())
+            || (url.is_loopback() && !has_password)
+    };
+    let at_peer_host = |url: Url| url.with_host_port(peer.as_ref()?.hostname(), url.port()).ok();
+    let others =
+        member.client_urls.iter().filter_map(parse).filter(is_local).filter_map(at_peer_host);
+    others.map(|url| url.to_string()).chain(member.client_urls.clone()).collect()
 }
 
 /// Returns the member list after a linearizable read, which etcd 3.4 does not offer for the list.
@@ -291,6 +311,25 @@ fn tls_info(config: &MemberConfig, peer_tls: &TlsInfo) -> TlsInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_advertises_no_host_of_its_own_is_looked_for_at_that_of_its_peer_url() {
+        for (url, has_password, is_looked_for) in [
+            ("http://0.0.0.0:2379", true, true),
+            ("http://localhost:2379", false, true),
+            ("http://localhost:2379", true, false),
+            ("http://other:2379", false, false),
+        ] {
+            let member = proto::etcdserverpb::Member {
+                peer_urls: vec!["http://m1:2380".to_owned()],
+                client_urls: vec![url.to_owned()],
+                ..Default::default()
+            };
+            let expected = is_looked_for.then_some("http://m1:2379").into_iter().chain([url]);
+            let urls = client_urls(&member_list(1, vec![member]).members[0], has_password);
+            assert_eq!(urls, Vec::from_iter(expected));
+        }
+    }
 
     #[test]
     fn a_password_is_one_line_as_editors_save_it() {
