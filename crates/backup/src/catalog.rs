@@ -6,7 +6,7 @@ use std::num::NonZeroU64;
 
 use crate::directory::TEMPORARY_SUFFIX;
 use crate::facts::Fact;
-use crate::listing::{Listed, list_root, list_window};
+use crate::listing::{Listed, Windows, list_root, list_window};
 use crate::manifest::Manifest;
 use crate::names::Name;
 use crate::store::read_each;
@@ -44,8 +44,9 @@ pub struct Run {
     pub(crate) parts: BTreeMap<u64, Vec<String>>,
     /// Files that an interrupted upload has left.
     pub(crate) temporary: Vec<String>,
-    /// Whether two segments have the same number, because a running machine was copied.
-    pub(crate) has_two_writers: bool,
+    /// The numbers that two segments share, because a running machine was copied. No replay uses
+    /// these segments, since it could mix the writes of both machines.
+    pub(crate) shared_sequences: BTreeSet<u64>,
 }
 
 impl Catalog {
@@ -81,7 +82,17 @@ impl Catalog {
     fn add_windows(&mut self, store: &Store) -> Result<(), Error> {
         let next = |run: &Run| run.segments.iter().map(|it| it.sequence + 1).max().unwrap_or(0);
         let windows: Vec<_> = self.runs.iter().map(|run| (run.id, next(run))).collect();
-        let list = |&(run, next): &(RunId, u64)| list_window(store, run, next);
+        let last_runs: BTreeMap<_, _> =
+            self.runs.iter().map(|it| (it.id.cluster_id, it.id)).collect();
+        let list = |&(run, next): &(RunId, u64)| {
+            let may_be_pruned = next == 0 && last_runs[&run.cluster_id] != run;
+            list_window(
+                store,
+                run,
+                next,
+                if may_be_pruned { Windows::One } else { Windows::AndLater },
+            )
+        };
         read_each(&windows, NonZeroU64::MIN, list, |at, segments| {
             self.runs[at].segments.extend(segments);
             Ok(())
@@ -128,14 +139,21 @@ impl Catalog {
         Ok(errors)
     }
 
-    /// Returns the only run whose base has this name, among all runs or the given one.
-    pub fn find_label(&self, label: &str, only: Option<RunId>) -> Result<RunId, Error> {
+    /// Returns the only run whose base has this name, among all runs or the given one. Unless it
+    /// is given, it must be a run of the owner, or of a cluster from which that was restored.
+    pub fn find_label(
+        &self,
+        store: &Store,
+        label: &str,
+        only: Option<RunId>,
+    ) -> Result<RunId, Error> {
         let runs = self.runs.iter().filter(|run| only.is_none_or(|id| id == run.id));
         let runs = runs.filter(|run| run.label.as_deref() == Some(label));
         let bases: Vec<_> = runs.filter_map(|run| run.bases.first()).collect();
         match bases[..] {
             [] => Err(Error::UnknownLabel(label.to_owned())),
-            [base] => Ok(base.run),
+            [base] if only.is_some() || self.leads_to_owner(store, base)? => Ok(base.run),
+            [base] => Err(Error::LabelOfOther { label: label.to_owned(), run: base.run }),
             _ => {
                 let runs = bases.iter().map(|base| format!("{}, with {}", base.run, base.position));
                 Err(Error::AmbiguousLabel { label: label.to_owned(), runs: runs.collect() })
@@ -173,7 +191,7 @@ impl Run {
             replaced: Vec::new(),
             parts: BTreeMap::new(),
             temporary: Vec::new(),
-            has_two_writers: false,
+            shared_sequences: BTreeSet::new(),
         }
     }
 
@@ -186,7 +204,9 @@ impl Run {
             if !later.has_sequence(segment.sequence) {
                 return false;
             }
-            self.has_two_writers |= !later.replaces(segment) && later != segment;
+            if !later.replaces(segment) && later != segment {
+                self.shared_sequences.insert(later.sequence);
+            }
             self.replaced.extend((later != segment).then_some(*segment));
             true
         });
@@ -204,6 +224,12 @@ impl Run {
     /// Returns whether it has a base, a part of one, or a segment.
     pub(crate) fn has_data(&self) -> bool {
         self.end().is_some() || !self.parts.is_empty()
+    }
+
+    /// Returns whether it is the first run of its history, and nothing of it is pruned.
+    pub(crate) fn has_start_of_history(&self) -> bool {
+        self.origin.is_none_or(|origin| origin.index == 0)
+            && self.segments.first().is_some_and(|first| first.first_sequence == 0)
     }
 
     /// Returns the highest index that its member is known to have applied.

@@ -88,7 +88,7 @@ pub(crate) fn find_conflict<'a>(
 ) -> Result<Option<[&'a Run; 2]>, Error> {
     let runs: Vec<_> = catalog.runs_of(history).collect();
     for (at, later) in runs.iter().enumerate().rev() {
-        if later.has_two_writers {
+        if !later.shared_sequences.is_empty() {
             return Ok(Some([later, later]));
         }
         for earlier in runs[..at].iter().rev() {

@@ -42,6 +42,12 @@ pub enum Error {
     /// No base has this name.
     #[error("there is no backup with the name {0:?}: `backup list` shows the names")]
     UnknownLabel(String),
+    /// The only base with this name is not known to be the owner's.
+    #[error(
+        "the backup {label:?} may be from another cluster than yours: see `backup list`, and add \
+         --run {run} if it is the right one"
+    )]
+    LabelOfOther { label: String, run: RunId },
     /// Several bases have this name.
     #[error("these runs have the name {label:?}; choose one with --run: {}", join(runs))]
     AmbiguousLabel { label: String, runs: Vec<String> },
@@ -116,8 +122,11 @@ impl Error {
     pub fn unreadable_object(&self) -> Option<&str> {
         match self {
             Self::UnknownKey(name) | Self::NewerFormat { name, .. } => Some(name),
-            Self::Target { name, source, .. } => {
-                (source.kind() == io::ErrorKind::PermissionDenied).then_some(name)
+            Self::Target { action, name, source } => {
+                // A bucket answers with 400 if its own key for the object is disabled.
+                let is_rejected =
+                    *action == "download" && source.kind() == io::ErrorKind::InvalidInput;
+                (is_rejected || source.kind() == io::ErrorKind::PermissionDenied).then_some(name)
             }
             _ => self.bad_object(),
         }

@@ -83,4 +83,4 @@ pub use store::{Store, object_bytes};
 pub use target::{Target, Visitor};
 pub use times::{Range, find_gaps};
 pub use uploader::{TargetStatus, Uploader};
-pub use verify::{Verification, verify};
+pub use verify::{Verification, find_lost_base, verify};

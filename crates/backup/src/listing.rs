@@ -1,7 +1,7 @@
 //! Lists the objects of a target, with a number of requests that hardly depends on its age.
 //!
 //! A run may keep the segments that wait for their merge in a *window*: a directory below `recent`
-//! that is named after the first of them. Only the open window of a run is ever listed. So no
+//! that is named after the first of them. A listing begins at the open window of a run. So no
 //! listing passes the segments that a locked bucket has kept, or the markers that a bucket with
 //! versions has for those that are deleted.
 
@@ -20,6 +20,15 @@ pub(crate) enum Listed {
     Object(String),
     /// The segments of this run that were listed so far are not followed by the next ones.
     Skip(RunId),
+}
+
+/// The windows that [`list_window`] looks at.
+#[derive(Clone, Copy)]
+pub(crate) enum Windows {
+    One,
+    /// Later ones exist only if a merged segment is lost. If the whole log is pruned, this would
+    /// pass the delete markers of all windows.
+    AndLater,
 }
 
 /// Lists everything but the windows. Skips to the end of each long log that is not wanted whole.
@@ -105,8 +114,18 @@ pub(crate) fn list_log(
 
 /// Returns the segments after those that a listing of `log` has shown. `next` is the number of the
 /// first of them.
-pub(crate) fn list_window(store: &Store, run: RunId, next: u64) -> Result<Vec<SegmentName>, Error> {
-    let window = segments_in(&store.names(&run.window_directory(next), "")?);
+pub(crate) fn list_window(
+    store: &Store,
+    run: RunId,
+    next: u64,
+    windows: Windows,
+) -> Result<Vec<SegmentName>, Error> {
+    let directory = run.window_directory(next);
+    let mut window = segments_in(&match windows {
+        Windows::One => store.names(&directory, "")?,
+        Windows::AndLater => store.names(&run.windows_directory(), &directory)?,
+    });
+    window.retain(|segment| segment.sequence >= next);
     let is_whole = window.iter().zip(next..).all(|(segment, number)| segment.sequence == number);
     if is_whole && !window.is_empty() {
         return Ok(window);

@@ -205,8 +205,12 @@ impl RunId {
         format!("{ROOT}/{self}/log")
     }
 
+    pub(crate) fn windows_directory(&self) -> String {
+        format!("{RECENT}/{self}")
+    }
+
     pub(crate) fn window_directory(&self, first_sequence: u64) -> String {
-        format!("{RECENT}/{self}/{first_sequence:010}")
+        format!("{}/{first_sequence:010}", self.windows_directory())
     }
 
     /// Returns the run to which an object belongs.

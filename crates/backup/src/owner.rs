@@ -16,7 +16,12 @@ use std::fmt;
 use crate::buffer::MAX_CLOCK_LEAD;
 use crate::comparison::find_conflict;
 use crate::facts::Fact;
-use crate::{Catalog, Error, HistoryEnd, HistoryId, Position, Run, RunId, Store, UnixMillis};
+use crate::{
+    BaseName, Catalog, Error, HistoryEnd, HistoryId, Position, Run, RunId, Store, UnixMillis,
+};
+
+/// The least by which a restore raises the revision, unless it keeps that.
+const MIN_REVISION_JUMP: i64 = 1_000_000_000;
 
 /// The owner of a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,6 +140,30 @@ impl Catalog {
             }
         }
         lineage
+    }
+
+    /// Returns whether the target has an owner, and a base is in its lineage.
+    pub(crate) fn leads_to_owner(&self, store: &Store, base: &BaseName) -> Result<bool, Error> {
+        let Ownership::Owned(owner) = find_owner(store, self)? else { return Ok(false) };
+        Ok(self.lineage(&[owner]).into_iter().any(|(history, last)| {
+            base.position.index <= last && self.runs_of(history).any(|run| run.id == base.run)
+        }))
+    }
+
+    /// Returns whether a cluster that was restored from a history may have used one of its
+    /// revisions again, as it does after `--keep-revision`. Its own copy may be pruned by now.
+    pub(crate) fn may_be_reused(&self, history: HistoryId, revision: i64) -> bool {
+        let is_successor =
+            |other: &HistoryId| *other != history && self.lineage(&[*other]).contains_key(&history);
+        self.lineage(&self.contenders()).into_keys().filter(is_successor).any(|successor| {
+            let runs = self.runs_of(successor);
+            let bases = runs.clone().flat_map(|run| &run.bases);
+            let Some(first) = bases.map(|base| base.position.revision).min() else { return false };
+            let has_jumped = first.saturating_sub(revision) >= MIN_REVISION_JUMP;
+            let began_later = first >= revision && runs.clone().any(Run::has_start_of_history);
+            let has_reached = runs.filter_map(Run::end).any(|end| end.revision >= revision);
+            has_reached && !has_jumped && !began_later
+        })
     }
 
     /// Returns the history that a cluster continues if it is restored from this one. That is the

@@ -97,13 +97,7 @@ impl Routes<'_> {
     /// point of the owner, or one from before the restore that has led to the owner.
     pub fn plan(&self, point: Point, run: Option<RunId>) -> Result<Plan, Error> {
         let owner = if run.is_none() { self.owner_at(point)? } else { None };
-        let lineage = self.catalog.lineage(&self.catalog.contenders());
-        let counts = |history, index| lineage.get(&history).is_some_and(|last| index <= *last);
-        let routes = self.all.iter().filter(|route| match run {
-            Some(id) => route.has_run(id),
-            None => counts(route.history, route.base.position.index),
-        });
-        let routes: Vec<_> = routes.collect();
+        let routes = self.of_run_or_owner(run);
         if routes.is_empty() {
             return Err(Error::Empty);
         }
@@ -112,13 +106,31 @@ impl Routes<'_> {
             Point::Revision(revision) => self.plan_revision(&routes, revision)?,
             Point::Time(time) => self.plan_time(&routes, time)?,
         };
-        let plan = plan.filter(|plan| run.is_some() || counts(plan.history, plan.end.index));
-        let has_other_runs = run.is_none() && routes.len() < self.all.len();
-        plan.ok_or_else(|| Error::NotRestorable {
+        let lineage = self.catalog.lineage(&self.catalog.contenders());
+        let counts = |Plan { history, end, .. }: &Plan| {
+            let is_reused = matches!(point, Point::Revision(_))
+                && self.catalog.may_be_reused(*history, end.revision);
+            lineage.get(history).is_some_and(|last| end.index <= *last) && !is_reused
+        };
+        let has_other_runs = run.is_none() && (plan.is_some() || routes.len() < self.all.len());
+        plan.filter(|plan| run.is_some() || counts(plan)).ok_or_else(|| Error::NotRestorable {
             point,
             nearest: nearest(&routes, point),
             has_other_runs,
         })
+    }
+
+    /// Returns the routes of a run. Without one, returns those of each history that may be the
+    /// owner, and of the histories from which that was restored.
+    pub fn of_run_or_owner(&self, run: Option<RunId>) -> Vec<&Route> {
+        let lineage = self.catalog.lineage(&self.catalog.contenders());
+        let routes = self.all.iter().filter(|route| match run {
+            Some(id) => route.has_run(id),
+            None => {
+                lineage.get(&route.history).is_some_and(|last| route.base.position.index <= *last)
+            }
+        });
+        routes.collect()
     }
 
     /// Returns the owner. A target without one still has the times from before its dispute, and the

@@ -145,7 +145,9 @@ impl Route {
             let is_reached = |next: &BaseName| {
                 self.end.index >= next.position.index && self.end.time >= next.position.time
             };
-            if segment.first_index > self.end.index + 1 || next.is_some_and(is_reached) {
+            let is_usable = segment.first_index <= self.end.index + 1
+                && !run.shared_sequences.contains(&segment.sequence);
+            if !is_usable || next.is_some_and(is_reached) {
                 break;
             }
             self.segments.push(*segment);

@@ -20,8 +20,8 @@ use state::Image;
 use crate::facts::Fact;
 use crate::store::Sealed;
 use crate::{
-    BaseName, Buffer, Catalog, Error, HistoryId, Identity, Origin, Position, RunId, SegmentName,
-    Store, UnixMillis, object, segment,
+    BaseName, Buffer, Catalog, Error, Identity, Origin, Position, RunId, SegmentName, Store,
+    UnixMillis, object, segment,
 };
 use base_upload::BaseUpload;
 pub use base_upload::Spool;
@@ -154,6 +154,8 @@ struct Run {
     origin: Option<Origin>,
     /// The objects that describe the run, until they are uploaded. The last one goes first.
     notes: Vec<Sealed>,
+    /// Whether the listing before it has failed, and is still to be repeated.
+    needs_listing: bool,
     first_index: u64,
     next_sequence: u64,
     next_index: u64,
@@ -216,6 +218,8 @@ impl Shipper {
         self.refused_since = is_refused.then(|| self.refused_since.unwrap_or(now));
         if self.refused_since.take_if(|since| now >= *since + MAX_REFUSAL_TIME).is_some() {
             self.buffer.end_run();
+            // The next run counts a gap unless it can go on from here.
+            self.status.logged_index.inspect(|index| self.buffer.note_uploaded(*index));
             return stepped;
         }
         self.run = Some(run);
@@ -326,6 +330,7 @@ impl Shipper {
             id,
             origin,
             notes: self.describe_run(id, origin, caught_up.catalog.as_ref()),
+            needs_listing: caught_up.catalog.is_none(),
             first_index: next_index,
             next_sequence: 0,
             next_index,
@@ -359,14 +364,33 @@ impl Shipper {
         let names = names.chain([run.member_object(&identity.member_name)]);
         let names = names.chain(origin.map(|origin| run.origin_object(origin)));
         let mut notes: Vec<_> = names.map(|name| self.store.seal(name, b"")).collect();
-        if let Some((catalog, origin)) = catalog.zip(origin) {
-            let history = HistoryId { cluster_id: run.cluster_id, number: origin.history };
-            let mut facts = identity.missing_facts(catalog, history);
-            let emptied = Fact::Emptied { history, claim: catalog.last_claim().next_number };
-            facts.extend(identity.has_lost_target(catalog).then_some(emptied));
-            notes.extend(facts.into_iter().map(Store::seal_fact));
-        }
+        notes.extend(catalog.iter().flat_map(|catalog| self.new_facts(catalog, origin)));
         notes
+    }
+
+    /// Returns the facts that a new run adds to a target with these objects.
+    fn new_facts(&self, catalog: &Catalog, origin: Option<Origin>) -> Vec<Sealed> {
+        let identity = &self.options.identity;
+        let Some(history) = origin.map(|it| identity.id(it.history)) else { return Vec::new() };
+        let mut facts = identity.missing_facts(catalog, history);
+        let emptied = Fact::Emptied { history, claim: catalog.last_claim().next_number };
+        facts.extend(identity.has_lost_target(catalog).then_some(emptied));
+        facts.into_iter().map(Store::seal_fact).collect()
+    }
+
+    fn upload_notes(&self, run: &mut Run) -> Result<(), Error> {
+        while let Some(note) = run.notes.last() {
+            self.store.put(note)?;
+            run.notes.pop();
+            // The target answers again, and may have come back empty.
+            if std::mem::take(&mut run.needs_listing)
+                && let Ok(mut catalog) = Catalog::read_logs_of(&self.store, |_| false)
+            {
+                catalog.runs.retain(|other| other.id != run.id);
+                run.notes.extend(self.new_facts(&catalog, run.origin));
+            }
+        }
+        Ok(())
     }
 
     fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
@@ -390,10 +414,7 @@ impl Shipper {
             // The spool has no room, so the disk may have none for a db file that keeps growing.
             run.base_due = now;
         }
-        while let Some(note) = run.notes.last() {
-            self.store.put(note)?;
-            run.notes.pop();
-        }
+        self.upload_notes(run)?;
         self.upload_segment(run)?;
         if let Some(base) = &mut run.base {
             let is_complete = base.upload_next(&self.store)?;

@@ -41,6 +41,11 @@ impl Store {
         Self { target, keys, last_merged: Arc::default(), agreements: Arc::default() }
     }
 
+    /// Returns the same target with other keys.
+    pub fn with_keys(&self, keys: Keys) -> Self {
+        Self { keys, ..self.clone() }
+    }
+
     /// Ends the calls of all threads, as far as the target can.
     pub fn cancel(&self) {
         self.target.cancel();

@@ -72,6 +72,14 @@ impl Uploader<'_> {
         }
         if let Some((own, base)) = own.and_then(|own| Some((own, own.bases.last()?))) {
             own.check_base(store, base)?;
+            // In a shared directory, a restore may need the run of any member that still uploads.
+            let others = catalog.runs_of(owner).filter(|run| run.id != own.id);
+            for run in others.filter(|run| run.highest_index() > base.position.index) {
+                let checked = run.bases.last().map(|base| run.check_base(store, base));
+                if let Some(Err(error @ Error::UnknownKey(_))) = checked {
+                    return Err(error);
+                }
+            }
         }
         Ok(if catalog.is_emptied(owner) {
             TargetStatus::Emptied

@@ -10,8 +10,8 @@ use v2store::UnixTime;
 
 use crate::names::Name;
 use crate::{
-    BaseName, Catalog, DbFile, Error, Progress, Replay, Route, Routes, Run, RunId, SegmentName,
-    segment,
+    BaseName, Catalog, DbFile, Error, Point, Progress, Replay, Route, Routes, Run, RunId,
+    SegmentName, segment,
 };
 
 /// The directories of the v2 API with keys, and with users and roles.
@@ -79,6 +79,14 @@ pub fn verify(
         result.problems.retain(|problem| !(has_base && is_pruned(&current, problem)));
     }
     Ok(result)
+}
+
+/// Returns the reason why a plain restore would fail, if that is a run which has lost its only base.
+/// A run that has parts of a base may still be uploading it.
+pub fn find_lost_base(routes: &Routes<'_>) -> Option<Error> {
+    let error = routes.plan(Point::Newest, None).err()?;
+    let Error::NewerData { incomplete, .. } = error else { return None };
+    routes.run(incomplete).parts.is_empty().then_some(error)
 }
 
 /// Returns whether a problem is only that a prune has deleted objects since they were listed. It

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::listing::{list_log, list_window};
+use crate::listing::{Windows, list_log, list_window};
 use crate::{BaseName, Error, SegmentName, Store, segment};
 
 /// The time between two searches, for each page that they have to list.
@@ -116,7 +116,7 @@ impl LossSearch {
         let mut log = list_log(&self.store, run, self.first_needed())?;
         if self.merged < self.uploaded {
             let next = log.iter().map(|name| name.sequence + 1).fold(self.merged, u64::max);
-            log.extend(list_window(&self.store, run, next)?);
+            log.extend(list_window(&self.store, run, next, Windows::One)?);
         }
         Ok(log)
     }

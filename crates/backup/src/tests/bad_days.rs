@@ -216,3 +216,17 @@ fn the_trial_of_all_calls_leaves_nothing_behind_and_names_the_one_that_fails() {
     place.disk.set_capacity(Some(0));
     assert_eq!(works(), [false, true, true, true]);
 }
+
+#[test]
+fn a_last_run_that_has_lost_its_only_base_is_a_problem() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    cluster.put(1);
+    place.restart(&mut cluster, 1);
+    cluster.work(1);
+    let find = || find_lost_base(&Routes::find(&place.store, &place.catalog()).unwrap());
+    assert!(find().is_none());
+    let base = place.catalog().runs[1].bases[0];
+    place.disk.remove_dir_all(&Path::new("/backup").join(base.directory())).unwrap();
+    assert!(matches!(find(), Some(Error::NewerData { .. })));
+}

@@ -103,13 +103,16 @@ fn only_a_base_with_a_name_outlasts_the_retention_and_holds_no_other_object() {
     place.prune(1, 1, 0);
     let catalog = place.catalog();
     assert_eq!(
-        (catalog.runs.len(), catalog.find_label("before", None).unwrap()),
+        (catalog.runs.len(), catalog.find_label(&place.store, "before", None).unwrap()),
         (4, catalog.runs[1].id)
     );
     assert_eq!(place.find(Point::Newest, Some(1)), Ok((5, 1)));
     assert!(place.find(Point::Revision(6), None).is_err());
-    assert!(matches!(catalog.find_label("twice", None), Err(Error::AmbiguousLabel { .. })));
-    assert!(catalog.find_label("twice", Some(catalog.runs[3].id)).is_ok());
+    assert!(matches!(
+        catalog.find_label(&place.store, "twice", None),
+        Err(Error::AmbiguousLabel { .. })
+    ));
+    assert!(catalog.find_label(&place.store, "twice", Some(catalog.runs[3].id)).is_ok());
 }
 
 #[test]

@@ -209,6 +209,9 @@ fn a_copy_of_a_running_process_disputes_the_target() {
     name.end.time.0 += 1;
     place.store.put(&place.store.seal(name.to_string(), &content)).unwrap();
     assert!(place.is_disputed());
+    // A replay could mix the segments of both.
+    let restores = |revision| place.find(Point::Revision(revision), Some(0)).is_ok();
+    assert_eq!([3, 4, 5].map(restores), [true, false, false]);
 }
 
 #[test]
@@ -233,4 +236,40 @@ fn a_backup_on_request_leaves_no_gap_after_the_last_upload_of_an_idle_member() {
     place.upload_base(&mut cluster, None);
     let ranges = Routes::find(&place.store, &place.catalog()).unwrap().ranges().unwrap();
     assert_eq!((ranges.len(), find_gaps(&ranges)), (2, vec![]));
+}
+
+#[test]
+fn a_name_needs_its_run_unless_it_is_the_owners() {
+    let mut place = Place::new();
+    let mut staging = place.start(1, 1);
+    place.upload_base(&mut staging, Some("name"));
+    let find = |place: &Place, run| place.catalog().find_label(&place.store, "name", run);
+    let run = find(&place, None).unwrap();
+    let production = place.start(2, 2);
+    assert!(matches!(find(&place, None), Err(Error::LabelOfOther { .. })));
+    place.claim(&production);
+    assert!(matches!(find(&place, None), Err(Error::LabelOfOther { .. })));
+    assert_eq!(find(&place, Some(run)).unwrap(), run);
+}
+
+#[test]
+fn a_revision_that_the_owner_has_used_again_and_pruned_is_not_taken_from_its_source() {
+    let mut place = Place::new();
+    place.start(1, 1).work(5);
+    place.start_restored(2, 1).work(40);
+    place.prune(2, 1, 0);
+    assert!(place.find(Point::Revision(4), None).unwrap_err().contains("without --run"));
+    assert_eq!(place.find(Point::Revision(4), Some(0)), Ok((4, 1)));
+}
+
+#[test]
+fn a_member_that_lacks_the_key_of_another_uploader_is_not_healthy() {
+    let mut place = Place::new();
+    let mut members = ["1", "2"].map(|digit| {
+        place.store = place.store.with_keys(Keys::parse(digit.repeat(64).as_bytes()).unwrap());
+        place.start(1, 1)
+    });
+    members.iter_mut().for_each(|member| member.work(1));
+    let checked = place.with_uploader(&members[1], |it| it.check(&mut FixedMember(2, None)));
+    assert!(matches!(checked, Err(Error::UnknownKey(_))), "{checked:?}");
 }

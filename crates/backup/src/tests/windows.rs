@@ -14,12 +14,13 @@ struct WriteOnce {
     files: Directory,
     may_read: bool,
     loses_reply: AtomicBool,
+    refuses_all: AtomicBool,
     listed: AtomicU64,
 }
 
 impl Target for WriteOnce {
     fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
-        if self.files.get(name).is_ok() {
+        if self.refuses_all.load(Ordering::Relaxed) || self.files.get(name).is_ok() {
             return Err(ErrorKind::PermissionDenied.into());
         }
         self.files.put(name, bytes)?;
@@ -34,6 +35,9 @@ impl Target for WriteOnce {
     }
 
     fn list(&self, directory: &str, start: &str, visit: Visitor<'_>) -> io::Result<()> {
+        if self.refuses_all.load(Ordering::Relaxed) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
         self.files.list(directory, start, &mut |name| {
             self.listed.fetch_add(1, Ordering::Relaxed);
             visit(name)
@@ -49,8 +53,8 @@ impl Place {
     fn with_windows(deletes: bool, may_read: bool) -> (Self, Arc<WriteOnce>) {
         let mut place = Self::new();
         let files = Directory::new(Arc::new(place.disk.clone()), "/backup".into());
-        let (loses_reply, listed) = Default::default();
-        let bucket = Arc::new(WriteOnce { files, may_read, loses_reply, listed });
+        let (loses_reply, refuses_all, listed) = Default::default();
+        let bucket = Arc::new(WriteOnce { files, may_read, loses_reply, refuses_all, listed });
         place.store = Store::new(Arc::clone(&bucket) as _, Keys::default());
         place.merging = Merging { max_count: 10, uses_windows: true, deletes };
         (place, bucket)
@@ -85,7 +89,13 @@ fn a_listing_passes_only_the_open_window_and_a_prune_finds_the_others() {
 fn a_window_that_is_merged_during_a_listing_is_not_missed() {
     let (mut place, _) = Place::with_windows(true, true);
     place.start(1, 1).write_each_second(25);
-    let found = listing::list_window(&place.store, place.catalog().runs[0].id, 10).unwrap();
+    let found = listing::list_window(
+        &place.store,
+        place.catalog().runs[0].id,
+        10,
+        listing::Windows::AndLater,
+    )
+    .unwrap();
     assert_eq!(Vec::from_iter(found.iter().map(|it| (it.first_sequence, it.sequence))), [(10, 19)]);
 }
 
@@ -151,4 +161,35 @@ fn a_very_long_log_is_skipped_up_to_its_end_unless_it_is_wanted() {
     let catalog = Catalog::read_logs_of(&store, |_| false).unwrap();
     assert_eq!(catalog.runs[0].end().map(|end| end.index), Some(COUNT));
     assert!(target.1.load(Ordering::Relaxed) < 2 * LONG_LOG);
+}
+
+#[test]
+fn the_loss_of_the_last_merged_segment_of_a_finished_run_does_not_pass_for_its_end() {
+    for (deletes, seconds) in [(true, 15), (true, 25), (false, 25)] {
+        let (mut place, _) = Place::with_windows(deletes, true);
+        place.start(1, 1).write_each_second(seconds);
+        let segments = &place.catalog().runs[0].segments;
+        place.lose(segments.iter().rfind(|it| it.window.is_none()).unwrap());
+        assert_eq!(place.find(Point::Newest, None).ok(), (!deletes).then_some((27, 1)));
+        assert_eq!(place.problems().is_empty(), !deletes);
+    }
+}
+
+#[test]
+fn a_gap_and_an_emptied_bucket_are_noticed_after_a_time_without_access() {
+    for is_emptied in [false, true] {
+        let (mut place, bucket) = Place::with_windows(true, true);
+        let mut cluster = place.start(1, 1);
+        cluster.write_each_second(2);
+        bucket.refuses_all.store(true, Ordering::Relaxed);
+        cluster.put(200);
+        cluster.write_each_second(35);
+        if is_emptied {
+            place.disk.remove_dir_all(Path::new("/backup")).unwrap();
+        }
+        bucket.refuses_all.store(false, Ordering::Relaxed);
+        cluster.write_each_second(3);
+        assert!(cluster.shipper.as_ref().unwrap().status().gaps > 0);
+        assert_eq!(place.catalog().is_emptied(HistoryId { cluster_id: 1, number: 0 }), is_emptied);
+    }
 }

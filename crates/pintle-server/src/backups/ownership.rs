@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{Catalog, Error, TargetStatus, Uploader};
+use backup::{Catalog, Error, Keys, Store, TargetStatus, Uploader};
 use env::{Clock as _, RealClock};
 use tokio::runtime::Runtime;
 
@@ -15,7 +15,7 @@ const CLAIM_TIME: Duration = Duration::from_secs(600);
 /// Lists the target, and returns the status of this member. It begins a new run if it has been
 /// uploading into the wrong history.
 pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus, Catalog), Error> {
-    let (store, identity) = (&target.store, target.identity());
+    let (store, identity) = (&store_for_restore(target), target.identity());
     let run = target.pause(Duration::ZERO).last_base.map(|(run, _)| run);
     let checked = Catalog::read_logs_of(store, |_| false).and_then(|catalog| {
         let uploader = Uploader { store, catalog: &catalog, identity: &identity, run };
@@ -31,12 +31,22 @@ pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus,
 /// Checks that the key file of a member that does not upload opens the newest base. Other errors
 /// are left to the uploader, because this member need not reach the target.
 pub(super) fn check_key(target: &Target) {
-    let Target { store, node, metrics, .. } = target;
+    let (Target { node, metrics, .. }, store) = (target, &store_for_restore(target));
     let catalog = Catalog::read_logs_of(store, |_| false);
     match catalog.and_then(|catalog| catalog.check_newest_base(store, node.cluster_id())) {
         Ok(()) => metrics.unreadable.set(0.0),
         Err(error @ Error::UnknownKey(_)) => report(target, Err(&error)),
         Err(_) => {}
+    }
+}
+
+/// Returns the target with the keys that a restore would find in the key file now. That file may have
+/// been replaced or deleted since the start.
+fn store_for_restore(Target { store, options, .. }: &Target) -> Store {
+    let is_pipe = options.key_file.metadata().is_ok_and(|file| !file.is_file());
+    match is_pipe {
+        true => store.clone(),
+        false => store.with_keys(Keys::read(&options.key_file).unwrap_or_default()),
     }
 }
 

@@ -15,8 +15,8 @@ use super::{POLL_INTERVAL, Target, ownership};
 /// The interval of the checks of ownership, and a shorter one while the cluster is not the owner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(120);
 const DISPUTE_INTERVAL: Duration = Duration::from_secs(10);
-/// The time for which a member that begins to upload prunes only its own run. If it is the copy of
-/// an idle machine, the original needs a check to notice that.
+/// The time after its first base for which a member prunes only its own run. If it is the copy of
+/// an idle machine, the original needs that base and a check to notice it.
 const PRUNE_DELAY: Duration = Duration::from_secs(300);
 /// The interval in which a member looks for a new run with the id of its cluster. A clone with more
 /// entries passes for the same cluster until this member has checked.
@@ -44,7 +44,7 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
         }
         if target.node.backups().uploads(target.id) {
             let (now, run) = (clock.now(), signals.last_base.map(|(run, _)| run));
-            turn.get_or_insert_with(|| Turn::new(now)).step(target, runtime, now, run);
+            turn.get_or_insert_with(Turn::default).step(target, runtime, now, run);
         } else {
             if turn.take().is_some() {
                 [&metrics.disputed, &metrics.unreadable].iter().for_each(|gauge| gauge.set(0.0));
@@ -58,9 +58,11 @@ pub(super) fn run(target: &Target, runtime: &Runtime) {
 }
 
 /// The checks and prunes of the time during which this member uploads.
+#[derive(Default)]
 struct Turn {
-    /// The end of [`PRUNE_DELAY`], until the prune after it.
-    full_prune_at: Option<Duration>,
+    first_base_at: Option<Duration>,
+    /// Whether [`PRUNE_DELAY`] is over.
+    prunes_all_runs: bool,
     check_at: Duration,
     watch_at: Duration,
     /// The own run at the last check, and the last one with the id of this cluster.
@@ -69,18 +71,20 @@ struct Turn {
 }
 
 impl Turn {
-    fn new(now: Duration) -> Self {
-        let full_prune_at = Some(now + PRUNE_DELAY);
-        Self { full_prune_at, check_at: now, watch_at: now, checked_run: None, last_run: None }
+    /// Returns true once, at the end of [`PRUNE_DELAY`].
+    fn end_prune_delay(&mut self, now: Duration, has_base: bool) -> bool {
+        self.first_base_at = self.first_base_at.or(has_base.then_some(now));
+        let is_over = self.first_base_at.is_some_and(|at| now >= at + PRUNE_DELAY);
+        is_over && !std::mem::replace(&mut self.prunes_all_runs, true)
     }
 
     /// `run` is the current run, if that has a base.
     fn step(&mut self, target: &Target, runtime: &Runtime, now: Duration, run: Option<RunId>) {
         let Target { metrics, options, url, node, .. } = target;
-        if self.full_prune_at.take_if(|at| now >= *at).is_some() {
+        if self.end_prune_delay(now, run.is_some()) {
             target.note(BackupEvent::PruneDue);
         }
-        let has_objects_to_prune = run.is_some() || self.full_prune_at.is_none();
+        let has_objects_to_prune = run.is_some() || self.prunes_all_runs;
         let is_prune_due = node.backups().take_prune(target.id)
             && has_objects_to_prune
             && !options.retention.is_zero();
@@ -98,7 +102,7 @@ impl Turn {
         self.last_run =
             checked.ok().and_then(|(_, it)| it.last_checked_run(node.cluster_id(), recent));
         self.checked_run = run;
-        let only_run = run.filter(|_| self.full_prune_at.is_some());
+        let only_run = run.filter(|_| !self.prunes_all_runs);
         if let Some(Err(error)) =
             owner.filter(|_| is_prune_due).map(|it| prune(target, it, only_run))
         {
@@ -143,6 +147,15 @@ fn prune(target: &Target, history: HistoryId, only_run: Option<RunId>) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_delay_of_a_prune_begins_only_with_the_first_base() {
+        let mut turn = Turn::default();
+        let steps = [(0, false), (2, false), (3, true), (4, false), (5, true)];
+        let ends =
+            steps.map(|(delays, has_base)| turn.end_prune_delay(delays * PRUNE_DELAY, has_base));
+        assert_eq!(ends, [false, false, false, true, false]);
+    }
 
     #[test]
     fn a_missing_directory_is_on_the_file_system_of_its_parent() {

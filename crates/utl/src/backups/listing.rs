@@ -74,7 +74,8 @@ pub(crate) fn verify(
         bar.set(done);
     })?;
     let remedy = "restore a point before it, or from the next base on";
-    let problems = result.problems.iter();
+    let lost_base = run.is_none().then(|| backup::find_lost_base(&routes)).flatten();
+    let problems = result.problems.iter().chain(&lost_base);
     let problems =
         problems.map(|it| Finding::error(it.to_string(), it.bad_object().map_or("", |_| remedy)));
     let incomplete = result.incomplete_bases.iter().map(|dir| {

@@ -53,7 +53,8 @@ impl Backup {
                 (Point::Time(time), Some(meaning))
             }
         };
-        let plan = Routes::find(&self.store, &self.catalog)?.plan(point, self.find_run(run)?)?;
+        let (routes, run) = self.routes_for(run)?;
+        let plan = routes.plan(point, run)?;
         Ok(OldState { state: self.replay(&plan)?, meaning })
     }
 
@@ -65,7 +66,7 @@ impl Backup {
         wants_next: bool,
         run: &str,
     ) -> Result<OldKeys, Error> {
-        let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
+        let (routes, run) = self.routes_for(run)?;
         let plan = routes.plan(Point::Revision(range.revision), run)?;
         if !wants_next {
             return Ok(OldKeys { keys: read(&self.replay(&plan)?, range)?, next_keys: None });
@@ -107,11 +108,12 @@ impl Backup {
     /// Returns the versions of a key at all points that can be restored, the oldest first. Of the
     /// changes in a gap it has only the result.
     pub fn read_history(&self, key: &[u8], run: &str) -> Result<Vec<KeyVersion>, Error> {
-        let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
+        let (routes, run) = self.routes_for(run)?;
         let scratch = ScratchDir::new(&self.disk, Path::new(""))?;
-        let bar = Progress::new("Reading the backup", Unit::Items, Some(routes.all.len() as u64));
+        let routes = routes.of_run_or_owner(run);
+        let bar = Progress::new("Reading the backup", Unit::Items, Some(routes.len() as u64));
         let mut versions = Vec::new();
-        for route in routes.all.iter().filter(|route| run.is_none_or(|run| route.has_run(run))) {
+        for route in routes {
             let plan = route.whole();
             let replay = Replay::begin(&self.store, &plan, scratch.db(), &|_, _| {})?;
             let mut current = newest(replay.state(), key)?;
@@ -132,6 +134,16 @@ impl Backup {
         versions
             .dedup_by(|later, first| (later.revision, &later.kv) == (first.revision, &first.kv));
         Ok(versions)
+    }
+
+    /// Returns the routes, and the run of `--run`. A disputed target needs a run, because the keys of
+    /// another cluster must not get into this one.
+    fn routes_for(&self, run: &str) -> Result<(Routes<'_>, Option<RunId>), Error> {
+        let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
+        if run.is_none() {
+            routes.owner()?.into_owner()?;
+        }
+        Ok((routes, run))
     }
 
     /// Returns the run of `--run`, if that is not empty.

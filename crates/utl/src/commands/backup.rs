@@ -163,7 +163,8 @@ fn restore(context: &mut Context<'_>) -> Result<(), Failure> {
     let (backup, style) = open(context)?;
     let mut run = backup.find_run(flags.text("run"))?;
     if flags.is_given("to-name") {
-        run = Some(backup.catalog.find_label(flags.text("to-name"), run).map_err(Failure::failed)?);
+        let named = backup.catalog.find_label(&backup.store, flags.text("to-name"), run);
+        run = Some(named.map_err(Failure::failed)?);
     }
     let request = RestoreRequest {
         point,

@@ -37,6 +37,9 @@ fn a_drill_that_uploads_is_reported_and_never_restored_and_a_claim_ends_the_disp
     for (command, flag) in [("restore", "--data-dir=new"), ("prune", "--retention=1ms")] {
         assert_fails(&backup.utl(command, &[flag]), "several clusters have used this backup");
     }
+    let source = format!("--from-backup={}", backup.url);
+    let undeleted = backup.ctl(&production, &["undelete", "a", "--prefix", "--rev=2", &source]);
+    assert_fails(&undeleted, "several clusters have used this backup");
     claim(&backup, &production);
     wait_for(&drill, "last_revision", write_keys(&drill, "later").0);
     wait_for_diagnosis(&backup, &drill, true);
@@ -167,4 +170,16 @@ fn an_initial_backup_waits_for_a_second_target_and_takes_its_last_writes() {
     fs::rename(&away, &target).unwrap();
     cluster.restart(0).unwrap();
     assert_eq!(read_keys(cluster.member(0)).1, keys);
+}
+
+#[test]
+fn a_key_file_that_is_overwritten_under_a_member_is_reported() {
+    let backup = Backup::in_directory();
+    let file = backup.dir.join("own.key");
+    fs::write(&file, "1".repeat(64)).unwrap();
+    let member = backup.start_member(&[QUICK_CHECKS, "--backup-key-file", text(&file)]);
+    wait_for(&member, "verified_timestamp_seconds", 1);
+    assert!(metric(&member, "unreadable") == 0.0);
+    fs::write(&file, "2".repeat(64)).unwrap();
+    wait_for(&member, "unreadable", 1);
 }
