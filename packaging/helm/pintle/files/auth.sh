@@ -54,7 +54,7 @@ auth_is_set_up() {
       [ ! -e "$ETCD_DATA_DIR/member" ] || : >"$ETCD_DATA_DIR/member/auth-enabled"
       return 0
       ;;
-    *'invalid user ID or password'*)
+    *'invalid user ID or password'* | *'no password user'*)
       if complete_password "$1"; then return 0; fi
       log WARN "the given password is not that of the user root. It is only used at the first \
 start; \`etcdctl user passwd root\` changes the password"

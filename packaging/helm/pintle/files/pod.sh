@@ -7,8 +7,8 @@
 #   pod.sh defrag              give the free space in all voters back to the file system
 #   pod.sh remove-from N [URL [L]]
 #                              remove the members of the pods N and higher, and of the learners L
-#                              and higher, before a scale-down. The cluster need not answer if no
-#                              pod runs at URL, that of pod N
+#                              and higher, before a scale-down. The cluster need not answer if the
+#                              release has no pod N, and none runs at its URL
 set -eu
 
 # This file outlasts restarts of the container, but not the pod. It exists if replicaCount has
@@ -174,19 +174,25 @@ highest_member_from() {
   done | sort -n | sed -n '$ s/.* //p'
 }
 
+# Returns whether the release had the pod with this number before the upgrade. It may be down.
+had_pod() {
+  grep -qs ",$STATEFULSET_NAME-$1=" "${FORMER_SETTINGS:-/dev/null}"
+}
+
 remove_from() {
   kept_learners=${3:-}
   [ "$1" -ge 1 ] || fail "remove-from $1: one member must remain"
   if ! members=$(as_root member list --command-timeout=2s); then
     # Before the first installation there is no cluster, and an upgrade may be a repair.
     members=$(as_root member list --consistency=s --command-timeout=1s 2>/dev/null) || :
-    if [ -n "${2:-}" ] && [ -z "$(highest_member_from "$1")" ] &&
+    if [ -n "${2:-}" ] && [ -z "$(highest_member_from "$1")" ] && ! had_pod "$1" &&
       [ "$(probe "$2")" = closed ]; then
       log INFO "the cluster does not answer, and there is no pod $1 to remove"
       return 0
     fi
     fail "the members of the pods $1 and higher cannot be removed, since the cluster does not \
-answer. Repair it with the former replicaCount first; to stop all pods, use kubectl scale"
+answer. Repair it with the former replicaCount first; to stop all pods, use kubectl scale. Only if \
+the cluster has never formed, skip this job with --no-hooks"
   fi
   failures=0
   while id=$(highest_member_from "$1") && [ -n "$id" ]; do

@@ -56,9 +56,17 @@ spec:
         - name: {{ $name }}
           value: {{ $value | quote }}
         {{- end }}
+        {{- if .isHook }}
+        - name: FORMER_SETTINGS
+          value: /former/cluster.env
+        {{- end }}
       resources: {{- toYaml $values.resources | nindent 8 }}
       volumeMounts:
         {{- include "pintle.clientMounts" $ | nindent 8 }}
+        {{- if .isHook }}
+        - name: former
+          mountPath: /former
+        {{- end }}
         {{- if .volume }}
         - name: snapshots
           mountPath: {{ .directory }}
@@ -68,6 +76,11 @@ spec:
         {{- end }}
   volumes:
     {{- include "pintle.clientVolumes" (dict "context" $ "isHook" .isHook "podContext" $pod) | nindent 4 }}
+    {{- if .isHook }}
+    {{- /* A hook runs before the ConfigMap is replaced. */}}
+    - name: former
+      configMap: { name: {{ include "pintle.fullname" $ }}-scripts, optional: true }
+    {{- end }}
     {{- with .volume }}
     - name: snapshots
       persistentVolumeClaim: { claimName: {{ . }} }

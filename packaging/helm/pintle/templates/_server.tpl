@@ -29,15 +29,17 @@
 {{- end -}}
 
 {{/*
-"new" if the pods may form a cluster, otherwise "existing". Pods that are ready have data, so a new cluster would hide its loss,
-unless there are no volumes or no other members, or a snapshot or backup is to be restored. The state also stays
-"existing" in an upgrade during an outage, when no pod is ready.
+"new" if the pods may form a cluster, otherwise "existing". Once all pods were ready, they have had data, and a new
+cluster would hide its loss, unless there are no volumes or no other members, or a snapshot or backup is to be restored.
+Some of the pods can be ready before the cluster has formed, and none may be during an outage.
 */}}
 {{- define "pintle.initialClusterState" -}}
 {{- include "pintle.readExisting" . -}}
 {{- $scripts := lookup "v1" "ConfigMap" (include "pintle.namespace" .) (printf "%s-scripts" (include "pintle.fullname" .)) -}}
 {{- $wasExisting := contains "ETCD_INITIAL_CLUSTER_STATE='existing'" (dig "data" "cluster.env" "" $scripts) -}}
-{{- $hasData := and (or $wasExisting (dig "status" "readyReplicas" 0 .existing.statefulSet)) .Values.persistence.enabled
+{{- $ready := int (dig "status" "readyReplicas" 0 .existing.statefulSet) -}}
+{{- $areAllReady := and $ready (ge $ready (int (dig "spec" "replicas" 0 .existing.statefulSet))) -}}
+{{- $hasData := and (or $wasExisting $areAllReady) .Values.persistence.enabled
   (gt (int .Values.replicaCount) 1) (not .Values.startFromSnapshot.enabled)
   (not (include "pintle.backup" . | fromYaml).initialUrl) -}}
 {{- .Values.initialClusterState | default (empty $hasData | ternary "new" "existing") -}}

@@ -235,8 +235,12 @@ fn a_release_is_scaled_through_zero_and_a_removed_member_returns_after_silence()
     pods.delete_pod(1);
     let refused = pods.run_hook();
     assert!(refused.stderr.contains("cannot be removed"), "{refused:?}");
+    // Nor does the job take pods that are down for pods that do not exist.
+    pods.delete_pod(0);
+    let refused = pods.run_hook();
+    assert!(refused.stderr.contains("cannot be removed"), "{refused:?}");
     pods.upgrade(&[&values(2), QUICK]);
-    pods.start(1);
+    (0..2).for_each(|at| pods.start(at));
     pods.wait_for_members(2);
 
     pods.upgrade(&[&values(0), QUICK]);

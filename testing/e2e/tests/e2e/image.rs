@@ -259,6 +259,7 @@ fn a_member_that_has_lost_its_volume_joins_again() {
             ("ETCD_ADVERTISE_CLIENT_URLS", &client),
             ("ETCD_LISTEN_PEER_URLS", &peer),
             ("ETCD_INITIAL_ADVERTISE_PEER_URLS", &peer),
+            ("ETCD_TRUSTED_CA_FILE", "/unused/ca.crt"),
             (
                 "ETCD_INITIAL_CLUSTER",
                 "m0=http://127.0.0.1:2380,m1=http://127.0.0.2:2380,m2=http://127.0.0.3:2380",

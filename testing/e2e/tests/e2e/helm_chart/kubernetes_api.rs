@@ -54,6 +54,12 @@ fn kubernetes_accepts_an_installation_and_upgrades() {
     assert!(manifest().contains("ETCD_INITIAL_CLUSTER_STATE='new'"));
     assert!(upgraded.stdout.contains("delete pod -l app.kubernetes.io/"), "{}", upgraded.stdout);
 
+    // All pods but one can be ready before the cluster has formed.
+    let unformed = r#"--patch={"status": {"replicas": 5, "readyReplicas": 4}}"#;
+    apiserver.kubectl(&["patch", "statefulset/etcd", "--subresource=status", unformed]);
+    assert_eq!(upgrade("replicaCount=5").code, 0);
+    assert!(manifest().contains("ETCD_INITIAL_CLUSTER_STATE='new'"));
+
     let ready = r#"--patch={"status": {"replicas": 5, "readyReplicas": 5}}"#;
     apiserver.kubectl(&["patch", "statefulset/etcd", "--subresource=status", ready]);
     let refused = upgrade("clusterDomain=other,persistence.enabled=false");

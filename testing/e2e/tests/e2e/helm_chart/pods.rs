@@ -30,6 +30,8 @@ pub(super) struct Pods {
     /// The directory of `etcd`, `etcdctl` and `etcdutl`.
     programs: PathBuf,
     objects: Vec<Value>,
+    /// The objects before the last upgrade, which its hook still sees.
+    former_objects: Vec<Value>,
     /// The local port of each port of a pod.
     ports: BTreeMap<(usize, u16), u16>,
     containers: BTreeMap<usize, RunningCommand>,
@@ -56,15 +58,22 @@ impl Pods {
         let numbers = (0..=LEARNER).flat_map(|at| PORTS.map(|(_, port)| (at, port)));
         let ports = numbers.map(|key| (key, e2e::free_port())).collect();
         let objects = chart.render(arguments);
-        Self { chart, programs, objects, ports, containers: BTreeMap::new() }
+        Self {
+            chart,
+            programs,
+            former_objects: objects.clone(),
+            objects,
+            ports,
+            containers: BTreeMap::new(),
+        }
     }
 
     /// Renders an upgrade. Secrets and running containers stay as they are.
     pub(super) fn upgrade(&mut self, arguments: &[&str]) {
         let mut objects = self.chart.render(&[arguments, &["--is-upgrade"]].concat());
         objects.retain(|object| object["kind"] != "Secret");
-        objects.extend(self.objects.drain(..).filter(|object| object["kind"] == "Secret"));
-        self.objects = objects;
+        objects.extend(self.objects.iter().filter(|object| object["kind"] == "Secret").cloned());
+        self.former_objects = std::mem::replace(&mut self.objects, objects);
     }
 
     /// Starts the container of a pod.
@@ -273,7 +282,8 @@ impl Pods {
         let secret = volume["secret"]["secretName"].as_str().map(|name| ("Secret", name));
         let config_map = volume["configMap"]["name"].as_str().map(|name| ("ConfigMap", name));
         let Some((kind, name)) = secret.or(config_map) else { return };
-        for (name, text) in find(&self.objects, kind, name)["data"].as_object().unwrap() {
+        let objects = if volume["name"] == "former" { &self.former_objects } else { &self.objects };
+        for (name, text) in find(objects, kind, name)["data"].as_object().unwrap() {
             let text = self.with_local_hosts(text.as_str().unwrap());
             let values = text.split("='").map(|value| container.with_local_path(value));
             let text = values.collect::<Vec<_>>().join("='");
