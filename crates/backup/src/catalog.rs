@@ -82,10 +82,10 @@ impl Catalog {
     fn add_windows(&mut self, store: &Store) -> Result<(), Error> {
         let next = |run: &Run| run.segments.iter().map(|it| it.sequence + 1).max().unwrap_or(0);
         let windows: Vec<_> = self.runs.iter().map(|run| (run.id, next(run))).collect();
-        let last_runs: BTreeMap<_, _> =
-            self.runs.iter().map(|it| (it.id.cluster_id, it.id)).collect();
+        let with_log = self.runs.iter().filter(|run| !run.segments.is_empty());
+        let last_logs: BTreeMap<_, _> = with_log.map(|run| (run.id.cluster_id, run.id)).collect();
         let list = |&(run, next): &(RunId, u64)| {
-            let may_be_pruned = next == 0 && last_runs[&run.cluster_id] != run;
+            let may_be_pruned = next == 0 && last_logs.get(&run.cluster_id) > Some(&run);
             list_window(
                 store,
                 run,
@@ -224,12 +224,6 @@ impl Run {
     /// Returns whether it has a base, a part of one, or a segment.
     pub(crate) fn has_data(&self) -> bool {
         self.end().is_some() || !self.parts.is_empty()
-    }
-
-    /// Returns whether it is the first run of its history, and nothing of it is pruned.
-    pub(crate) fn has_start_of_history(&self) -> bool {
-        self.origin.is_none_or(|origin| origin.index == 0)
-            && self.segments.first().is_some_and(|first| first.first_sequence == 0)
     }
 
     /// Returns the highest index that its member is known to have applied.

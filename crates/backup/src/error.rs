@@ -80,6 +80,12 @@ pub enum Error {
         join(.0)
     )]
     Disputed(Vec<Candidate>),
+    /// The owner has found the target emptied, and has not claimed it since.
+    #[error(
+        "the cluster has found its earlier backups gone from this target, so newer data may be on a \
+         volume that is not mounted"
+    )]
+    Emptied,
     /// A prune was asked for a history that is not the only one that counts.
     #[error("this cluster does not own the backup")]
     NotOwner,

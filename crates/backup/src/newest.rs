@@ -14,7 +14,8 @@ pub struct NewestPoint {
 }
 
 impl NewestPoint {
-    /// Returns `None` if the target has neither a base nor a segment.
+    /// Returns `None` if the target has neither a base nor a segment. Fails if it may be a bare
+    /// mount point.
     pub fn find(store: &Store) -> Result<Option<Self>, Error> {
         let catalog = Catalog::read(store)?;
         if catalog.runs.iter().all(|run| run.end().is_none()) {
@@ -22,6 +23,9 @@ impl NewestPoint {
         }
         let routes = Routes::find_for_newest(store, &catalog)?;
         let plan = routes.plan(Point::Newest, None)?;
+        if catalog.is_emptied(plan.history) {
+            return Err(Error::Emptied);
+        }
         // A restore may find a way around other errors, but not around a wrong key.
         if let Err(error @ Error::UnknownKey(_)) = routes.check_base(&plan.base) {
             return Err(error);

@@ -145,9 +145,27 @@ impl Catalog {
     /// Returns whether the target has an owner, and a base is in its lineage.
     pub(crate) fn leads_to_owner(&self, store: &Store, base: &BaseName) -> Result<bool, Error> {
         let Ownership::Owned(owner) = find_owner(store, self)? else { return Ok(false) };
-        Ok(self.lineage(&[owner]).into_iter().any(|(history, last)| {
-            base.position.index <= last && self.runs_of(history).any(|run| run.id == base.run)
-        }))
+        let run = self.runs.iter().find(|run| run.id == base.run);
+        self.is_in_lineage(
+            store,
+            &[owner],
+            run.map_or(owner, |run| run.history),
+            base.position.index,
+        )
+    }
+
+    /// Returns whether an entry is of one of the contenders, or of a history that leads to them.
+    /// Such a history does not count if a clone has uploaded into it too.
+    pub(crate) fn is_in_lineage(
+        &self,
+        store: &Store,
+        contenders: &[HistoryId],
+        history: HistoryId,
+        index: u64,
+    ) -> Result<bool, Error> {
+        let is_source = self.lineage(contenders).get(&history).is_some_and(|last| index <= *last);
+        Ok(contenders.contains(&history)
+            || (is_source && find_conflict(store, self, history)?.is_none()))
     }
 
     /// Returns whether a cluster that was restored from a history may have used one of its
@@ -160,9 +178,8 @@ impl Catalog {
             let bases = runs.clone().flat_map(|run| &run.bases);
             let Some(first) = bases.map(|base| base.position.revision).min() else { return false };
             let has_jumped = first.saturating_sub(revision) >= MIN_REVISION_JUMP;
-            let began_later = first >= revision && runs.clone().any(Run::has_start_of_history);
             let has_reached = runs.filter_map(Run::end).any(|end| end.revision >= revision);
-            has_reached && !has_jumped && !began_later
+            has_reached && !has_jumped
         })
     }
 
@@ -203,7 +220,7 @@ impl Catalog {
     }
 
     /// Returns whether a history has found the target emptied, and has not claimed it since.
-    pub(crate) fn is_emptied(&self, history: HistoryId) -> bool {
+    pub fn is_emptied(&self, history: HistoryId) -> bool {
         let last = self.last_claim();
         let claimed = last.number.filter(|_| last.claimants.contains(&history));
         self.facts.iter().any(|fact| match *fact {

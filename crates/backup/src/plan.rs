@@ -106,18 +106,28 @@ impl Routes<'_> {
             Point::Revision(revision) => self.plan_revision(&routes, revision)?,
             Point::Time(time) => self.plan_time(&routes, time)?,
         };
-        let lineage = self.catalog.lineage(&self.catalog.contenders());
-        let counts = |Plan { history, end, .. }: &Plan| {
-            let is_reused = matches!(point, Point::Revision(_))
-                && self.catalog.may_be_reused(*history, end.revision);
-            lineage.get(history).is_some_and(|last| end.index <= *last) && !is_reused
-        };
         let has_other_runs = run.is_none() && (plan.is_some() || routes.len() < self.all.len());
-        plan.filter(|plan| run.is_some() || counts(plan)).ok_or_else(|| Error::NotRestorable {
-            point,
-            nearest: nearest(&routes, point),
-            has_other_runs,
-        })
+        match plan {
+            Some(plan) if run.is_some() || self.needs_no_choice(point, &plan)? => Ok(plan),
+            _ => Err(Error::NotRestorable {
+                point,
+                nearest: nearest(&routes, point),
+                has_other_runs,
+            }),
+        }
+    }
+
+    /// Returns whether a user who has named no run can only mean this plan.
+    fn needs_no_choice(
+        &self,
+        point: Point,
+        Plan { history, end, .. }: &Plan,
+    ) -> Result<bool, Error> {
+        let Self { store, catalog, .. } = self;
+        let is_reused =
+            matches!(point, Point::Revision(_)) && catalog.may_be_reused(*history, end.revision);
+        Ok(!is_reused
+            && catalog.is_in_lineage(store, &catalog.contenders(), *history, end.index)?)
     }
 
     /// Returns the routes of a run. Without one, returns those of each history that may be the

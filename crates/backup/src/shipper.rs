@@ -383,9 +383,10 @@ impl Shipper {
             self.store.put(note)?;
             run.notes.pop();
             // The target answers again, and may have come back empty.
-            if std::mem::take(&mut run.needs_listing)
+            if run.needs_listing
                 && let Ok(mut catalog) = Catalog::read_logs_of(&self.store, |_| false)
             {
+                run.needs_listing = false;
                 catalog.runs.retain(|other| other.id != run.id);
                 run.notes.extend(self.new_facts(&catalog, run.origin));
             }

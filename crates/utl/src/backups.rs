@@ -73,9 +73,16 @@ fn warn(text: &str) {
     let _ = writeln!(std::io::stderr(), "warning: {text}");
 }
 
-/// Returns a warning if the target has no owner.
+/// Returns a warning if the target has no owner, or may be a bare mount point.
 fn describe_dispute(routes: &Routes<'_>) -> Result<Option<Finding>, Error> {
-    let Ownership::Disputed(candidates) = routes.owner()? else { return Ok(None) };
+    let candidates = match routes.owner()? {
+        Ownership::Disputed(candidates) => candidates,
+        Ownership::Owned(owner) if routes.catalog.is_emptied(owner) => {
+            let remedy = "mount it and repeat this command, unless that volume is lost";
+            return Ok(Some(Finding::warning(backup::Error::Emptied.to_string(), remedy)));
+        }
+        _ => return Ok(None),
+    };
     let candidates: Vec<_> = candidates.iter().map(ToString::to_string).collect();
     let text = format!("several clusters have used this backup: {}", candidates.join("; "));
     let remedy = "choose one with --run, or run `pintle backup claim` at the one that is to own it";

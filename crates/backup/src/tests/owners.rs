@@ -178,6 +178,8 @@ fn a_target_that_was_emptied_is_reported_until_a_claim_and_restores_meanwhile() 
     place.restart(&mut cluster, 1);
     assert_eq!(place.status(&cluster), TargetStatus::Emptied);
     assert_eq!(place.find(Point::Newest, None), Ok((3, 1)));
+    // Only an operator may restore what could be a bare mount point.
+    assert!(matches!(NewestPoint::find(&place.store), Err(Error::Emptied)));
     place.claim(&cluster);
     assert!(matches!(place.status(&cluster), TargetStatus::Owner(_)));
 }
@@ -272,4 +274,18 @@ fn a_member_that_lacks_the_key_of_another_uploader_is_not_healthy() {
     members.iter_mut().for_each(|member| member.work(1));
     let checked = place.with_uploader(&members[1], |it| it.check(&mut FixedMember(2, None)));
     assert!(matches!(checked, Err(Error::UnknownKey(_))), "{checked:?}");
+}
+
+#[test]
+fn a_source_into_which_a_clone_has_uploaded_needs_a_run_also_after_a_restore() {
+    let mut place = Place::new();
+    let (mut production, mut clone) = (place.start(1, 1), place.start(1, 2));
+    production.work(1);
+    clone.work(3);
+    place.upload_base(&mut clone, Some("name"));
+    place.start_restored(2, 1);
+    assert!(!place.is_disputed());
+    let named = place.catalog().find_label(&place.store, "name", None);
+    assert!(matches!(named, Err(Error::LabelOfOther { .. })));
+    assert!(place.find(Point::Revision(4), None).unwrap_err().contains("without --run"));
 }

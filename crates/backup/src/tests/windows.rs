@@ -167,7 +167,9 @@ fn a_very_long_log_is_skipped_up_to_its_end_unless_it_is_wanted() {
 fn the_loss_of_the_last_merged_segment_of_a_finished_run_does_not_pass_for_its_end() {
     for (deletes, seconds) in [(true, 15), (true, 25), (false, 25)] {
         let (mut place, _) = Place::with_windows(deletes, true);
-        place.start(1, 1).write_each_second(seconds);
+        let mut cluster = place.start(1, 1);
+        place.upload_base(&mut cluster, None);
+        cluster.write_each_second(seconds);
         let segments = &place.catalog().runs[0].segments;
         place.lose(segments.iter().rfind(|it| it.window.is_none()).unwrap());
         assert_eq!(place.find(Point::Newest, None).ok(), (!deletes).then_some((27, 1)));

@@ -22,8 +22,16 @@ pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus,
         Ok((uploader.check(&mut Member::new(&target.node, runtime))?, catalog))
     });
     report(target, checked.as_ref().map(|(status, _)| status));
-    if let Ok((TargetStatus::WrongHistory(number), _)) = checked {
-        target.move_to_history(number);
+    match &checked {
+        Ok((TargetStatus::WrongHistory(number), _)) => target.move_to_history(*number),
+        // Its first run has begun without a listing, and so without a number.
+        Ok((TargetStatus::Owner(history), catalog)) if identity.history.is_none() => {
+            let own = catalog.runs.iter().find(|it| Some(it.id) == run);
+            if let Some(base) = own.and_then(|own| own.bases.last()) {
+                target.set_history(history.number, Some(base.position.index));
+            }
+        }
+        _ => {}
     }
     checked
 }

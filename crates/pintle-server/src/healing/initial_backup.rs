@@ -193,9 +193,9 @@ fn find_newest(initial: &Source, others: &[OtherTarget], given: &str) -> Result<
     for (other, point) in points {
         if !newest.passes_through(&point).map_err(describe)? {
             return Err(format!(
-                "{} ends with {}, but {} has a backup of its own or an outdated one, with {}: check \
-                 that both are mounted. Then name the right one in --initial-backup, and take the \
-                 other out of --backup-url",
+                "{} ends with {}, and {} with {}. One of them has a backup of its own, or is \
+                 outdated: check that both are mounted. Then name the right one in \
+                 --initial-backup, and take the other out of --backup-url",
                 source.url, newest.plan.end, other.url, point.plan.end
             ));
         }
@@ -246,7 +246,7 @@ impl OtherTarget {
 fn describe(error: backup::Error) -> String {
     match error {
         backup::Error::Empty => format!("{error}, or form an empty cluster without this option"),
-        backup::Error::Disputed(_) | backup::Error::NewerData { .. } => {
+        backup::Error::Disputed(_) | backup::Error::Emptied | backup::Error::NewerData { .. } => {
             format!("`pintle backup restore` has to do it: {error}")
         }
         _ => error.to_string(),
