@@ -66,7 +66,7 @@ impl Healer {
         let wal_dir = directories::separate_wal_dir(&config.data_dir, config.wal_path());
         let options = node::Options { wal_dir, ..node_options(member, None) };
         Ok(Some(Self {
-            admin: Admin::new(config, &member.listeners.peer_tls)?,
+            admin: Admin::new(config, &member.listeners.peer_tls),
             rejoin: Rejoin::open(environment, options)?,
             process_id: member.process_id,
             waiting_room: None,
@@ -259,8 +259,8 @@ impl Healer {
 
 /// Returns the problems with the files that the options of joining name.
 pub fn check_healing_files(config: &MemberConfig) -> Vec<String> {
-    let admin = Admin::new(config, &config.tls.peer).map_err(|error| format!("{error:#}"));
-    let credentials = admin.and_then(|admin| admin.read_user());
+    let admin = Admin::new(config, &config.tls.peer);
+    let credentials = admin.check_tls().and_then(|()| admin.read_user());
     // A member that has data ignores the snapshot and the backup.
     let is_new = !config.member_dir().exists();
     let snapshot = config.healing.initial_snapshot.as_deref().filter(|_| is_new);

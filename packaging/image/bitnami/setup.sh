@@ -27,7 +27,7 @@ set_credentials() {
     case $flag in
       --cert=* | --key=* | --cacert=*)
         flag=${flag#--}
-        set_file_option "join-${flag%%=*}" "${flag#*=}"
+        set_option "join-${flag%%=*}" "${flag#*=}"
         ;;
       --insecure-skip-tls-verify | --insecure-skip-tls-verify=true)
         set_option join-insecure-skip-tls-verify true
@@ -36,9 +36,10 @@ set_credentials() {
       --password=*) password=${flag#*=} ;;
     esac
   done
-  set_file_option join-cert "${ETCD_CERT_FILE:-${ETCDCTL_CERT:-}}"
-  set_file_option join-key "${ETCD_KEY_FILE:-${ETCDCTL_KEY:-}}"
-  set_file_option join-cacert "${ETCD_TRUSTED_CA_FILE:-${ETCDCTL_CACERT:-}}"
+  cert=${ETCD_CERT_FILE:-${ETCDCTL_CERT:-}} key=${ETCD_KEY_FILE:-${ETCDCTL_KEY:-}}
+  set_option join-cert "${key:+$cert}"
+  set_option join-key "${cert:+$key}"
+  set_option join-cacert "${ETCD_TRUSTED_CA_FILE:-${ETCDCTL_CACERT:-}}"
   set_option join-insecure-skip-tls-verify "${ETCDCTL_INSECURE_SKIP_TLS_VERIFY:-}"
   case $user in *:*) password=${password:-${user#*:}} user=${user%%:*} ;; esac
   [ -z "$root_password" ] || user=root password=$root_password
@@ -46,11 +47,6 @@ set_credentials() {
     set_option join-user "$user"
     set_option join-password-file "$(password_file "$password")"
   fi
-}
-
-# Like set_option, unless the file is missing. A member that uses no TLS must start without it.
-set_file_option() {
-  [ ! -f "$2" ] || set_option "$1" "$2"
 }
 
 # Replaces the default client URL, at which the other members would only reach themselves.

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context as _;
 use client::{Client, Error, User};
 use config::MemberConfig;
 use net::{ClientTls, TlsInfo, Url};
@@ -29,6 +28,8 @@ const UNIMPLEMENTED: u32 = 12;
 pub(super) struct Admin {
     /// Without endpoints and user.
     options: client::Options,
+    /// The reason why the files for TLS cannot be used. A member with data starts without them.
+    tls_problem: Option<String>,
     user: Option<(String, PathBuf)>,
     /// Whether this member has TLS for its own clients. It then sends no password in clear text.
     has_client_tls: bool,
@@ -42,11 +43,12 @@ struct Session {
 }
 
 impl Admin {
-    /// Fails if a certificate cannot be used.
-    pub(super) fn new(config: &MemberConfig, peer_tls: &TlsInfo) -> anyhow::Result<Self> {
+    pub(super) fn new(config: &MemberConfig, peer_tls: &TlsInfo) -> Self {
         let timeout = Duration::from_millis(1000 + config.raft.election_timeout_ms);
         let tls = ClientTls::new(&tls_info(config, peer_tls), &["h2"]);
-        let tls = tls.context("cannot use --join-cert, --join-key or --join-cacert")?;
+        let describe =
+            |error| format!("cannot use --join-cert, --join-key or --join-cacert: {error}");
+        let tls_problem = tls.as_ref().err().map(describe);
         let options = client::Options {
             endpoints: Vec::new(),
             dial_timeout: timeout,
@@ -55,10 +57,15 @@ impl Admin {
             keepalive_timeout: Duration::ZERO,
             user: None,
             // No proxy: one that is set for backups or discovery may not reach the client URLs.
-            tls: client::Tls { client: Some(tls), ..client::Tls::default() },
+            tls: client::Tls { client: tls.ok(), ..client::Tls::default() },
         };
         let has_client_tls = config.advertise.client.iter().any(|url| url.scheme().is_secure());
-        Ok(Self { options, user: config.healing.user.clone(), has_client_tls, session: None })
+        let user = config.healing.user.clone();
+        Self { options, tls_problem, user, has_client_tls, session: None }
+    }
+
+    pub(super) fn check_tls(&self) -> Result<(), String> {
+        self.tls_problem.clone().map_or(Ok(()), Err)
     }
 
     /// Reads the password anew, so that it can be changed while the member runs.
@@ -72,6 +79,9 @@ impl Admin {
         (url, remote_address): (String, Option<IpAddr>),
         user: Option<User>,
     ) -> Result<Client, String> {
+        if Url::parse(&url).is_ok_and(|url| url.scheme().is_secure()) {
+            self.check_tls()?;
+        }
         let (endpoints, mut options) = (vec![url], self.options.clone());
         options.tls.remote_address = remote_address;
         Client::new(client::Options { endpoints, user, ..options }).map_err(explain)

@@ -191,8 +191,8 @@ remove_from() {
       return 0
     fi
     fail "the members of the pods $1 and higher cannot be removed, since the cluster does not \
-answer. Repair it with the former replicaCount first; to stop all pods, use kubectl scale. Only if \
-the cluster has never formed, skip this job with --no-hooks"
+answer. Repair it with the larger replicaCount first; to stop all pods, use kubectl scale. Only if \
+those pods have never been members, skip this job with --no-hooks"
   fi
   failures=0
   while id=$(highest_member_from "$1") && [ -n "$id" ]; do

@@ -568,5 +568,5 @@ fn a_pod_without_a_quorum_gives_no_snapshot_and_can_be_forced() {
         "--set-string=extraEnvVars[0].name=ETCD_FORCE_NEW_CLUSTER,extraEnvVars[0].value=true";
     pods.upgrade(&[VALUES, "--set=initialClusterState=existing", force]);
     pods.start(0);
-    pods.wait_for_members(1);
+    pods.wait_for_readiness(0, true);
 }
