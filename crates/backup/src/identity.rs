@@ -5,8 +5,8 @@
 //!
 //! The files are in `member/pintle/backups`. Each has the line `pintle backups 1`, with the version
 //! of the format, and one more. In `source`, that is the extent of the history from which the
-//! member was restored. The others are named after a target, and have the member's history there
-//! and the index of its last base.
+//! member was restored, and in `source-target` the place of that backup. The others are named after
+//! a target, and have the member's history there and the index of its last base.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,10 +16,11 @@ use datadir::{MemberDir, OwnFile};
 use env::Disk;
 
 use crate::facts::Fact;
-use crate::{Catalog, Directory, HistoryEnd, HistoryId, Origin, Run, Target as _};
+use crate::{Catalog, Directory, HistoryEnd, HistoryId, Origin, Run, Store, Target as _};
 
 const FIRST_LINE: &str = "pintle backups 1\n";
 const SOURCE_FILE: &str = "source";
+const SOURCE_TARGET_FILE: &str = "source-target";
 
 /// A member, as far as it matters for one target.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub struct Identity {
     pub base_index: u64,
     /// The history from which it was restored.
     pub source: Option<HistoryEnd>,
+    /// The place of the target that had that history.
+    pub source_place: Option<String>,
 }
 
 impl Identity {
@@ -49,7 +52,8 @@ impl Identity {
         });
         let (history, base_index) = own.unzip();
         let source = line(SOURCE_FILE).and_then(|text| HistoryEnd::parse(&text));
-        Self { cluster_id, member_name, history, base_index: base_index.unwrap_or(0), source }
+        let (base_index, source_place) = (base_index.unwrap_or(0), line(SOURCE_TARGET_FILE));
+        Self { cluster_id, member_name, history, base_index, source, source_place }
     }
 
     /// Records the number of its history in a target, and the index of its last base there.
@@ -63,8 +67,13 @@ impl Identity {
         Directory::new(disk, member.own_file(OwnFile::Backups))
     }
 
-    /// Records the history from which a new member is restored.
-    pub(crate) fn write_source(files: &Directory, source: HistoryEnd) -> io::Result<()> {
+    /// Records the history and the target from which a new member is restored.
+    pub(crate) fn write_source(
+        files: &Directory,
+        source: HistoryEnd,
+        place: &str,
+    ) -> io::Result<()> {
+        files.put(SOURCE_TARGET_FILE, format!("{FIRST_LINE}{place}\n").into())?;
         files.put(SOURCE_FILE, format!("{FIRST_LINE}{source}\n").into())
     }
 
@@ -93,16 +102,22 @@ impl Identity {
         Origin { history, index: index(history).min(applied) }
     }
 
-    /// Returns whether the member has used the target, and nothing of its cluster since its last
-    /// base is left there. A bare mount point may have older runs. Segments alone do not count: a
-    /// run goes on for a moment after its directory has vanished.
+    /// Returns whether its cluster has uploaded to a target, or it was restored from there.
+    pub(crate) fn has_used(&self, store: &Store) -> bool {
+        self.history.is_some() || self.source_place.as_deref() == Some(store.place())
+    }
+
+    /// Returns whether a target that the member has used has nothing since its last base, or since
+    /// its restore. A bare mount point may have older runs, and new ones without a base.
     pub(crate) fn has_lost_target(&self, catalog: &Catalog) -> bool {
         let is_left = |run: &Run| {
             run.id.cluster_id == self.cluster_id
-                && (run.origin.is_some() || !run.bases.is_empty())
+                && !run.bases.is_empty()
                 && run.highest_index() >= self.base_index
         };
-        self.history.is_some() && !catalog.runs.iter().any(is_left)
+        let source = self.source.filter(|_| self.history.is_none());
+        let has_source = source.is_some_and(|it| catalog.end_of(it.history).index >= it.index);
+        !has_source && !catalog.runs.iter().any(is_left)
     }
 
     /// Returns the facts about the restore of a history that the target needs and lacks.

@@ -106,6 +106,9 @@ impl Routes<'_> {
             Point::Revision(revision) => self.plan_revision(&routes, revision)?,
             Point::Time(time) => self.plan_time(&routes, time)?,
         };
+        if let Some(plan) = plan.as_ref().filter(|_| run.is_none() && owner.is_none()) {
+            self.check_before_dispute(point, plan)?;
+        }
         let has_other_runs = run.is_none() && (plan.is_some() || routes.len() < self.all.len());
         match plan {
             Some(plan) if run.is_some() || self.needs_no_choice(point, &plan)? => Ok(plan),
@@ -143,8 +146,20 @@ impl Routes<'_> {
         routes.collect()
     }
 
-    /// Returns the owner. A target without one still has the times from before its dispute, and the
-    /// revisions that only one history has.
+    /// Checks that no other cluster had begun to upload at the point of a plan.
+    fn check_before_dispute(&self, point: Point, plan: &Plan) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let time = if let Point::Time(time) = point { time } else { plan.end.time };
+        let own = catalog.lineage(&[plan.history]);
+        let mut others =
+            catalog.lineage(&catalog.contenders()).into_keys().filter(|it| !own.contains_key(it));
+        let has_rival = others.any(|other| catalog.runs_of(other).any(|run| run.id.start <= time));
+        // A clone within the same history is a candidate of its own.
+        self.owner_at(if has_rival { Point::Newest } else { Point::Time(time) }).map(drop)
+    }
+
+    /// Returns the owner. A target without one still has the points from before its dispute. The
+    /// time of a revision is only known once it is planned.
     fn owner_at(&self, point: Point) -> Result<Option<HistoryId>, Error> {
         let candidates = match self.owner()? {
             Ownership::Empty => return Err(Error::Empty),

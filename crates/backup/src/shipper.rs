@@ -40,6 +40,8 @@ const SHORT_RUN: Duration = Duration::from_secs(60);
 /// The time for which the upload of an object may be refused before its run ends. It may exist
 /// already, in a bucket that neither replaces objects nor lets this member read them.
 const MAX_REFUSAL_TIME: Duration = Duration::from_secs(30);
+/// The failed listings after which a base is completed without one.
+const MAX_FAILED_CHECKS: u32 = 10;
 /// The longest pause between two steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -154,8 +156,8 @@ struct Run {
     origin: Option<Origin>,
     /// The objects that describe the run, until they are uploaded. The last one goes first.
     notes: Vec<Sealed>,
-    /// Whether the listing before it has failed, and is still to be repeated.
-    needs_listing: bool,
+    /// The failures of the check for an emptied target since its last base.
+    failed_checks: u32,
     first_index: u64,
     next_sequence: u64,
     next_index: u64,
@@ -330,7 +332,7 @@ impl Shipper {
             id,
             origin,
             notes: self.describe_run(id, origin, caught_up.catalog.as_ref()),
-            needs_listing: caught_up.catalog.is_none(),
+            failed_checks: 0,
             first_index: next_index,
             next_sequence: 0,
             next_index,
@@ -364,34 +366,35 @@ impl Shipper {
         let names = names.chain([run.member_object(&identity.member_name)]);
         let names = names.chain(origin.map(|origin| run.origin_object(origin)));
         let mut notes: Vec<_> = names.map(|name| self.store.seal(name, b"")).collect();
-        notes.extend(catalog.iter().flat_map(|catalog| self.new_facts(catalog, origin)));
+        if let Some((catalog, origin)) = catalog.zip(origin) {
+            let facts = identity.missing_facts(catalog, identity.id(origin.history));
+            notes.extend(facts.into_iter().map(Store::seal_fact));
+        }
         notes
     }
 
-    /// Returns the facts that a new run adds to a target with these objects.
-    fn new_facts(&self, catalog: &Catalog, origin: Option<Origin>) -> Vec<Sealed> {
+    /// Records it if the earlier backups are gone. This comes just before each manifest, since a new
+    /// base makes even a bare mount point look like a whole backup.
+    fn check_for_emptied_target(&self, run: &mut Run) -> Result<(), Error> {
         let identity = &self.options.identity;
-        let Some(history) = origin.map(|it| identity.id(it.history)) else { return Vec::new() };
-        let mut facts = identity.missing_facts(catalog, history);
-        let emptied = Fact::Emptied { history, claim: catalog.last_claim().next_number };
-        facts.extend(identity.has_lost_target(catalog).then_some(emptied));
-        facts.into_iter().map(Store::seal_fact).collect()
-    }
-
-    fn upload_notes(&self, run: &mut Run) -> Result<(), Error> {
-        while let Some(note) = run.notes.last() {
-            self.store.put(note)?;
-            run.notes.pop();
-            // The target answers again, and may have come back empty.
-            if run.needs_listing
-                && let Ok(mut catalog) = Catalog::read_logs_of(&self.store, |_| false)
-            {
-                run.needs_listing = false;
-                catalog.runs.retain(|other| other.id != run.id);
-                run.notes.extend(self.new_facts(&catalog, run.origin));
-            }
+        let previous = run.complete.map(|(_, position)| BaseName { run: run.id, position });
+        let has_previous = || previous.is_some_and(|it| self.store.read(&it.to_string()).is_ok());
+        if !identity.has_used(&self.store) || has_previous() {
+            return Ok(());
         }
-        Ok(())
+        match Catalog::read_logs_of(&self.store, |_| false) {
+            Ok(catalog) if identity.has_lost_target(&catalog) => {
+                let history = identity.id(run.origin.map_or(0, |origin| origin.history));
+                self.store
+                    .put_fact(Fact::Emptied { history, claim: catalog.last_claim().next_number })
+            }
+            Err(error) if !is_refusal(&error) && run.failed_checks < MAX_FAILED_CHECKS => {
+                run.failed_checks += 1;
+                Err(error)
+            }
+            // Uploads must not depend on listings.
+            _ => Ok(()),
+        }
     }
 
     fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
@@ -401,7 +404,7 @@ impl Shipper {
         let base = run.base.insert(BaseUpload::new(name, run.origin, image, &self.options, now));
         run.inventory.note_begun(name, base.parts());
         run.base_due = now.saturating_add(self.options.full_interval);
-        run.log_bytes_since_base = 0;
+        (run.log_bytes_since_base, run.failed_checks) = (0, 0);
     }
 
     fn step_run(&mut self, run: &mut Run, member: &mut dyn Member) -> Result<Duration, Error> {
@@ -415,8 +418,14 @@ impl Shipper {
             // The spool has no room, so the disk may have none for a db file that keeps growing.
             run.base_due = now;
         }
-        self.upload_notes(run)?;
+        while let Some(note) = run.notes.last() {
+            self.store.put(note)?;
+            run.notes.pop();
+        }
         self.upload_segment(run)?;
+        if run.base.as_ref().is_some_and(BaseUpload::lacks_only_manifest) {
+            self.check_for_emptied_target(run)?;
+        }
         if let Some(base) = &mut run.base {
             let is_complete = base.upload_next(&self.store)?;
             base.note_progress(self.buffer.now());

@@ -23,6 +23,7 @@ const DELETE_BATCH: usize = 250;
 pub struct Store {
     target: Arc<dyn Target>,
     keys: Keys,
+    place: String,
     /// The last segment that was read in the place of one that it has replaced.
     pub(crate) last_merged: Arc<Mutex<Option<MergedSegment>>>,
     /// The last index at which the logs of two runs were compared without a difference.
@@ -38,7 +39,17 @@ pub(crate) struct Sealed {
 
 impl Store {
     pub fn new(target: Arc<dyn Target>, keys: Keys) -> Self {
-        Self { target, keys, last_merged: Arc::default(), agreements: Arc::default() }
+        let (place, last_merged, agreements) = Default::default();
+        Self { target, keys, place, last_merged, agreements }
+    }
+
+    /// Sets the text by which a restored member knows this target again.
+    pub fn with_place(self, place: String) -> Self {
+        Self { place, ..self }
+    }
+
+    pub(crate) fn place(&self) -> &str {
+        &self.place
     }
 
     /// Returns the same target with other keys.

@@ -82,7 +82,8 @@ pub(crate) fn open_stores(config: &MemberConfig) -> Result<Vec<Store>, String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let targets = config.backups.urls.iter().map(|url| {
         let target = targets::open(url, &disk, &targets::process_variable);
-        Ok(Store::new(target.map_err(|problem| format!("--backup-url {problem}"))?, keys.clone()))
+        let target = target.map_err(|problem| format!("--backup-url {problem}"))?;
+        Ok(Store::new(target, keys.clone()).with_place(url.place()))
     });
     targets.collect()
 }

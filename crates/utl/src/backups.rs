@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backup::{Catalog, DbFile, Keys, Ownership, Position, Routes, Store};
+use backup::{Catalog, DbFile, HistoryId, Keys, Ownership, Position, Routes, Store};
 use env::{Disk, Random};
 use print::backup::Point;
 use print::finding::Finding;
@@ -55,7 +55,8 @@ impl Backup {
         let url = parse_url(url)?;
         let keys = Keys::read(key_file).map_err(|it| Error::BadBackup(it.to_string()))?;
         let target = targets::open_for_reading(&url, &disk, warn);
-        let store = Store::new(target.map_err(|it| Error::BadBackup(it.to_string()))?, keys);
+        let target = target.map_err(|it| Error::BadBackup(it.to_string()))?;
+        let store = Store::new(target, keys).with_place(url.place());
         let catalog = Catalog::read_logs_of(&store, |id| id.to_string().ends_with(run))?;
         if catalog.runs.is_empty() {
             return Err(Error::BadBackup(format!("there is no backup at {url}: check the URL")));
@@ -77,16 +78,20 @@ fn warn(text: &str) {
 fn describe_dispute(routes: &Routes<'_>) -> Result<Option<Finding>, Error> {
     let candidates = match routes.owner()? {
         Ownership::Disputed(candidates) => candidates,
-        Ownership::Owned(owner) if routes.catalog.is_emptied(owner) => {
-            let remedy = "mount it and repeat this command, unless that volume is lost";
-            return Ok(Some(Finding::warning(backup::Error::Emptied.to_string(), remedy)));
-        }
-        _ => return Ok(None),
+        Ownership::Owned(owner) => return Ok(describe_emptied(routes.catalog, owner)),
+        Ownership::Empty => return Ok(None),
     };
     let candidates: Vec<_> = candidates.iter().map(ToString::to_string).collect();
     let text = format!("several clusters have used this backup: {}", candidates.join("; "));
     let remedy = "choose one with --run, or run `pintle backup claim` at the one that is to own it";
     Ok(Some(Finding::warning(text, remedy)))
+}
+
+fn describe_emptied(catalog: &Catalog, history: HistoryId) -> Option<Finding> {
+    let remedy = "mount it and repeat this command, unless that volume is lost";
+    catalog
+        .is_emptied(history)
+        .then(|| Finding::warning(backup::Error::Emptied.to_string(), remedy))
 }
 
 impl<'a> ScratchDir<'a> {

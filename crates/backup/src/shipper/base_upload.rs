@@ -93,6 +93,10 @@ impl BaseUpload {
         self.manifest.db_bytes
     }
 
+    pub(super) fn lacks_only_manifest(&self) -> bool {
+        self.uploaded == self.manifest.parts()
+    }
+
     /// Uploads the next object. Returns whether the base is complete.
     pub(super) fn upload_next(&mut self, store: &Store) -> Result<bool, Error> {
         let sealed = match self.unsent.take() {

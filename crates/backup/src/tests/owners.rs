@@ -45,7 +45,8 @@ fn a_wiped_cluster_disputes_the_target_also_once_it_has_more_data() {
     let before = Point::Time(UnixMillis::new(10 * HOUR));
     let mut wiped = place.start(1, 2);
     wiped.work(40);
-    for point in [Point::Newest, Point::Revision(5), Point::Time(UnixMillis::new(30 * HOUR))] {
+    let after = Point::Time(UnixMillis::new(30 * HOUR));
+    for point in [Point::Newest, Point::Revision(5), Point::Revision(30), after] {
         assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
     }
     assert!(place.find(Point::Newest, None).unwrap_err().contains(" of m1, from 1970-01-01T20"));
@@ -288,4 +289,30 @@ fn a_source_into_which_a_clone_has_uploaded_needs_a_run_also_after_a_restore() {
     let named = place.catalog().find_label(&place.store, "name", None);
     assert!(matches!(named, Err(Error::LabelOfOther { .. })));
     assert!(place.find(Point::Revision(4), None).unwrap_err().contains("without --run"));
+}
+
+#[test]
+fn a_target_that_vanishes_while_a_base_waits_counts_as_emptied() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    place.identity.history = Some(0);
+    place.disk.set_capacity(Some(0));
+    place.restart(&mut cluster, 1);
+    place.disk.remove_dir_all(Path::new("/backup")).unwrap();
+    place.disk.set_capacity(None);
+    cluster.work(1);
+    assert_eq!(place.status(&cluster), TargetStatus::Emptied);
+}
+
+#[test]
+fn a_restored_member_misses_its_source_only_in_the_target_that_had_it() {
+    for (source_place, is_emptied) in [("/backup", true), ("/other", false)] {
+        let mut place = Place::new();
+        place.store = place.store.with_place("/backup".to_owned());
+        let history = HistoryId { cluster_id: 1, number: 0 };
+        place.identity.source = Some(HistoryEnd { history, index: 1, time: UnixMillis(0) });
+        place.identity.source_place = Some(source_place.to_owned());
+        let restored = place.start(2, 2);
+        assert_eq!(place.status(&restored) == TargetStatus::Emptied, is_emptied);
+    }
 }

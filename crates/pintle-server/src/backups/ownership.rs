@@ -25,11 +25,10 @@ pub(super) fn check(target: &Target, runtime: &Runtime) -> Result<(TargetStatus,
     match &checked {
         Ok((TargetStatus::WrongHistory(number), _)) => target.move_to_history(*number),
         // Its first run has begun without a listing, and so without a number.
-        Ok((TargetStatus::Owner(history), catalog)) if identity.history.is_none() => {
-            let own = catalog.runs.iter().find(|it| Some(it.id) == run);
-            if let Some(base) = own.and_then(|own| own.bases.last()) {
-                target.set_history(history.number, Some(base.position.index));
-            }
+        Ok((TargetStatus::Owner(history), _))
+            if run.is_some() && target.identity().history.is_none() =>
+        {
+            target.move_to_history(history.number);
         }
         _ => {}
     }

@@ -73,7 +73,8 @@ pub(super) fn open_store(config: &MemberConfig, url: &TargetUrl) -> Result<Store
     let report =
         |reason: &str| tracing::warn!(reason, "a request for the initial backup has failed");
     let target = targets::open_for_reading(url, &disk, report);
-    Ok(Store::new(target.map_err(|problem| format!("--initial-backup {problem}"))?, keys))
+    let target = target.map_err(|problem| format!("--initial-backup {problem}"))?;
+    Ok(Store::new(target, keys).with_place(url.place()))
 }
 
 impl InitialBackup {

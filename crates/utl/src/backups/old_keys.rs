@@ -140,8 +140,8 @@ impl Backup {
     /// another cluster must not get into this one.
     fn routes_for(&self, run: &str) -> Result<(Routes<'_>, Option<RunId>), Error> {
         let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
-        if run.is_none() {
-            routes.owner()?.into_owner()?;
+        if run.is_none() && self.catalog.is_emptied(routes.owner()?.into_owner()?) {
+            super::warn(&backup::Error::Emptied.to_string());
         }
         Ok((routes, run))
     }

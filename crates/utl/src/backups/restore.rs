@@ -24,7 +24,7 @@ use sha2::{Digest as _, Sha256};
 use state::State;
 use tracing::subscriber::{NoSubscriber, with_default};
 
-use super::{Backup, describe_dispute, printed};
+use super::{Backup, describe_dispute, describe_emptied, printed};
 use crate::Error;
 
 /// A restore, as the flags describe it.
@@ -113,7 +113,10 @@ fn describe_other_data(
     request: &RestoreRequest,
     plan: &Plan,
 ) -> Result<Vec<Finding>, Error> {
-    let dispute = if request.run.is_none() { describe_dispute(routes)? } else { None };
+    let dispute = match request.run {
+        None => describe_dispute(routes)?,
+        Some(_) => describe_emptied(routes.catalog, plan.history),
+    };
     let choice = routes.catalog.describe_if_shared(plan.history).map(|chosen| {
         Finding::info(format!("of the clusters in this backup, this is that of the run {chosen}"))
     });
