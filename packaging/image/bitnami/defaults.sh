@@ -3,6 +3,26 @@
 
 data_dir=/bitnami/etcd/data
 
+# Sets each NAME to the content of the file that NAME_FILE names: read_variable_files NAME...
+read_variable_files() {
+  for name; do
+    file=$(value_of "${name}_FILE")
+    if [ -n "$file" ]; then
+      value=$(read_file "$file") || fail "${name}_FILE: the file $file cannot be read"
+      export "$name=$value"
+      unset "${name}_FILE"
+    fi
+  done
+}
+
+# Reads the files for the variables of the server, which any command may start.
+read_server_files() {
+  read_variable_files ETCD_ADVERTISE_CLIENT_URLS ETCD_AUTO_TLS ETCD_CERT_FILE \
+    ETCD_CLIENT_CERT_AUTH ETCD_INITIAL_ADVERTISE_PEER_URLS ETCD_INITIAL_CLUSTER \
+    ETCD_INITIAL_CLUSTER_TOKEN ETCD_KEY_FILE ETCD_LISTEN_CLIENT_URLS ETCD_LISTEN_PEER_URLS \
+    ETCD_LOG_LEVEL ETCD_NAME ETCD_PEER_AUTO_TLS ETCD_TRUSTED_CA_FILE
+}
+
 # Sets the data directory and the client URLs for a command with these arguments. An option that is
 # among them gets no variable, since etcd refuses to have both.
 set_defaults() {

@@ -19,15 +19,17 @@ esac
 . "$scripts/member.sh"
 # shellcheck source=packaging/image/bitnami/defaults.sh
 . "$scripts/defaults.sh"
+read_server_files
 set_defaults "$@"
 case ${1:-} in
   etcd | */etcd)
-    # Bitnami's newer images keep the data in their own directory, whatever the variable says.
-    [ ! -e "$data_dir/member" ] || choose_data_dir
+    choose_data_dir
     [ -z "${ETCD_ROOT_PASSWORD:-}${ETCD_ROOT_PASSWORD_FILE:-}" ] ||
       log WARN "ETCD_ROOT_PASSWORD has no effect: only $scripts/run.sh enables authentication"
     # etcd would log it.
     unset ETCD_ROOT_PASSWORD
     ;;
+  # A script may start etcd. But a shell must also run if both directories have data.
+  *) if (choose_data_dir 2>/dev/null); then choose_data_dir; fi ;;
 esac
 exec "$@"

@@ -16,19 +16,29 @@ setup() {
       set_credentials
       advertise_own_host
     fi
+  elif [ ! -e "$ETCD_DATA_DIR/member" ]; then
+    check_members_in_config_file
   fi
   enable_auth "$@"
+}
+
+# Keeps an empty member from forming a cluster of its own because the server ignores the variable.
+check_members_in_config_file() {
+  case ${ETCD_INITIAL_CLUSTER:-} in *,*) ;; *) return 0 ;; esac
+  grep -Eq '^[^#]*(initial-cluster|join|discovery|discovery-srv|discovery-endpoints)"? *:' \
+    "$config_file" || fail "ETCD_INITIAL_CLUSTER has no effect with a config file: add \
+\`initial-cluster: $ETCD_INITIAL_CLUSTER\` to $config_file"
 }
 
 # Gives the server the credentials of `ctl`, with which it changes the members.
 set_credentials() {
   user=${ETCDCTL_USER:-} password=${ETCDCTL_PASSWORD:-}
+  cert=${ETCD_CERT_FILE:-${ETCDCTL_CERT:-}} key=${ETCD_KEY_FILE:-${ETCDCTL_KEY:-}}
   for flag in $(echo "${ETCD_EXTRA_AUTH_FLAGS:-}" | tr ',;' '  ' | sed 's/ \+\([^- ]\)/=\1/g'); do
     case $flag in
-      --cert=* | --key=* | --cacert=*)
-        flag=${flag#--}
-        set_option "join-${flag%%=*}" "${flag#*=}"
-        ;;
+      --cert=*) cert=${flag#*=} ;;
+      --key=*) key=${flag#*=} ;;
+      --cacert=*) set_option join-cacert "${flag#*=}" ;;
       --insecure-skip-tls-verify | --insecure-skip-tls-verify=true)
         set_option join-insecure-skip-tls-verify true
         ;;
@@ -36,7 +46,6 @@ set_credentials() {
       --password=*) password=${flag#*=} ;;
     esac
   done
-  cert=${ETCD_CERT_FILE:-${ETCDCTL_CERT:-}} key=${ETCD_KEY_FILE:-${ETCDCTL_KEY:-}}
   set_option join-cert "${key:+$cert}"
   set_option join-key "${cert:+$key}"
   set_option join-cacert "${ETCD_TRUSTED_CA_FILE:-${ETCDCTL_CACERT:-}}"

@@ -10,7 +10,8 @@ enable_auth() {
   address=${address#*://}
   case $address in
     127.*) ;;
-    *) address=127.0.0.1:${address##*:} ;;
+    *:[1-9]*) address=127.0.0.1:${address##*:} ;;
+    *) address=127.0.0.1:2379 ;;
   esac
   url=http://${address%%/*}
   log INFO "starting etcd on $url to enable authentication"

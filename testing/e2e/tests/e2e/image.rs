@@ -176,8 +176,11 @@ fn check_data_directories(image: &Image) {
     let open = ("ALLOW_NONE_AUTHENTICATION", "yes");
     let settings = [open, ("ETCD_DATA_DIR", "/etcd_data")];
     let (old_image, data) = (image.mounted_at("/etcd_data"), volume.join("data"));
-    for (image, volume) in [(image, &volume), (&old_image, &data)] {
-        let member = image.start(volume, &settings, &[]);
+    let script = &["sh", "-c", "exec etcd"][..];
+    for (image, volume, command) in
+        [(image, &volume, script), (image, &volume, &[]), (&old_image, &data, &[])]
+    {
+        let member = image.start(volume, &settings, command);
         image.wait_until_healthy(&member, volume, &[]);
         assert_eq!(image.run(volume, &[], &["etcdctl", "get", "color"]).stdout, "color\ngreen\n");
         member.interrupt().unwrap();
@@ -240,6 +243,21 @@ fn the_image_with_a_shell_replaces_bitnamis() {
     member.interrupt().unwrap();
 
     check_data_directories(&image);
+    check_initial_cluster_is_never_ignored(&image);
+}
+
+fn check_initial_cluster_is_never_ignored(image: &Image) {
+    let (volume, members) = (image.volume("empty"), "a=http://127.0.0.1:1,b=http://127.0.0.1:2");
+    std::fs::write(volume.join("members"), members).unwrap();
+    let settings = [
+        ("ALLOW_NONE_AUTHENTICATION", "yes"),
+        ("ETCD_INITIAL_CLUSTER_FILE", "/bitnami/etcd/members"),
+    ];
+    assert!(image.run(&volume, &settings, &["env"]).stdout.contains(members));
+    let config_file = image.root.join("opt/bitnami/etcd/conf/etcd.yaml");
+    std::fs::write(config_file, "data-dir: /bitnami/etcd/data\n").unwrap();
+    let refused = image.run(&volume, &settings, &[]);
+    assert!(refused.stderr.contains("has no effect with a config file"), "{refused:?}");
 }
 
 #[test]
