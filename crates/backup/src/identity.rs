@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use datadir::{MemberDir, OwnFile};
@@ -104,7 +105,9 @@ impl Identity {
 
     /// Returns whether its cluster has uploaded to a target, or it was restored from there.
     pub(crate) fn has_used(&self, store: &Store) -> bool {
-        self.history.is_some() || self.source_place.as_deref() == Some(store.place())
+        // As paths, they are equal with and without a slash at the end.
+        let is_same = |place| Path::new(place) == Path::new(store.place());
+        self.history.is_some() || self.source_place.as_deref().is_some_and(is_same)
     }
 
     /// Returns whether a target that the member has used has nothing since its last base, or since

@@ -146,13 +146,13 @@ impl Routes<'_> {
         routes.collect()
     }
 
-    /// Checks that no other cluster had begun to upload at the point of a plan.
+    /// Checks that no other cluster had begun to upload at the point of a plan. Its own source
+    /// counts too, since that may have gone on beside it.
     fn check_before_dispute(&self, point: Point, plan: &Plan) -> Result<(), Error> {
         let catalog = self.catalog;
         let time = if let Point::Time(time) = point { time } else { plan.end.time };
-        let own = catalog.lineage(&[plan.history]);
         let mut others =
-            catalog.lineage(&catalog.contenders()).into_keys().filter(|it| !own.contains_key(it));
+            catalog.lineage(&catalog.contenders()).into_keys().filter(|it| *it != plan.history);
         let has_rival = others.any(|other| catalog.runs_of(other).any(|run| run.id.start <= time));
         // A clone within the same history is a candidate of its own.
         self.owner_at(if has_rival { Point::Newest } else { Point::Time(time) }).map(drop)

@@ -40,8 +40,6 @@ const SHORT_RUN: Duration = Duration::from_secs(60);
 /// The time for which the upload of an object may be refused before its run ends. It may exist
 /// already, in a bucket that neither replaces objects nor lets this member read them.
 const MAX_REFUSAL_TIME: Duration = Duration::from_secs(30);
-/// The failed listings after which a base is completed without one.
-const MAX_FAILED_CHECKS: u32 = 10;
 /// The longest pause between two steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -156,8 +154,6 @@ struct Run {
     origin: Option<Origin>,
     /// The objects that describe the run, until they are uploaded. The last one goes first.
     notes: Vec<Sealed>,
-    /// The failures of the check for an emptied target since its last base.
-    failed_checks: u32,
     first_index: u64,
     next_sequence: u64,
     next_index: u64,
@@ -332,7 +328,6 @@ impl Shipper {
             id,
             origin,
             notes: self.describe_run(id, origin, caught_up.catalog.as_ref()),
-            failed_checks: 0,
             first_index: next_index,
             next_sequence: 0,
             next_index,
@@ -373,9 +368,9 @@ impl Shipper {
         notes
     }
 
-    /// Records it if the earlier backups are gone. This comes just before each manifest, since a new
-    /// base makes even a bare mount point look like a whole backup.
-    fn check_for_emptied_target(&self, run: &mut Run) -> Result<(), Error> {
+    /// Records it if the earlier backups are gone. This comes just before each manifest, since a
+    /// new base makes even a bare mount point look like a whole backup.
+    fn check_for_emptied_target(&self, run: &Run) -> Result<(), Error> {
         let identity = &self.options.identity;
         let previous = run.complete.map(|(_, position)| BaseName { run: run.id, position });
         let has_previous = || previous.is_some_and(|it| self.store.read(&it.to_string()).is_ok());
@@ -387,10 +382,6 @@ impl Shipper {
                 let history = identity.id(run.origin.map_or(0, |origin| origin.history));
                 self.store
                     .put_fact(Fact::Emptied { history, claim: catalog.last_claim().next_number })
-            }
-            Err(error) if !is_refusal(&error) && run.failed_checks < MAX_FAILED_CHECKS => {
-                run.failed_checks += 1;
-                Err(error)
             }
             // Uploads must not depend on listings.
             _ => Ok(()),
@@ -404,7 +395,7 @@ impl Shipper {
         let base = run.base.insert(BaseUpload::new(name, run.origin, image, &self.options, now));
         run.inventory.note_begun(name, base.parts());
         run.base_due = now.saturating_add(self.options.full_interval);
-        (run.log_bytes_since_base, run.failed_checks) = (0, 0);
+        run.log_bytes_since_base = 0;
     }
 
     fn step_run(&mut self, run: &mut Run, member: &mut dyn Member) -> Result<Duration, Error> {

@@ -81,8 +81,8 @@ pub fn verify(
     Ok(result)
 }
 
-/// Returns the reason why a plain restore would fail, if that is a run which has lost its only base.
-/// A run that has parts of a base may still be uploading it.
+/// Returns the reason why a plain restore would fail, if that is a run which has lost its only
+/// base. A run that has parts of a base may still be uploading it.
 pub fn find_lost_base(routes: &Routes<'_>) -> Option<Error> {
     let error = routes.plan(Point::Newest, None).err()?;
     let Error::NewerData { incomplete, .. } = error else { return None };

@@ -306,7 +306,7 @@ fn a_target_that_vanishes_while_a_base_waits_counts_as_emptied() {
 
 #[test]
 fn a_restored_member_misses_its_source_only_in_the_target_that_had_it() {
-    for (source_place, is_emptied) in [("/backup", true), ("/other", false)] {
+    for (source_place, is_emptied) in [("/backup", true), ("/backup/", true), ("/other", false)] {
         let mut place = Place::new();
         place.store = place.store.with_place("/backup".to_owned());
         let history = HistoryId { cluster_id: 1, number: 0 };
@@ -314,5 +314,18 @@ fn a_restored_member_misses_its_source_only_in_the_target_that_had_it() {
         place.identity.source_place = Some(source_place.to_owned());
         let restored = place.start(2, 2);
         assert_eq!(place.status(&restored) == TargetStatus::Emptied, is_emptied);
+    }
+}
+
+#[test]
+fn a_staging_copy_gives_no_point_without_its_run_also_after_production_is_restored() {
+    let mut place = Place::new();
+    let mut production = place.start(1, 1);
+    let mut staging = place.start_restored(3, 1);
+    production.work(1);
+    staging.work(5);
+    place.start_restored(2, 1);
+    for point in [Point::Revision(6), Point::Time(UnixMillis::new(4 * HOUR))] {
+        assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
     }
 }

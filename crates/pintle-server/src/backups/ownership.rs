@@ -47,8 +47,8 @@ pub(super) fn check_key(target: &Target) {
     }
 }
 
-/// Returns the target with the keys that a restore would find in the key file now. That file may have
-/// been replaced or deleted since the start.
+/// Returns the target with the keys that a restore would find in the key file now. That file may
+/// have been replaced or deleted since the start.
 fn store_for_restore(Target { store, options, .. }: &Target) -> Store {
     let is_pipe = options.key_file.metadata().is_ok_and(|file| !file.is_file());
     match is_pipe {

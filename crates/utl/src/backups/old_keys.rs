@@ -136,8 +136,8 @@ impl Backup {
         Ok(versions)
     }
 
-    /// Returns the routes, and the run of `--run`. A disputed target needs a run, because the keys of
-    /// another cluster must not get into this one.
+    /// Returns the routes, and the run of `--run`. A disputed target needs a run, because the keys
+    /// of another cluster must not get into this one.
     fn routes_for(&self, run: &str) -> Result<(Routes<'_>, Option<RunId>), Error> {
         let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
         if run.is_none() && self.catalog.is_emptied(routes.owner()?.into_owner()?) {

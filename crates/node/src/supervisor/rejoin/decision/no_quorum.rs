@@ -145,7 +145,8 @@ impl Round<'_> {
             Some("was restored from a snapshot: restore this member from it, too".to_owned())
         } else if cluster_id.is_some_and(|id| Some(id) != self.policy.initial_cluster_id()) {
             let options = "--initial-cluster, --initial-cluster-token, and --initial-snapshot \
-                           or --initial-backup, and no --backup-url whose content differs between them";
+                           or --initial-backup, and no --backup-url whose content differs \
+                           between them";
             Some(format!("forms another cluster: give all members the same {options}"))
         } else {
             None
