@@ -362,30 +362,33 @@ impl Shipper {
         let names = names.chain(origin.map(|origin| run.origin_object(origin)));
         let mut notes: Vec<_> = names.map(|name| self.store.seal(name, b"")).collect();
         if let Some((catalog, origin)) = catalog.zip(origin) {
-            let facts = identity.missing_facts(catalog, identity.id(origin.history));
+            let mut facts = identity.missing_facts(catalog, identity.id(origin.history));
+            facts.extend(self.emptied_fact(catalog, origin));
             notes.extend(facts.into_iter().map(Store::seal_fact));
         }
         notes
     }
 
-    /// Records it if the earlier backups are gone. This comes just before each manifest, since a
-    /// new base makes even a bare mount point look like a whole backup.
+    /// Returns the fact that the earlier backups are gone, if that is so and is not recorded yet.
+    fn emptied_fact(&self, catalog: &Catalog, origin: Origin) -> Option<Fact> {
+        let (identity, claim) = (&self.options.identity, catalog.last_claim().next_number);
+        let fact = Fact::Emptied { history: identity.id(origin.history), claim };
+        let is_lost = identity.has_used(&self.store) && identity.has_lost_target(catalog);
+        (is_lost && !catalog.facts.contains(&fact)).then_some(fact)
+    }
+
+    /// Records it if the earlier backups have gone since the run began. This comes just before each
+    /// manifest, since a new base makes even a bare mount point look like a whole backup.
     fn check_for_emptied_target(&self, run: &Run) -> Result<(), Error> {
-        let identity = &self.options.identity;
         let previous = run.complete.map(|(_, position)| BaseName { run: run.id, position });
         let has_previous = || previous.is_some_and(|it| self.store.read(&it.to_string()).is_ok());
-        if !identity.has_used(&self.store) || has_previous() {
+        if !self.options.identity.has_used(&self.store) || has_previous() {
             return Ok(());
         }
-        match Catalog::read_logs_of(&self.store, |_| false) {
-            Ok(catalog) if identity.has_lost_target(&catalog) => {
-                let history = identity.id(run.origin.map_or(0, |origin| origin.history));
-                self.store
-                    .put_fact(Fact::Emptied { history, claim: catalog.last_claim().next_number })
-            }
-            // Uploads must not depend on listings.
-            _ => Ok(()),
-        }
+        // Uploads must not depend on listings.
+        let Ok(catalog) = Catalog::read_logs_of(&self.store, |_| false) else { return Ok(()) };
+        let fact = self.emptied_fact(&catalog, run.origin.unwrap_or_default());
+        fact.map_or(Ok(()), |fact| self.store.put_fact(fact))
     }
 
     fn begin_base(&self, run: &mut Run, image: Image, time: UnixMillis) {
