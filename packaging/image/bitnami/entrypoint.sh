@@ -19,17 +19,29 @@ esac
 . "$scripts/member.sh"
 # shellcheck source=packaging/image/bitnami/defaults.sh
 . "$scripts/defaults.sh"
-read_server_files
-set_defaults "$@"
+
+# Returns whether ETCD_DATA_DIR names a directory whose data would end with the container.
+is_data_dir_temporary() {
+  ! is_in_volume "${ETCD_DATA_DIR:-$data_dir}"
+}
+
 case ${1:-} in
   etcd | */etcd)
-    choose_data_dir
+    read_server_files
+    set_defaults "$@"
+    # Bitnami's newer images keep the data in their own directory, whatever the variable says.
+    if [ -e "$data_dir/member" ] || is_data_dir_temporary; then choose_data_dir; fi
     [ -z "${ETCD_ROOT_PASSWORD:-}${ETCD_ROOT_PASSWORD_FILE:-}" ] ||
       log WARN "ETCD_ROOT_PASSWORD has no effect: only $scripts/run.sh enables authentication"
     # etcd would log it.
     unset ETCD_ROOT_PASSWORD
     ;;
-  # A script may start etcd. But a shell must also run if both directories have data.
-  *) if (choose_data_dir 2>/dev/null); then choose_data_dir; fi ;;
+  *)
+    # A script may start etcd. But it must also run if a file is missing, or both directories have
+    # data.
+    if (read_server_files 2>/dev/null); then read_server_files; fi
+    set_defaults "$@"
+    if is_data_dir_temporary && (choose_data_dir 2>/dev/null); then choose_data_dir; fi
+    ;;
 esac
 exec "$@"

@@ -25,6 +25,7 @@ setup() {
 # Keeps an empty member from forming a cluster of its own because the server ignores the variable.
 check_members_in_config_file() {
   case ${ETCD_INITIAL_CLUSTER:-} in *,*) ;; *) return 0 ;; esac
+  has_others || return 0
   grep -Eq '^[^#]*(initial-cluster|join|discovery|discovery-srv|discovery-endpoints)"? *:' \
     "$config_file" || fail "ETCD_INITIAL_CLUSTER has no effect with a config file: add \
 \`initial-cluster: $ETCD_INITIAL_CLUSTER\` to $config_file"
