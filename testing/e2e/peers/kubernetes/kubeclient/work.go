@@ -53,10 +53,10 @@ func (s *session) work(of schema.GroupVersionResource, version, kind string) {
 		names[i] = fmt.Sprintf("object-%05d", i)
 	}
 	w.inParallel("created", names, w.add)
-	before := w.pages()
+	// The API server soon compacts the revision of the pages, so it is read before the updates.
+	w.asItWas(w.pages())
 	w.inParallel("updated", names[:objects/2], w.change)
 	w.everything()
-	w.asItWas(before)
 	w.inParallel("deleted", names[objects/4:objects/2], w.remove)
 	w.removeAll()
 	watcher.compare()
