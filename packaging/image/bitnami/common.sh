@@ -58,6 +58,10 @@ ctl() (
   if [ -n "$root_password" ]; then
     export ETCDCTL_USER=root ETCDCTL_PASSWORD="$root_password"
   fi
+  # A missing file must not fail a call that needs no TLS.
+  if ! echo "$endpoints" | tr , '\n' | grep -qv '^http://'; then
+    unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY ETCD_CERT_FILE ETCD_TRUSTED_CA_FILE
+  fi
   if [ "${ETCD_AUTO_TLS:-}" = true ]; then
     set -- "$@" --insecure-skip-tls-verify
   elif [ -f "${ETCD_CERT_FILE:-}" ]; then

@@ -42,6 +42,10 @@ case ${1:-} in
     if (read_server_files 2>/dev/null); then read_server_files; fi
     set_defaults "$@"
     if is_data_dir_temporary && (choose_data_dir 2>/dev/null); then choose_data_dir; fi
+    # The script may fill another directory. If it does not, the server must not start empty there.
+    if [ -n "${PINTLE_DATA_DIRS:-}" ] && [ -e "$data_dir/member" ]; then
+      export PINTLE_DATA_DIRS="${ETCD_DATA_DIR:-$data_dir}:$PINTLE_DATA_DIRS"
+    fi
     ;;
 esac
 exec "$@"

@@ -97,6 +97,13 @@ peer_urls_of_others() {
   done | cut -c 2-
 }
 
+# Prints those URLs of a list that have a scheme, a host and a port. A member of etcd that has data
+# ignores ETCD_INITIAL_CLUSTER, so a mistake there may have gone unnoticed.
+well_formed_urls() {
+  echo "$1" | tr -d ' ' | tr , '\n' | grep -E '^(http|unix)s?://[][A-Za-z0-9.:_-]+:[0-9]+$' |
+    tr '\n' , | sed 's/,$//'
+}
+
 has_others() {
   [ -n "$(peer_urls_of_others)" ]
 }
@@ -115,7 +122,7 @@ set_cluster_options() {
   # Each container that an operator starts is meant to vote.
   set_option max-voters 0
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
-    is_forced || set_option join "$(peer_urls_of_others)"
+    is_forced || set_option join "$(well_formed_urls "$(peer_urls_of_others)")"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
     # Not with data: in an upgrade, this script reaches pods whose older server refuses `auto`.
     has_others && unset ETCD_INITIAL_CLUSTER_STATE && set_option initial-cluster-state auto

@@ -187,6 +187,12 @@ fn check_data_directories(image: &Image) {
     }
     let refused = old_image.run(&data, &[open], &[]);
     assert!(refused.stderr.contains("data-dir to /etcd_data."), "{refused:?}");
+
+    // A script keeps its directory in the volume, but starts no empty member there.
+    let unused = [("ETCD_DATA_DIR", "/bitnami/etcd/new"), ("ETCD_NAME_FILE", "/missing")];
+    assert!(image.run(&volume, &unused, &["env"]).stdout.contains("DIR=/bitnami/etcd/new\n"));
+    let refused = image.run(&volume, &unused, script);
+    assert!(refused.stderr.contains("data-dir to /bitnami/etcd/data."), "{refused:?}");
 }
 
 #[test]
@@ -226,11 +232,17 @@ fn the_image_with_a_shell_replaces_bitnamis() {
     assert_eq!(image.run(&volume, &root, &get).stdout, "blue\n");
     member.interrupt().unwrap();
 
-    // A volume of etcd lacks this file. The user's settings for etcdctl must not stop the script.
+    // A volume of etcd lacks this file. Settings that etcd ignores must not stop the script.
     std::fs::remove_file(volume.join("data/member/auth-enabled")).unwrap();
     let flags = format!("--user root:{PASSWORD}");
-    let own = [("ETCDCTL_WRITE_OUT", "json"), ("ETCD_EXTRA_AUTH_FLAGS", &flags)];
-    let member = image.start(&volume, &[settings, own].concat(), &[]);
+    let own = [
+        ("ETCDCTL_WRITE_OUT", "json"),
+        ("ETCDCTL_CACERT", "/missing"),
+        ("ETCD_EXTRA_AUTH_FLAGS", &flags),
+        ("ETCD_INITIAL_CLUSTER", "m0=http://localhost:2380,m1=127.0.0.2:2380"),
+        ("ETCD_INITIAL_CLUSTER_STATE", "existing"),
+    ];
+    let member = image.start(&volume, &[&settings[..], &own].concat(), &[]);
     image.wait_until_healthy(&member, &volume, &root);
     member.interrupt().unwrap();
 
