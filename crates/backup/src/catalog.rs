@@ -59,7 +59,7 @@ impl Catalog {
     pub fn read_logs_of(store: &Store, is_wanted: impl Fn(RunId) -> bool) -> Result<Self, Error> {
         let (mut catalog, mut runs) = (Self::default(), BTreeMap::<RunId, Run>::new());
         list_root(store, is_wanted, |listed| match listed {
-            Listed::Object(name) => catalog.add(&mut runs, name),
+            Listed::Object(name, parsed) => catalog.add(&mut runs, name, parsed),
             Listed::Skip(id) => runs.get_mut(&id).into_iter().for_each(|run| run.segments.clear()),
         })?;
         catalog.runs = runs.into_values().collect();
@@ -99,12 +99,11 @@ impl Catalog {
         })
     }
 
-    fn add(&mut self, runs: &mut BTreeMap<RunId, Run>, name: String) {
+    fn add(&mut self, runs: &mut BTreeMap<RunId, Run>, name: String, parsed: Option<Name>) {
         if let Some(fact) = Fact::parse(&name) {
             self.facts.insert(fact);
             return;
         }
-        let parsed = Name::parse(&name);
         let is_known = parsed.is_some() || name.ends_with(TEMPORARY_SUFFIX);
         let Some(id) = RunId::of_object(&name).filter(|_| is_known) else {
             return self.unknown.push(name);

@@ -17,7 +17,8 @@ const TAIL: u64 = 1000;
 
 /// An event of [`list_root`].
 pub(crate) enum Listed {
-    Object(String),
+    /// The name of an object, and its meaning.
+    Object(String, Option<Name>),
     /// The segments of this run that were listed so far are not followed by the next ones.
     Skip(RunId),
 }
@@ -44,7 +45,8 @@ pub(crate) fn list_root(
             if name <= start {
                 return ControlFlow::Continue(());
             }
-            if let Some(Name::Segment(segment)) = Name::parse(&name) {
+            let parsed = Name::parse(&name);
+            if let Some(Name::Segment(segment)) = parsed {
                 let before = counted.filter(|(run, _)| *run == segment.run).map_or(0, |it| it.1);
                 counted = Some((segment.run, before + 1));
                 if before >= LONG_LOG && !is_wanted_whole(segment.run) {
@@ -52,7 +54,7 @@ pub(crate) fn list_root(
                     return ControlFlow::Break(());
                 }
             }
-            visit(Listed::Object(name));
+            visit(Listed::Object(name, parsed));
             ControlFlow::Continue(())
         })?;
         let Some(SegmentName { run, sequence, .. }) = long else { return Ok(()) };
