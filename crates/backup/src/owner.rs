@@ -61,7 +61,14 @@ pub fn find_owner(store: &Store, catalog: &Catalog) -> Result<Ownership, Error> 
     let (contenders, mut candidates) = (catalog.contenders(), Vec::new());
     for history in &contenders {
         match find_conflict(store, catalog, *history)? {
-            Some(runs) => candidates.extend(runs.map(|run| Candidate::of([run]))),
+            Some(pair) => {
+                // Either side may have gone on in a later run.
+                let has_more =
+                    |run: &&Run| pair.iter().any(|it| run.highest_index() > it.highest_index());
+                let later = catalog.runs_of(*history).filter(|run| run.id > pair[1].id);
+                let newest = later.filter(has_more).max_by_key(|run| run.highest_index());
+                candidates.extend(pair.into_iter().chain(newest).map(|run| Candidate::of([run])));
+            }
             None if contenders.len() == 1 => return Ok(Ownership::Owned(*history)),
             None => candidates.push(Candidate::of(catalog.runs_of(*history))),
         }
@@ -214,18 +221,17 @@ impl Catalog {
         Claim {
             ended: &seen.map(|(.., other)| other).collect() - &claimants,
             next_number: parts.map(|(number, ..)| number.saturating_add(1)).max().unwrap_or(1),
-            claimants,
             number: last,
         }
     }
 
-    /// Returns whether a history has found the target emptied, and has not claimed it since.
+    /// Returns whether a history, or one from which it was restored, has found the target emptied,
+    /// and nobody has claimed the target since.
     pub fn is_emptied(&self, history: HistoryId) -> bool {
-        let last = self.last_claim();
-        let claimed = last.number.filter(|_| last.claimants.contains(&history));
+        let (lineage, claimed) = (self.lineage(&[history]), self.last_claim().number);
         self.facts.iter().any(|fact| match *fact {
-            Fact::Emptied { history: emptied, claim } => {
-                emptied == history && claimed < Some(claim)
+            Fact::Emptied { history, claim } => {
+                lineage.contains_key(&history) && claimed < Some(claim)
             }
             _ => false,
         })
@@ -235,7 +241,6 @@ impl Catalog {
 /// The effect of the claims of a target.
 pub(crate) struct Claim {
     number: Option<u64>,
-    claimants: BTreeSet<HistoryId>,
     /// The other histories that it has seen.
     pub(crate) ended: BTreeSet<HistoryId>,
     pub(crate) next_number: u64,

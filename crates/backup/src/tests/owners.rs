@@ -329,3 +329,28 @@ fn a_staging_copy_gives_no_point_without_its_run_also_after_production_is_restor
         assert!(place.find(point, None).unwrap_err().contains("choose one with --run"), "{point}");
     }
 }
+
+#[test]
+fn a_restore_from_an_emptied_target_is_no_claim() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    place.disk.remove_dir_all(Path::new("/backup")).unwrap();
+    cluster.work(1);
+    place.restart(&mut cluster, 1);
+    let restored = place.start_restored(2, 1);
+    assert_eq!(place.status(&restored), TargetStatus::Emptied);
+    place.claim(&restored);
+    assert!(matches!(place.status(&restored), TargetStatus::Owner(_)));
+}
+
+#[test]
+fn a_dispute_with_a_clone_also_offers_the_run_that_has_come_after_it() {
+    let mut place = Place::new();
+    let (mut production, mut clone) = (place.start(1, 1), place.start(1, 2));
+    clone.work(1);
+    production.work(3);
+    place.restart(&mut production, 1);
+    production.work(1);
+    let newest = place.catalog().runs[2].id.to_string();
+    assert!(place.find(Point::Newest, None).unwrap_err().contains(&newest));
+}

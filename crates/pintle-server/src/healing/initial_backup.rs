@@ -230,16 +230,19 @@ fn other_targets(config: &MemberConfig, initial: &TargetUrl) -> Result<Vec<Other
 }
 
 impl OtherTarget {
-    /// Returns `None` for the unused target of a cluster that begins as the copy of another one.
+    /// Returns `None` for the unused bucket of a cluster that begins as the copy of another one. An
+    /// unused directory looks the same as a volume that is not mounted.
     fn find_newest(&self) -> Result<Option<NewestPoint>, String> {
+        let url = &self.source.url;
+        let may_be_unused = !self.is_spare && !matches!(url, TargetUrl::Directory(_));
         let cause = match NewestPoint::find(&self.store) {
-            Ok(None) if self.is_spare => "it is empty, or is not mounted".to_owned(),
+            Ok(None) if !may_be_unused => "it is empty, or is not mounted".to_owned(),
             Ok(point) => return Ok(point),
             Err(error) => error.to_string(),
         };
-        let url = &self.source.url;
         Err(format!(
-            "{url} may have newer data; if it is lost, take it out of --backup-url: {cause}"
+            "{url} may have newer data; if it is new or lost, start once without it in \
+             --backup-url: {cause}"
         ))
     }
 }

@@ -137,12 +137,17 @@ fn an_initial_backup_is_not_restored_again_once_the_cluster_has_backups_of_its_o
     member.kill().unwrap();
     let mut cluster = Cluster::start("former-target", &[&own.pintle], &[QUICK_UPLOADS]).unwrap();
     cluster.add_flag(0, &format!("--initial-backup={}", former.url));
-    cluster.add_flag(0, &own.flag());
     cluster.restart_empty(0).unwrap();
     cluster.wait_until_voter(0).unwrap();
+    cluster.stop(0).unwrap();
+    cluster.add_flag(0, &own.flag());
+    cluster.restart(0).unwrap();
     wait_for(cluster.member(0), "last_revision", write_keys(cluster.member(0), "b").0);
     cluster.restart_empty(0).unwrap();
     cluster.wait_for_reason(0, "has a backup of its own").unwrap();
+    fs::rename(own.dir.join("target"), own.dir.join("unmounted")).unwrap();
+    cluster.restart_empty(0).unwrap();
+    cluster.wait_for_reason(0, "is not mounted").unwrap();
 }
 
 #[test]
