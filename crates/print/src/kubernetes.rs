@@ -62,8 +62,13 @@ pub(crate) fn write_json(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// Returns whether a value is an object that Kubernetes has begun to delete.
+pub fn is_marked_for_deletion(value: &[u8]) -> bool {
+    decode(value).is_some_and(|it| Value::Object(it)["metadata"]["deletionTimestamp"].is_string())
+}
+
 /// Decodes an object of Kubernetes. Returns `None` for other values, and for encrypted ones.
-fn decode(value: &[u8]) -> Option<Map<String, Value>> {
+pub fn decode(value: &[u8]) -> Option<Map<String, Value>> {
     let mut object = match value.strip_prefix(PROTOBUF) {
         Some(envelope) => message::decode_object(envelope)?,
         None => serde_json::from_slice(value).ok().filter(is_object)?,

@@ -42,6 +42,7 @@ pub mod space;
 pub mod table;
 pub mod text;
 pub mod top;
+pub mod undeleted_namespace;
 pub mod watch;
 
 use proto::json::WriteBytes;

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::key_range;
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
 
-use super::history::{FROM_BACKUP, with_backup};
+use super::history::{FROM_BACKUP, check_time_flag, with_backup};
 use super::undelete::OUT_OF_RANGE;
 use super::{Command, KEY_VALUE};
 use crate::key_file::Line;
@@ -64,9 +64,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let flags = context.flags();
     let (revision, time) = (flags.uint("rev") as i64, flags.text("to-time").to_owned());
     let has_backup = !flags.text("from-backup").is_empty();
-    if !time.is_empty() && (revision > 0 || !has_backup) {
-        return Err(Error::bad_arguments("--to-time needs --from-backup, and excludes --rev"));
-    }
+    check_time_flag(context)?;
     if flags.is_given("run") && !has_backup {
         return Err(Error::bad_arguments("--run needs --from-backup"));
     }

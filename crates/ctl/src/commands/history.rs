@@ -35,13 +35,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let arguments = context.arguments();
     let key = arguments.bytes(0).filter(|key| !key.is_empty() && arguments.words.len() == 1);
     let key = key.ok_or_else(|| Error::bad_arguments("history needs one argument: the key"))?;
-    let history = match context.flags().text("from-backup") {
-        "" => read_from_cluster(context, key).await?,
-        _ => {
-            let versions = with_backup(context, move |backup, run| backup.read_history(&key, run));
-            History { versions: versions.await?, compact_revision: 0 }
-        }
-    };
+    let history = read_history(context, key).await?;
     if history.compact_revision > 0 {
         context.write_error_line(format_args!(
             "The history up to revision {} is compacted; --from-backup may have more.",
@@ -49,6 +43,15 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         ))?;
     }
     context.print(&history).await
+}
+
+/// Returns the versions of a key in the backup of `--from-backup`, or else in the cluster.
+pub(super) async fn read_history(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {
+    if context.flags().text("from-backup").is_empty() {
+        return read_from_cluster(context, key).await;
+    }
+    let versions = with_backup(context, move |backup, run| backup.read_history(&key, run)).await?;
+    Ok(History { versions, compact_revision: 0 })
 }
 
 async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<History, Error> {
@@ -91,6 +94,21 @@ pub(super) async fn read_changes(
         client::Error::Canceled(reason) => Error::failed(reason),
         other => other.into(),
     })
+}
+
+/// Checks `--to-time`. An empty one must not pass for the newest state.
+pub(super) fn check_time_flag(context: &Context) -> Result<(), Error> {
+    let flags = context.flags();
+    let has_backup = !flags.text("from-backup").is_empty();
+    match flags.text("to-time") {
+        "" if flags.is_given("to-time") && has_backup && flags.uint("rev") == 0 => {
+            Err(Error::bad_arguments("--to-time is empty"))
+        }
+        time if !time.is_empty() && (flags.uint("rev") > 0 || !has_backup) => {
+            Err(Error::bad_arguments("--to-time needs --from-backup, and excludes --rev"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Runs work with the backup of `--from-backup` and the value of `--run`, on a thread of its own.

@@ -3,12 +3,15 @@
 //! The guarantee: it changes no key that exists, and writes nothing before it has read all keys. So
 //! it can be repeated after any interruption.
 
+mod namespace;
+
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use cli::{FlagKind, flag};
 use client::ClusterClient;
 use print::key_history::{Deletion, Deletions, Undeleted};
+use print::kubernetes::is_marked_for_deletion;
 use print::progress::{Progress, Unit};
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -22,7 +25,7 @@ use proto::key_range;
 use proto::mvccpb::{Event, KeyValue};
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
 
-use super::history::{FROM_BACKUP, read_changes, with_backup};
+use super::history::{FROM_BACKUP, check_time_flag, read_changes, with_backup};
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
 
@@ -43,13 +46,15 @@ pub(super) const COMMAND: Command = Command {
     long: "Puts the keys again that were deleted right after the revision --rev, with their values \
            and leases.\nIf none was, or with --all or --to-time, it puts all keys again that \
            existed then.\nKeys that exist are not changed. Without --rev, it lists the last \
-           deletions.",
+           deletions.\nWith --kubernetes-namespace, it finds the revision itself, and <key> is the \
+           prefix of the API server, by default /registry.",
     group: KEY_VALUE,
     flags: &[
         flag("all", FlagKind::Bool, "", "also put the keys of later deletions again"),
         BACKUP_KEY_FLAG,
         flag("dry-run", FlagKind::Bool, "", "only list the keys"),
         FROM_BACKUP,
+        flag("kubernetes-namespace", FlagKind::Text, "", "deleted namespace to bring back"),
         flag("prefix", FlagKind::Bool, "", "every key that begins with <key>"),
         flag("rev", FlagKind::Uint(63), "0", "revision at which the keys still existed"),
         BACKUP_RUN_FLAG,
@@ -61,6 +66,10 @@ pub(super) const COMMAND: Command = Command {
 };
 
 async fn run(context: &mut Context) -> Result<(), Error> {
+    check_time_flag(context)?;
+    if context.flags().is_given("kubernetes-namespace") {
+        return namespace::run(context).await;
+    }
     let range = range(context)?;
     let is_dry_run = context.flags().bool("dry-run");
     let client = context.client_with_call_timeout().await?;
@@ -76,11 +85,53 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let mut of_others = Undeleted { is_dry_run: true, ..Undeleted::default() };
     restore_all(&client, &others, &mut of_others).await?;
     (result.deleted_later, result.existing) = (of_others.restored, of_others.existing);
-    restore_all(&client, &deleted, &mut result).await?;
+    let (marked, whole): (Vec<_>, Vec<_>) =
+        deleted.into_iter().partition(|kv| is_marked_for_deletion(&kv.value));
+    restore_all(&client, &whole, &mut result).await?;
+    restore_marked(context, &client, &marked, &mut result).await?;
     context.print(&result).await?;
     match result.failed.len() {
         0 => Ok(()),
         count => Err(Error::failed(format!("{count} keys could not be restored"))),
+    }
+}
+
+/// Restores objects that Kubernetes had begun to delete, if the user has asked for all keys.
+/// Otherwise it counts those that are missing as failures.
+async fn restore_marked(
+    context: &mut Context,
+    client: &ClusterClient,
+    marked: &[KeyValue],
+    result: &mut Undeleted,
+) -> Result<(), Error> {
+    let count_before = result.restored.len();
+    if context.flags().bool("all") || !context.flags().text("to-time").is_empty() {
+        restore_all(client, marked, result).await?;
+        return match result.restored.len() - count_before {
+            0 => Ok(()),
+            count => context.write_error_line(format_args!(
+                "warning: {count} of the keys have a deletionTimestamp, so Kubernetes deletes them \
+                 again"
+            )),
+        };
+    }
+    let mut missing = Undeleted { is_dry_run: true, ..Undeleted::default() };
+    restore_all(client, marked, &mut missing).await?;
+    let reason = "it has a deletionTimestamp at this revision, so Kubernetes would delete it \
+                  again. Take an earlier revision from `history`, or use --kubernetes-namespace";
+    result.existing += missing.existing;
+    result.without_lease += missing.without_lease;
+    result.failed.extend(missing.restored.into_iter().map(|key| (key, reason.to_owned())));
+    result.failed.extend(missing.failed);
+    Ok(())
+}
+
+fn explain_compaction(error: client::Error) -> Error {
+    match error {
+        client::Error::Status { code: OUT_OF_RANGE, message } => {
+            Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
+        }
+        other => other.into(),
     }
 }
 
@@ -93,12 +144,7 @@ async fn read_old_keys(
     let wants_next = !context.flags().bool("all");
     let mut point = format!("revision {}", range.revision);
     let old = if context.flags().text("from-backup").is_empty() {
-        let keys = read_keys(client, range.clone()).await.map_err(|error| match error {
-            client::Error::Status { code: OUT_OF_RANGE, message } => {
-                Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
-            }
-            other => other.into(),
-        })?;
+        let keys = read_keys(client, range.clone()).await.map_err(explain_compaction)?;
         let probe = RangeRequest { count_only: true, revision: 0, ..range.clone() };
         let current = client.read(&probe).await?.header.unwrap_or_default().revision;
         let revision = current.min(range.revision.saturating_add(1));
@@ -138,11 +184,6 @@ fn range(context: &Context) -> Result<RangeRequest, Error> {
     let revision = flags.uint("rev") as i64;
     let (has_time, has_backup) =
         (!flags.text("to-time").is_empty(), !flags.text("from-backup").is_empty());
-    if has_time && (revision > 0 || !has_backup) {
-        return Err(Error::bad_arguments(
-            "--to-time needs --from-backup, since a cluster knows no times, and excludes --rev",
-        ));
-    }
     if revision == 0 && has_backup && !has_time {
         return Err(Error::bad_arguments(
             "--from-backup needs --rev or --to-time: take the revision before the DELETE that \
@@ -175,10 +216,14 @@ async fn find_deletions(client: &ClusterClient, range: RangeRequest) -> Result<D
     }
 }
 
+/// Reads a range in pages, unless it has a limit of its own.
 async fn read_keys(
     client: &ClusterClient,
     range: RangeRequest,
 ) -> Result<Vec<KeyValue>, client::Error> {
+    if range.limit > 0 {
+        return Ok(client.read(&range).await?.kvs);
+    }
     let (mut page, mut keys) = (RangeRequest { limit: PAGE_KEYS, ..range }, Vec::new());
     loop {
         let reply = client.read(&page).await?;

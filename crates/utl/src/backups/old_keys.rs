@@ -30,6 +30,11 @@ pub struct OldState {
 }
 
 impl OldState {
+    /// Returns the revision of this point.
+    pub fn revision(&self) -> i64 {
+        self.state.views().reader.current_revision()
+    }
+
     /// Answers a range request.
     pub fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Error> {
         let found = self.state.views().reader.range(&state::to_mvcc_range(range))?;

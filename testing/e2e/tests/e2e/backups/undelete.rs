@@ -69,6 +69,8 @@ fn keys_come_back_as_they_were_at_a_time() {
     ctl_ok(&backup, &member, "del a");
     let undelete = format!("undelete a --to-time={time}");
     assert_fails(&ctl(&backup, &member, &undelete), "needs --from-backup");
+    let export = format!("export --prefix=a --to-time= --from-backup={}", backup.url);
+    assert_fails(&ctl(&backup, &member, &export), "--to-time is empty");
     ctl_ok(&backup, &member, &format!("{undelete} --from-backup={}", backup.url));
     assert_eq!(ctl_ok(&backup, &member, "get a"), "a\nold\n");
 }
@@ -86,4 +88,40 @@ fn a_key_that_the_server_refuses_is_named_and_the_others_come_back() {
     let output = ctl(&backup, &member, "undelete --prefix k/ --rev=4");
     assert_fails(&output, &format!("cannot restore \"{large}\": etcdserver: request is too large"));
     assert_eq!(names(&member), "k/a k/c");
+}
+
+#[test]
+fn a_namespace_comes_back_as_it_was_before_kubernetes_marked_it() {
+    let backup = Backup::in_directory();
+    let member = backup.start_member(&[]);
+    let run = |arguments: &str| ctl(&backup, &member, arguments);
+    let ok = |arguments: &str| ctl_ok(&backup, &member, arguments);
+    let whole = r#"{"apiVersion":"v1","kind":"Any","metadata":{}}"#;
+    let marked = whole.replace("{}", r#"{"deletionTimestamp":"2026-01-01T00:00:00Z"}"#);
+    let undelete = "undelete --kubernetes-namespace=shop";
+    wait_for(&member, "last_revision", 1);
+    for path in ["namespaces/shop", "health", "events/shop/a", "secrets/a/shop", "secrets/shop/a"] {
+        ok(&format!("put /registry/{path} {whole}"));
+    }
+    assert_fails(&run(&format!("{undelete} --rev=6")), "the one that still exists");
+    ok(&format!("put /registry/namespaces/shop {marked}"));
+    assert_fails(&run(undelete), "still deleting this namespace");
+    ok("del --prefix /registry/");
+    assert_fails(&run("undelete /registry/namespaces/shop --rev=7"), "has a deletionTimestamp");
+    assert_fails(&run(&format!("{undelete} --rev=7")), "name an earlier moment");
+    assert_eq!(
+        ok(&format!("{undelete} --dry-run")),
+        "would restore 2 objects of the namespace shop at revision 6\n  namespaces: shop\n  \
+         secrets: a\nleft out 1 that are outdated, or that controllers create anew\n  events: 1\n"
+    );
+    assert_eq!(names(&member), "");
+
+    ok("put /registry/secrets/shop/a new");
+    ok("compaction 9");
+    assert_fails(&run(undelete), "--from-backup");
+    wait_for(&member, "last_revision", 9);
+    for expected in ["restored 1 objects", "restored 0 objects"] {
+        assert!(ok(&format!("{undelete} --from-backup={}", backup.url)).starts_with(expected));
+        assert_eq!(ok("get --prefix / --print-value-only"), format!("{whole}\nnew\n"));
+    }
 }

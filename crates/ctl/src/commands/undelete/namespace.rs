@@ -1,0 +1,215 @@
+//! `undelete --kubernetes-namespace`: brings back a deleted namespace with its objects.
+//!
+//! The guarantee: it writes only missing keys of that namespace, each with the bytes that it had
+//! before the deletion began. It succeeds only if they are still there some seconds later.
+//!
+//! Files in reading order: `moment`, `object`, `plan`.
+
+mod moment;
+mod object;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::ClusterClient;
+use print::key_history::Undeleted;
+use print::kubernetes::is_marked_for_deletion;
+use print::undeleted_namespace::UndeletedNamespace;
+use proto::etcdserverpb::RangeRequest;
+use proto::key_range;
+use proto::mvccpb::KeyValue;
+use utl::OldState;
+
+use super::{explain_compaction, read_keys, restore_all};
+use crate::commands::history::{read_history, with_backup};
+use crate::{Context, Error};
+use object::{Layout, Object};
+use plan::{Plan, Surroundings};
+
+/// The time that the garbage collector gets to see owners before their dependents. It watches each
+/// resource apart, and may still remember the owners as deleted.
+const STAGE_PAUSE: Duration = Duration::from_secs(1);
+/// The time after which the restored objects are looked for again.
+const CHECK_DELAY: Duration = Duration::from_secs(3);
+
+/// The keys at one moment.
+enum Source<'a> {
+    /// The cluster at a revision; 0 is the current one.
+    Cluster(&'a ClusterClient, i64),
+    Backup(Box<OldState>),
+}
+
+pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
+    let layout = layout(context)?;
+    let mut report = UndeletedNamespace {
+        namespace: layout.namespace.clone(),
+        is_dry_run: context.flags().bool("dry-run"),
+        ..UndeletedNamespace::default()
+    };
+    // A format without this output must fail before anything is written.
+    context.style().await?.print(&report)?;
+    let client = context.client_with_call_timeout().await?;
+    let present = Source::Cluster(&client, 0);
+    let current = present.get(layout.namespace_key()).await?;
+    if current.as_ref().is_some_and(|kv| is_marked_for_deletion(&kv.value)) {
+        return Err(Error::failed(
+            "Kubernetes is still deleting this namespace, and would delete its objects again: wait \
+             until it is gone. `kubectl describe namespace` shows what it waits for",
+        ));
+    }
+    let past = open_past(context, &client, &layout, current.is_some()).await?;
+    report.revision = past.revision();
+    let namespace = past.get(layout.namespace_key()).await?;
+    let namespace = moment::check(namespace, current.as_ref(), report.revision)?;
+    let objects = past.objects(&layout).await?;
+    let surroundings = present.surroundings(&layout).await?;
+    let plan = Plan::new(layout.namespace_object(namespace), objects, &surroundings);
+    carry_out(&client, plan, &mut report).await?;
+    context.print(&report).await?;
+    match report.failed.len() {
+        0 => Ok(()),
+        count => Err(Error::failed(format!("{count} objects could not be restored"))),
+    }
+}
+
+fn layout(context: &Context) -> Result<Layout, Error> {
+    let (arguments, flags) = (context.arguments(), context.flags());
+    let namespace = flags.text("kubernetes-namespace");
+    let is_allowed = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
+    if namespace.is_empty() || namespace.starts_with('-') || !namespace.bytes().all(is_allowed) {
+        return Err(Error::bad_arguments(format!("{namespace:?} is no name of a namespace")));
+    }
+    if arguments.words.len() > 1 || flags.bool("all") || flags.bool("prefix") {
+        return Err(Error::bad_arguments(
+            "--kubernetes-namespace excludes --all and --prefix. Its only argument is the \
+             --etcd-prefix of the API server, if that is not /registry",
+        ));
+    }
+    let prefix = arguments.bytes(0).unwrap_or_else(|| b"/registry".to_vec());
+    Ok(Layout::new(&String::from_utf8_lossy(&prefix), namespace))
+}
+
+/// Returns the keys at the moment that the user has given, or else just before the deletion.
+async fn open_past<'a>(
+    context: &mut Context,
+    client: &'a ClusterClient,
+    layout: &Layout,
+    exists: bool,
+) -> Result<Source<'a>, Error> {
+    let time = context.flags().text("to-time").to_owned();
+    let mut revision = context.flags().uint("rev") as i64;
+    if revision == 0 && time.is_empty() {
+        let key = layout.namespace_key();
+        let history = read_history(context, key.clone().into()).await?;
+        revision = moment::find(&history.versions, exists).map_err(|reason| {
+            Error::failed(format!(
+                "cannot find the moment before the deletion of {key}: {reason}. Name a moment at \
+                 which the namespace was whole, with --from-backup URL --to-time TIME or --rev"
+            ))
+        })?;
+    }
+    if context.flags().text("from-backup").is_empty() {
+        return Ok(Source::Cluster(client, revision));
+    }
+    let state = with_backup(context, move |it, run| it.read_state(revision, &time, run)).await?;
+    state.meaning.iter().try_for_each(|meaning| context.write_error_line(meaning))?;
+    Ok(Source::Backup(Box::new(state)))
+}
+
+/// Writes the stages of a plan, and adds the results to the report.
+async fn carry_out(
+    client: &ClusterClient,
+    plan: Plan,
+    report: &mut UndeletedNamespace,
+) -> Result<(), Error> {
+    (report.left_out, report.warnings, report.failed) = (plan.left_out, plan.warnings, plan.failed);
+    let mut written = Undeleted { is_dry_run: report.is_dry_run, ..Undeleted::default() };
+    for (at, stage) in plan.stages.iter().enumerate() {
+        if at > 0 && !report.is_dry_run {
+            tokio::time::sleep(STAGE_PAUSE).await;
+        }
+        restore_all(client, &pairs(stage), &mut written).await?;
+    }
+    let objects = plan.stages.iter().flatten();
+    let mut missing = Undeleted { is_dry_run: true, ..Undeleted::default() };
+    if !report.is_dry_run && !written.restored.is_empty() {
+        tokio::time::sleep(CHECK_DELAY).await;
+        restore_all(client, &pairs(objects.clone()), &mut missing).await?;
+    }
+    let deleted_again = "Kubernetes has deleted it again, perhaps because its owner is gone";
+    let deleted = missing.restored.into_iter().map(|key| (key, deleted_again.to_owned()));
+    // The reason of the server replaces that guess.
+    let mut failures: BTreeMap<_, _> = deleted.chain(written.failed).collect();
+    let restored = BTreeSet::from_iter(written.restored);
+    for Object { kv, id, .. } in objects {
+        match failures.remove(&kv.key[..]) {
+            Some(reason) => report.failed.push((id.clone(), reason)),
+            None if restored.contains(&kv.key[..]) => report.restored.push(id.clone()),
+            None => report.existing.push(id.clone()),
+        }
+    }
+    Ok(())
+}
+
+fn pairs<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Vec<KeyValue> {
+    objects.into_iter().map(|object| object.kv.clone()).collect()
+}
+
+fn with_prefix(prefix: String) -> RangeRequest {
+    let (key, range_end) = key_range::with_prefix(prefix.into());
+    RangeRequest { key, range_end, ..RangeRequest::default() }
+}
+
+impl Source<'_> {
+    fn revision(&self) -> i64 {
+        match self {
+            Self::Cluster(_, revision) => *revision,
+            Self::Backup(state) => state.revision(),
+        }
+    }
+
+    async fn read(&self, range: RangeRequest) -> Result<Vec<KeyValue>, Error> {
+        match self {
+            Self::Cluster(client, revision) => {
+                let range = RangeRequest { revision: *revision, ..range };
+                read_keys(client, range).await.map_err(explain_compaction)
+            }
+            Self::Backup(state) => {
+                Ok(state.range(&range).map_err(|error| Error::failed(error.to_string()))?.kvs)
+            }
+        }
+    }
+
+    async fn get(&self, key: String) -> Result<Option<KeyValue>, Error> {
+        Ok(self.read(RangeRequest { key: key.into(), ..RangeRequest::default() }).await?.pop())
+    }
+
+    /// Returns the objects in the namespace. It reads only one key of each other resource.
+    async fn objects(&self, layout: &Layout) -> Result<Vec<Object>, Error> {
+        let mut next = RangeRequest { limit: 1, keys_only: true, ..with_prefix(layout.key("")) };
+        let mut objects = Vec::new();
+        while let Some(KeyValue { key, .. }) = self.read(next.clone()).await?.pop() {
+            let Some(directory) = layout.directory_of(&key) else {
+                next.key = key_range::key_after(&key);
+                continue;
+            };
+            let own = with_prefix(format!("{directory}{}/", layout.namespace));
+            objects.extend(self.read(own).await?.into_iter().filter_map(|kv| layout.object(kv)));
+            next.key = with_prefix(directory).range_end;
+        }
+        Ok(objects)
+    }
+
+    async fn surroundings(&self, layout: &Layout) -> Result<Surroundings, Error> {
+        let range = |directory| with_prefix(layout.key(directory));
+        let definitions = range("apiextensions.k8s.io/customresourcedefinitions/");
+        Ok(Surroundings::new(
+            &self.read(range("services/specs/")).await?,
+            &self.read(range("persistentvolumes/")).await?,
+            &self.read(RangeRequest { keys_only: true, ..definitions }).await?,
+        ))
+    }
+}
