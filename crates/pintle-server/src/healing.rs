@@ -308,6 +308,7 @@ fn identity(config: &MemberConfig, process_id: u64) -> Policy {
         has_password: config.healing.user.is_some(),
         max_voters: config.healing.max_voters,
         is_permanent_learner: config.healing.is_permanent_learner(),
+        keeps_added_role: config.healing.keeps_added_role,
         ..Policy::default()
     }
 }

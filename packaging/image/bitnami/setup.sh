@@ -10,14 +10,18 @@ setup() {
   own_url=$(own_peer_url)
   flags=$*
   if [ ! -f "$config_file" ]; then
-    set_cluster_options "$(initial_snapshot)"
+    choose_snapshot
+    set_cluster_options "$snapshot"
     if is_yes "${ETCD_ON_K8S:-}"; then set_pod_options; fi
+    # Each new container is meant to vote. With 0, so would be a learner that replaces itself.
+    set_option max-voters 99
     if has_others || [ -n "${ETCD_JOIN:-}" ]; then
       set_credentials
       advertise_own_host
     fi
   elif [ ! -e "$ETCD_DATA_DIR/member" ]; then
     check_members_in_config_file
+    check_snapshot_in_config_file
   fi
   enable_auth "$@"
 }
@@ -29,6 +33,15 @@ check_members_in_config_file() {
   grep -Eq '^[^#]*(initial-cluster|join|discovery|discovery-srv|discovery-endpoints)"? *:' \
     "$config_file" || fail "ETCD_INITIAL_CLUSTER has no effect with a config file: add \
 \`initial-cluster: $ETCD_INITIAL_CLUSTER\` to $config_file"
+}
+
+# Keeps a member that should restore a snapshot from forming an empty cluster.
+check_snapshot_in_config_file() {
+  ! grep -Eq '^[^#]*((initial-snapshot|initial-backup|join)"? *:|-state"? *:.*existing)' \
+    "$config_file" || return 0
+  choose_snapshot
+  [ -z "$snapshot" ] || fail "ETCD_START_FROM_SNAPSHOT and ETCD_DISASTER_RECOVERY have no effect \
+with a config file: add \`initial-snapshot: $snapshot\` to $config_file"
 }
 
 # Gives the server the credentials of `ctl`, with which it changes the members.
@@ -113,15 +126,24 @@ owner of the volume (\`chown -R $(id -u)\`), or run the container as its owner"
   chmod 700 "$ETCD_DATA_DIR" 2>/dev/null || :
 }
 
-# Prints the file from which a new cluster is formed, or nothing.
-initial_snapshot() {
-  newest=
+# Sets `snapshot` to the file from which a new cluster is formed, or to nothing.
+choose_snapshot() {
+  snapshot='' directory=${ETCD_SNAPSHOTS_DIR:-/snapshots}
+  ! has_data || return 0
   if is_yes "${ETCD_DISASTER_RECOVERY:-}"; then
-    newest=$(find "${ETCD_SNAPSHOTS_DIR:-/snapshots}/" -maxdepth 1 -type f -name 'db-*' \
-      ! -name '*.part' 2>/dev/null | sort | tail -n 1)
+    snapshot=$(find "$directory/" -maxdepth 1 -type f -name 'db-*' ! -name '*.part' 2>/dev/null |
+      sort | tail -n 1)
+    [ -n "$snapshot" ] || log WARN "ETCD_DISASTER_RECOVERY is set, but $directory has no snapshot"
   fi
-  if [ -z "$newest" ] && is_yes "${ETCD_START_FROM_SNAPSHOT:-}"; then
-    newest=${ETCD_INIT_SNAPSHOTS_DIR:-/init-snapshot}/${ETCD_INIT_SNAPSHOT_FILENAME:-}
+  is_yes "${ETCD_START_FROM_SNAPSHOT:-}" || return 0
+  named=${ETCD_INIT_SNAPSHOTS_DIR:-/init-snapshot}/${ETCD_INIT_SNAPSHOT_FILENAME:-}
+  if [ -n "$snapshot" ] && ! cmp -s "$snapshot" "$named"; then
+    doubt="ETCD_START_FROM_SNAPSHOT names $named, and ETCD_DISASTER_RECOVERY finds $snapshot. To \
+form a cluster from one of them, unset the other variable"
+    # The member can still join a cluster that runs.
+    has_others || [ -n "${ETCD_JOIN:-}" ] || fail "$doubt"
+    log WARN "$doubt"
+    export ETCD_INITIAL_CLUSTER_STATE=existing
   fi
-  echo "$newest"
+  snapshot=$named
 }

@@ -18,6 +18,8 @@ pub struct Healing {
     pub auto_rejoin: bool,
     /// Ask for the promotion of this member while it is a learner.
     pub auto_promote: bool,
+    /// Whether a new learner that an operator has added does not ask, as in etcd.
+    pub keeps_added_role: bool,
     /// The number of voters from which it does not ask; `None` for no limit.
     pub max_voters: Option<usize>,
     /// Answer all calls of clients while this member is a learner.
@@ -76,6 +78,8 @@ pub(super) fn healing(settings: &Settings) -> Healing {
             Source::Default => asks_others,
             _ => settings.flag("auto-promote"),
         },
+        keeps_added_role: matches!(settings.source("auto-promote"), Source::Default)
+            && settings.text("initial-cluster-state") == "existing",
         max_voters: usize::try_from(settings.uint("max-voters")).ok().filter(|most| *most > 0),
         learner_serves_clients: settings.flag("learner-serves-clients"),
         rejoin_if_removed: settings.flag("rejoin-if-removed"),

@@ -30,6 +30,7 @@
 //! | none | it is empty, and so are all others | it forms the cluster | none |
 //! | none, `Joining` | it is empty and not listed | it adds a learner | the same |
 //! | none, `Joining` | it is empty, and listed as an unused learner | it starts | `Unserved` |
+//! | none | the same, but an operator has added it in etcd's way | it stays a learner | none |
 //! | none, `Joining` | it is empty, and listed as an unused voter | it starts | `Joining` |
 //! | none, `Joining` | it is empty, and its id has served | | `Removing` |
 //! | `Lost` | its id is listed, or the rules 1 and 2 allow its return | | `Removing` |

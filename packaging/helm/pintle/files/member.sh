@@ -119,8 +119,6 @@ is_forced() {
 # `existing`. The arguments are the snapshot and the backup for a new cluster; each may be empty.
 set_cluster_options() {
   ! has_others || set_option auto-rejoin true
-  # Each container that an operator starts is meant to vote.
-  set_option max-voters 0
   if [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then
     is_forced || set_option join "$(well_formed_urls "$(peer_urls_of_others)")"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
@@ -139,6 +137,9 @@ has_started=${TMPDIR:-/tmp}/started
 set_pod_options() {
   ! has_others || set_option rejoin-if-removed true
   set_option rejoin-delay 5m
+  # Each pod is meant to vote, however its join was interrupted.
+  ! has_others || set_option auto-promote true
+  set_option max-voters 0
   [ ! -e "$has_started" ] || set_option rejoin-delay-at-start true
   true >"$has_started" || log WARN "a restart of this container will bring a removed member back"
 }

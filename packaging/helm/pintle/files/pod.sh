@@ -99,8 +99,11 @@ prepare_sole_member() {
     sleep 5
     read_settings
   done
+  ! has_others || return 0
   # New ids tell this cluster, and its snapshots, from an earlier one in the same pod.
-  has_others || ETCD_INITIAL_CLUSTER_TOKEN=$ETCD_INITIAL_CLUSTER_TOKEN-$(date +%s)-$$
+  ETCD_INITIAL_CLUSTER_TOKEN=$ETCD_INITIAL_CLUSTER_TOKEN-$(date +%s)-$$
+  # The server then forms no cluster while any other pod calls it.
+  [ "$ETCD_INITIAL_CLUSTER_STATE" != new ] || ETCD_INITIAL_CLUSTER_STATE=auto
 }
 
 # Gives the server the credentials of etcdctl, with which it changes the members.
@@ -129,11 +132,13 @@ start() {
   flags=$*
   own_url=$ETCD_INITIAL_ADVERTISE_PEER_URLS
   wait_while_unwanted
+  has_data || prepare_sole_member
   set_pod_options
   # After a change of the domain or of a port, the update of the other pods must not go on. And two
-  # clusters must not serve behind one service.
-  ! has_others || set_option strict-membership true
-  has_data || prepare_sole_member
+  # clusters must not serve behind one service. A pod from `kubectl scale` asks too few others.
+  if is_initial_member || [ -n "${IS_LEARNER:-}" ]; then
+    ! has_others || set_option strict-membership true
+  fi
   watch_settings &
   is_initial_member || export ETCD_INITIAL_CLUSTER_STATE=existing
   set_cluster_options "${SNAPSHOT_FILE:-}" "${INITIAL_BACKUP_URL:-}"

@@ -249,6 +249,8 @@ fn the_image_with_a_shell_replaces_bitnamis() {
     // After the loss of the data, the newest snapshot is restored.
     std::fs::remove_dir_all(volume.join("data")).unwrap();
     let recovery = [&settings[..], &backup[..1], &[("ETCD_DISASTER_RECOVERY", "yes")]].concat();
+    let two_snapshots = [&recovery[..], &[("ETCD_START_FROM_SNAPSHOT", "yes")]].concat();
+    assert!(image.run(&volume, &two_snapshots, &[]).stderr.contains("unset the other variable"));
     let member = image.start(&volume, &recovery, &[]);
     image.wait_until_healthy(&member, &volume, &root);
     assert_eq!(image.run(&volume, &root, &get).stdout, "blue\n");
@@ -270,6 +272,8 @@ fn check_initial_cluster_is_never_ignored(image: &Image) {
     std::fs::write(config_file, "data-dir: /bitnami/etcd/data\n").unwrap();
     let refused = image.run(&volume, &settings, &[]);
     assert!(refused.stderr.contains("has no effect with a config file"), "{refused:?}");
+    let refused = image.run(&volume, &[settings[0], ("ETCD_START_FROM_SNAPSHOT", "yes")], &[]);
+    assert!(refused.stderr.contains("add `initial-snapshot: "), "{refused:?}");
 }
 
 #[test]
@@ -339,7 +343,6 @@ fn a_learner_with_a_password_may_start_before_the_voters() {
             ("ETCD_INITIAL_ADVERTISE_PEER_URLS", &peer),
             ("ETCD_INITIAL_CLUSTER", &members),
             ("ETCD_INITIAL_CLUSTER_STATE", ["new", "existing"][number]),
-            ("ETCD_AUTO_PROMOTE", "false"),
         ];
         image.start(&image.volume(&name), &settings, &[])
     };
@@ -350,8 +353,12 @@ fn a_learner_with_a_password_may_start_before_the_voters() {
     let has_checked = |name| image.volume(name).join("data/member/auth-enabled").exists();
     let voter = start(0);
     wait_for(&|| has_checked("m0") && voter.stderr().contains("ready to serve"), &voter);
+    let root = [("ETCDCTL_USER", "root"), ("ETCDCTL_PASSWORD", PASSWORD)];
+    let add = ["etcdctl", "member", "add", "m1", "--learner", "--peer-urls=http://127.0.0.2:2380"];
+    assert_eq!(image.run(&image.volume("client"), &root, &add).code, 0);
     let learner = start(1);
     wait_for(&|| learner.stderr().contains("ready to serve"), &learner);
+    wait_for(&|| learner.stderr().contains("this member stays a learner"), &learner);
     learner.interrupt().unwrap();
     voter.interrupt().unwrap();
 

@@ -35,6 +35,8 @@ pub struct Policy {
     pub max_voters: Option<usize>,
     /// Whether it serves clients as a learner, and never asks for a vote.
     pub is_permanent_learner: bool,
+    /// Whether it stays a learner if it is new, and an operator has added it as one.
+    pub keeps_added_role: bool,
 }
 
 impl Policy {
@@ -474,7 +476,12 @@ impl Round<'_> {
         let is_unserved = entry.is_learner || self.local.unserved_id.is_some();
         let loss = self.loss().cloned();
         let stage = if is_unserved { Stage::Unserved(loss) } else { Stage::Joining(loss) };
-        if self.local.marker.is_none_or(|marker| marker.stage != stage) {
+        let needs_marker = match self.local.marker {
+            Some(marker) => marker.stage != stage,
+            // Without a marker, a learner starts as in etcd, and asks for no vote.
+            None => self.local.has_added || !entry.is_learner || !self.policy.keeps_added_role,
+        };
+        if needs_marker {
             return self.record(stage, list);
         }
         let MemberList { cluster_id, members } = list.clone();

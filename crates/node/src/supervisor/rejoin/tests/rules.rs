@@ -174,6 +174,24 @@ fn a_waiting_machine_takes_the_vote_of_a_removed_voter_but_not_of_one_that_heals
 }
 
 #[test]
+fn a_learner_that_an_operator_has_added_in_the_way_of_etcd_asks_for_no_vote() {
+    for adds_itself in [false, true] {
+        let mut case = Case::new();
+        (case.policy.may_add, case.policy.keeps_added_role) = (true, true);
+        let (mut rejoin, old) = (case.open(), case.list.members.remove(0));
+        if adds_itself {
+            assert_eq!(case.act(&mut rejoin), Action::AddLearner);
+        }
+        let (id, peer_urls) = (MemberId(9), old.peer_urls);
+        case.list
+            .members
+            .insert(0, Member { id, peer_urls, is_learner: true, ..Member::default() });
+        assert_says(&case.act(&mut rejoin), "Start", "");
+        assert_eq!(case.open().promotion(id, None).is_needless(&case.list), !adds_itself);
+    }
+}
+
+#[test]
 fn a_learner_keeps_its_role_after_a_restart_and_after_a_loss_of_its_data() {
     let mut case = Case::new();
     case.list.members[0].is_learner = true;
