@@ -36,6 +36,22 @@ spec:
   {{- else }}
   {{- include "pintle.storageClass" (list $ .storageClassName) | nindent 2 }}
   {{- end }}
+{{- if not $old.volumeName }}
+{{- /*
+Many storage classes bind a claim only when a pod uses it, and `helm --wait` waits for that. A job
+cannot be changed, so its name follows from its pod.
+*/}}
+{{- $idle := set (omit $values "args") "command" (list "/bin/sh" "-c" "true") }}
+{{- $pod := include "pintle.job" (dict "context" $ "isHook" false "values" $idle "volume" $claim
+  "directory" $values.snapshotsDir) }}
+{{- $name := printf "%s-bind-%s" (include "pintle.fullname" $ | trunc 49) (sha256sum $pod | trunc 8) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {{- include "pintle.metadata" (dict "context" $ "name" $name) | nindent 2 }}
+spec:
+  template: {{- $pod | nindent 4 }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

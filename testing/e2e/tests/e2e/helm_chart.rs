@@ -142,6 +142,7 @@ fn contradictory_values_are_named() {
         ("podManagementPolicy=OrderedReady", "podManagementPolicy is OrderedReady"),
         ("startFromSnapshot.enabled=true,backup.initialUrl=s3://b", "set only one"),
         ("startFromSnapshot.enabled=true", "requires startFromSnapshot.snapshotFilename"),
+        ("backup.initialUrl=s3://b", "brings its own password of root"),
         ("metrics.podMonitor.enabled=true", "metrics.podMonitor.enabled requires metrics.enabled"),
         ("configuration=name: m0", "configuration: the chart sets name itself"),
         ("configuration=nothing", "configuration is not a YAML map"),
@@ -569,4 +570,19 @@ fn a_pod_without_a_quorum_gives_no_snapshot_and_can_be_forced() {
     pods.upgrade(&[VALUES, "--set=initialClusterState=existing", force]);
     pods.start(0);
     pods.wait_for_readiness(0, true);
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn an_empty_sole_pod_forms_no_cluster_while_a_pod_from_kubectl_scale_calls_it() {
+    let values = ["--set=replicaCount=1,auth.rbac.create=false", QUICK];
+    let mut pods = Pods::install("helm-called", &values);
+    for (pod, count) in [(0, 1), (2, 2)] {
+        pods.start(pod);
+        pods.wait_for_members(count);
+    }
+    pods.delete_pod(0);
+    pods.delete_volume(0);
+    pods.start(0);
+    pods.wait_for_log(0, "so a cluster exists");
 }

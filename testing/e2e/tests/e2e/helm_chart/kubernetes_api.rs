@@ -46,7 +46,7 @@ fn kubernetes_accepts_an_installation_and_upgrades() {
     };
     let hooks = || helm(&["get", "hooks", "etcd"]).stdout;
     assert!(hooks().contains("pre-rollback"));
-    let upgraded = upgrade("replicaCount=5,image.tag=next");
+    let upgraded = upgrade("replicaCount=5,image.tag=next,auth.rbac.rootPassword=");
     assert_eq!(upgraded.code, 0, "{upgraded:?}");
     assert_eq!(secrets(&manifest()), before);
     assert!(hooks().contains("helm.sh/hook: pre-rollback\n"));

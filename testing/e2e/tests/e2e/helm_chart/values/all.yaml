@@ -6,6 +6,7 @@ global:
 image:
   pullSecrets: [{ name: other }]
 auth:
+  rbac: { rootPassword: that-of-the-snapshot }
   token:
     type: jwt
     signMethod: ES256
