@@ -38,9 +38,10 @@ const STEPS: &[(&str, Step)] = &[
     ("fuzz", |ci| ci.fuzz()),
     ("doc", |ci| ci.doc()),
     ("ignored", |ci| ci.test(true)),
+    ("kubelet", |ci| ci.script("testing/e2e/kubelet/run", "chart-install", "root, or a kubelet")),
 ];
 
-/// The exit code of `.ci/lint` if a linter is not installed.
+/// The exit code of a script whose prerequisite is missing.
 const NOT_INSTALLED: i32 = 127;
 
 /// Runs the steps with these names, or all if there are no names.
@@ -108,9 +109,14 @@ impl Ci<'_> {
 
     /// Runs the linters and the type checker of code outside the Rust workspace.
     fn lint(&self, language: &str) -> anyhow::Result<Outcome> {
-        let status = self.command(".ci/lint", language).status().context("running .ci/lint")?;
+        self.script(".ci/lint", language, &format!("a linter for {language}"))
+    }
+
+    fn script(&self, path: &str, arguments: &str, prerequisite: &str) -> anyhow::Result<Outcome> {
+        let status = self.command(path, arguments).status();
+        let status = status.with_context(|| format!("running {path}"))?;
         Ok(match status.code() {
-            Some(NOT_INSTALLED) => self.prerequisites.missing(&format!("a linter for {language}")),
+            Some(NOT_INSTALLED) => self.prerequisites.missing(prerequisite),
             _ => Outcome::of_status(status),
         })
     }

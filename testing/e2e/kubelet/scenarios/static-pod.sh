@@ -1,0 +1,61 @@
+# shellcheck shell=bash
+# pintle takes over from etcd in kubeadm's static pod, goes through an upgrade, and hands back.
+manifest=/etc/kubernetes/manifests/etcd.yaml
+
+metrics() { curl -sf http://127.0.0.1:2381/metrics; }
+start_time() { metrics | grep ^process_start_time; }
+certificates() { sha256sum /etc/kubernetes/pki/etcd/{server,peer,healthcheck-client}.crt | sort; }
+
+# The kubelet first takes the place of the old pod in the API, which a later swap would wait for.
+wait_for_pods() { eventually kubectl -n kube-system wait --for=condition=Ready pod --all; }
+
+restart_etcd() {
+  local before
+  before=$(start_time)
+  sed 's/--snapshot-count=10000/--snapshot-count=10001/' "$manifest" >/etc/kubernetes/etcd.yaml
+  mv /etc/kubernetes/etcd.yaml "$manifest"
+  eventually prints "!($before)" start_time
+}
+
+take_over() {
+  manual install/kubeadm replace
+  manual install/kubeadm wait >/dev/null
+}
+
+go_back() {
+  manual install/kubeadm untag
+  manual install/kubeadm return
+  eventually prints '*server_version="3.6.16"*' metrics
+}
+
+start_node 'etcd: {local: {imageTag: 3.6.16-0}}'
+start_api_writer
+wait_for_pods
+measure_pause 'from etcd to etcd' restart_etcd
+wait_for_pods
+manual install/kubeadm patch
+manual install/kubeadm snapshot
+measure_pause 'from etcd to pintle' take_over
+wait_for_pods
+manual install/kubeadm tag
+
+step 'kubeadm upgrade'
+certificates >before
+cat >upgrade.yaml <<END
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: UpgradeConfiguration
+apply:
+  kubernetesVersion: $(kubeadm version -o short)
+  forceUpgrade: true
+  skipPhases: [preflight, addon]
+  patches: { directory: /etc/kubernetes/patches }
+END
+kubeadm upgrade apply --config upgrade.yaml
+prints '' comm -12 before <(certificates)
+prints '*pintle_*' metrics
+check_writes
+
+use_store_of_node
+PINTLE=pintle manual start/takeover downgrade
+wait_for_pods
+measure_pause 'from pintle to etcd' go_back
