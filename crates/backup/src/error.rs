@@ -70,6 +70,11 @@ pub enum Error {
          the nearest point is {nearest}"
     )]
     Behind { time: UnixMillis, nearest: Position },
+    #[error(
+        "the state at {time} is unknown, because a clock has jumped over that time. The run {run} \
+         has {later}: restore that with --to-revision, or choose a run with --run"
+    )]
+    ClockJumped { time: UnixMillis, run: RunId, later: Position },
     /// Runs of different clusters or histories have the point.
     #[error("these runs have different data for {point}; choose one with --run: {}", join(runs))]
     Ambiguous { point: Point, runs: Vec<String> },

@@ -149,6 +149,15 @@ impl Catalog {
         lineage
     }
 
+    /// Returns the histories that only lead to a contender, and were restored before a time. Such a
+    /// cluster may have kept running without clients.
+    pub(crate) fn sources_ended_before(&self, time: UnixMillis) -> BTreeSet<HistoryId> {
+        let contenders = self.contenders();
+        let sources = self.lineage(&contenders).into_keys().flat_map(|it| self.sources_of(it));
+        let ended = sources.filter(|source| source.time < time).map(|source| source.history);
+        ended.filter(|history| !contenders.contains(history)).collect()
+    }
+
     /// Returns whether the target has an owner, and a base is in its lineage.
     pub(crate) fn leads_to_owner(&self, store: &Store, base: &BaseName) -> Result<bool, Error> {
         let Ownership::Owned(owner) = find_owner(store, self)? else { return Ok(false) };

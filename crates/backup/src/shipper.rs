@@ -33,7 +33,7 @@ pub use merge::Merging;
 /// The interval in which an idle run records that nothing has changed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest interval between the uploads of a run that works. Pruning relies on it.
-pub(crate) const MAX_LOG_INTERVAL: Duration = Duration::from_secs(3600);
+const MAX_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 /// A run that has a gap within this time was too slow for the load. If that happens again, the next
 /// one begins after a pause, which doubles up to this time: each run costs a base.
 const SHORT_RUN: Duration = Duration::from_secs(60);
@@ -505,6 +505,11 @@ impl Shipper {
         run.idle_due = now + IDLE_INTERVAL;
         run.log_bytes_since_base += content.len() as u64;
     }
+}
+
+/// Returns whether a run that works, and whose clock does not jump, can upload at these two times.
+pub(crate) fn is_without_pause(upload: UnixMillis, next: UnixMillis) -> bool {
+    next.minus(2 * MAX_LOG_INTERVAL) <= upload
 }
 
 /// Returns whether the target has answered that this member lacks a right.

@@ -19,12 +19,14 @@
 //! 6, its route would end just before the time 30.
 //!
 //! The guarantee: `ranges` and `plan_time` use the same rule, so no listed time is refused
-//! because a member was behind. Unreadable objects and rival histories can still prevent a restore.
+//! because a member was behind. Unreadable objects, rival histories and a clock that has jumped can
+//! still prevent a restore.
 
 use crate::buffer::MAX_CLOCK_LEAD;
 use crate::comparison::Comparison;
 use crate::plan::ambiguous;
 use crate::segment::{self, Record};
+use crate::shipper::is_without_pause;
 use crate::{
     BaseName, Error, HistoryId, Plan, Point, Position, Route, Routes, Run, RunId, SegmentName,
     UnixMillis,
@@ -59,6 +61,12 @@ pub fn find_gaps(ranges: &[Range]) -> Vec<(Position, Position)> {
 impl Route {
     fn spans(&self, time: UnixMillis) -> bool {
         (self.base.position.time..=self.end.time).contains(&time)
+    }
+
+    /// Returns whether a time is in a long pause of its uploads, or its clock has jumped over it.
+    fn skips(&self, time: UnixMillis) -> bool {
+        let next = self.segments.iter().map(|it| it.end.time).find(|end| *end >= time);
+        next.is_some_and(|next| !is_without_pause(self.named_point_at(time).time, next))
     }
 
     /// Returns the point that it had reached at a time, as far as the names of its objects show.
@@ -113,10 +121,37 @@ impl Routes<'_> {
         self.furthest_plan(&current, time).map(Some)
     }
 
-    /// Returns the last readable point that another run has for the time of a plan, if that state
-    /// was over when a run began that has this time too. One of their clocks was wrong then, or
-    /// the member was behind.
+    /// Checks that the plan for a time does not owe it to a clock that has jumped ahead.
+    pub(crate) fn check_no_jump(&self, plan: &Plan) -> Result<(), Error> {
+        let time = plan.end.time;
+        let mut spanning =
+            self.all.iter().filter(|it| it.history == plan.history && it.spans(time));
+        match self.find_later_state_at_time(plan) {
+            Some((run, later)) if spanning.all(|route| route.skips(time)) => {
+                Err(Error::ClockJumped { time, run, later })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns a point that another run has for the time of a plan. One of their clocks was wrong
+    /// then, or a member was behind.
     pub fn find_other_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
+        self.find_later_state_at_time(plan).or_else(|| self.find_earlier_state_at_time(plan))
+    }
+
+    /// Returns the newest point beyond a plan that a route names for its time, or an earlier one.
+    fn find_later_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
+        let Position { time, index, .. } = plan.end;
+        let routes = self.all.iter().filter(|route| route.history == plan.history);
+        let points = routes.map(|route| (route.base.run, route.named_point_at(time)));
+        let later = points.filter(|(_, point)| point.time < time && point.index > index);
+        later.max_by_key(|(_, point)| point.index)
+    }
+
+    /// Returns the last readable point that a run has for the time of a plan, if that state was
+    /// over when a run began that has this time too.
+    fn find_earlier_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let time = plan.end.time;
         let spanning = || self.all.iter().filter(|it| it.history == plan.history && it.spans(time));
         spanning().find_map(|route| {

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::shipper::MAX_LOG_INTERVAL;
+use crate::shipper::is_without_pause;
 use crate::{Origin, Run, UnixMillis};
 
 /// The least age at which objects that belong to no base are deleted. Its upload may still go on.
@@ -100,8 +100,4 @@ fn points_of(run: &Run) -> Option<Vec<(Origin, UnixMillis)>> {
         positions.map(|it| (Origin { index: it.index, ..origin }, it.time)).collect();
     points.sort_unstable();
     Some(points)
-}
-
-fn is_without_pause(upload: UnixMillis, next: UnixMillis) -> bool {
-    next.minus(2 * MAX_LOG_INTERVAL) <= upload
 }

@@ -354,3 +354,15 @@ fn a_dispute_with_a_clone_also_offers_the_run_that_has_come_after_it() {
     let newest = place.catalog().runs[2].id.to_string();
     assert!(place.find(Point::Newest, None).unwrap_err().contains(&newest));
 }
+
+#[test]
+fn an_idle_source_gives_no_time_after_the_restore() {
+    let mut place = Place::new();
+    let mut source = place.start(1, 1);
+    let mut restored = place.start_restored(2, 1);
+    place.claim(&restored);
+    restored.work(2);
+    source.ship(2 * HOUR);
+    let at = |hours| place.find(Point::Time(UnixMillis::new(hours * HOUR)), None).ok();
+    assert_eq!((at(1u32), at(3)), (Some((3, 2)), None));
+}

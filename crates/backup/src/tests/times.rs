@@ -197,3 +197,16 @@ fn a_run_does_not_begin_with_an_image_that_the_previous_one_has_asked_for() {
     while shipper.step(&mut cluster.state).unwrap().is_zero() {}
     assert_eq!((place.catalog().runs.len(), place.is_disputed()), (2, false));
 }
+
+#[test]
+fn a_run_whose_clock_has_jumped_ahead_does_not_fill_a_later_gap() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    for hours_ahead in [720, 0] {
+        place.clock.hours_ahead.store(hours_ahead, Ordering::Relaxed);
+        cluster.write_each_second(5);
+    }
+    assert_eq!(place.find(Point::Time(place.now().minus(SECOND)), None), Ok((12, 1)));
+    let error = place.find(Point::Time(UnixMillis::new(HOUR)), None).unwrap_err();
+    assert!(error.contains("has jumped") && error.contains("has revision 12"), "{error}");
+}

@@ -116,11 +116,16 @@ pub(super) fn claim(
         };
         let (status, catalog) = check(target, runtime).map_err(|error| error.to_string())?;
         match status {
-            TargetStatus::Owner(_) => return Ok(true),
+            // The claim of an owner still ends the histories from which it was restored.
+            TargetStatus::Owner(own)
+                if has_claimed || catalog.describe_if_shared(own).is_none() =>
+            {
+                return Ok(true);
+            }
             _ if clock.now() > CLAIM_TIME => return Err("the member has no leader".to_owned()),
             TargetStatus::Unknown | TargetStatus::WrongHistory(_) => {}
             _ if has_claimed => return Err("another cluster has arrived or claimed it".to_owned()),
-            TargetStatus::Emptied | TargetStatus::OtherOwner(_) | TargetStatus::Disputed(_) => {
+            _ => {
                 let (store, identity) = (&target.store, &target.identity());
                 let uploader = Uploader { store, catalog: &catalog, identity, run: Some(run) };
                 match uploader

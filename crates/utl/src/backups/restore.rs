@@ -132,7 +132,7 @@ fn describe_other_data(
     let other = other.map(|(run, Position { revision, .. })| {
         let options = format!("--to-revision {revision} --run {run}");
         let text = format!(
-            "the run {run} has an earlier state at this time: a clock was wrong, or its member \
+            "the run {run} has another state at this time: a clock was wrong, or its member \
              was behind"
         );
         Finding::warning(text, format!("its last readable point by then is {options}"))

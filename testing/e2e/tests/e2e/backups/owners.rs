@@ -146,7 +146,8 @@ fn an_initial_backup_is_not_restored_again_once_the_cluster_has_backups_of_its_o
     cluster.restart_empty(0).unwrap();
     cluster.wait_for_reason(0, "has a backup of its own").unwrap();
     fs::rename(own.dir.join("target"), own.dir.join("unmounted")).unwrap();
-    cluster.restart_empty(0).unwrap();
+    cluster.kill(0).unwrap();
+    cluster.restart_without_waiting(0).unwrap();
     cluster.wait_for_reason(0, "is not mounted").unwrap();
 }
 

@@ -85,7 +85,11 @@ impl Backups {
         // The ends of the ranges are the hardest points, and random ones seldom hit them.
         for end in ranges.iter().flat_map(|range| [range.start, range.end]) {
             for point in [Point::Time(end.time), Point::Revision(end.revision)] {
-                routes.plan(point, None).map_err(|error| failure(format!("{point}: {error}")))?;
+                match routes.plan(point, None) {
+                    Err(Error::ClockJumped { .. }) if self.faults.has_wrong_clocks => {}
+                    Err(error) => return Err(failure(format!("{point}: {error}"))),
+                    Ok(_) => {}
+                }
             }
         }
         for _ in 0..POINTS {
@@ -99,6 +103,7 @@ impl Backups {
         for point in points {
             match routes.plan(point, None) {
                 Ok(plan) => plans.push((point, plan)),
+                Err(Error::ClockJumped { .. }) if self.faults.has_wrong_clocks => {}
                 Err(Error::Behind { .. }) if !is_listed(&ranges, point) => {
                     self.report.refusals += 1
                 }
