@@ -129,7 +129,7 @@ owner of the volume (\`chown -R $(id -u)\`), or run the container as its owner"
 # Sets `snapshot` to the file from which a new cluster is formed, or to nothing.
 choose_snapshot() {
   snapshot='' directory=${ETCD_SNAPSHOTS_DIR:-/snapshots}
-  ! has_data || return 0
+  if has_data || [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ]; then return 0; fi
   if is_yes "${ETCD_DISASTER_RECOVERY:-}"; then
     snapshot=$(find "$directory/" -maxdepth 1 -type f -name 'db-*' ! -name '*.part' 2>/dev/null |
       sort | tail -n 1)
@@ -141,7 +141,7 @@ choose_snapshot() {
     doubt="ETCD_START_FROM_SNAPSHOT names $named, and ETCD_DISASTER_RECOVERY finds $snapshot. To \
 form a cluster from one of them, unset the other variable"
     # The member can still join a cluster that runs.
-    has_others || [ -n "${ETCD_JOIN:-}" ] || fail "$doubt"
+    { has_others && is_initial_member; } || [ -n "${ETCD_JOIN:-}" ] || fail "$doubt"
     log WARN "$doubt"
     export ETCD_INITIAL_CLUSTER_STATE=existing
   fi

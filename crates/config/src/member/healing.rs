@@ -14,11 +14,11 @@ use crate::options::{Settings, Source};
 pub struct Healing {
     /// Peer or client URLs of the cluster to join.
     pub join: Vec<Url>,
-    /// Replace this member if its data is lost, damaged or rolled back.
+    /// Replace this member if its data is lost or damaged.
     pub auto_rejoin: bool,
     /// Ask for the promotion of this member while it is a learner.
     pub auto_promote: bool,
-    /// Whether a new learner that an operator has added does not ask, as in etcd.
+    /// Whether a learner that an operator has added does not ask, as in etcd.
     pub keeps_added_role: bool,
     /// The number of voters from which it does not ask; `None` for no limit.
     pub max_voters: Option<usize>,

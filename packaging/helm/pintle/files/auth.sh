@@ -1,10 +1,11 @@
 # shellcheck shell=sh disable=SC2030,SC2031,SC2034,SC2154
 # Enables authentication at the first start. Needs member.sh.
 
-# Creates the user root and enables authentication, at the first start. If no other member can do
+# Creates the user root and enables authentication, at the first start. Unless the others have done
 # this, the server runs meanwhile, but listens on the loopback interface only.
 enable_auth() {
   if [ -z "$root_password" ] || [ -e "$ETCD_DATA_DIR/member/auth-enabled" ]; then return 0; fi
+  url='' is_learner=''
   if others_answer && auth_is_set_up "$others"; then return 0; fi
   address=${ETCD_LISTEN_CLIENT_URLS%%,*}
   address=${address#*://}
@@ -62,8 +63,13 @@ start; \`etcdctl user passwd root\` changes the password"
       return 0
       ;;
     # A learner cannot enable it, and does not tell the status.
-    *'not supported for learner'*) if refuses_anonymous "$1"; then return 0; fi ;;
+    *'not supported for learner'*)
+      [ "$1" != "$url" ] || is_learner=yes
+      if refuses_anonymous "$1"; then return 0; fi
+      ;;
     *'Status: false'*)
+      # The others may be another cluster, unless this member has joined them.
+      [ "$1" = "$url" ] || [ -n "$is_learner" ] || return 1
       add_root "$1" && answer=$(ctl "$1" auth enable 2>&1) && auth_is_set_up "$1" && return 0
       ;;
   esac

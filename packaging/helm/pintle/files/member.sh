@@ -104,6 +104,11 @@ well_formed_urls() {
     tr '\n' , | sed 's/,$//'
 }
 
+# Returns whether this member is in ETCD_INITIAL_CLUSTER. A pod from `kubectl scale` is not.
+is_initial_member() {
+  case ,${ETCD_INITIAL_CLUSTER:-} in *",$ETCD_NAME="*) ;; *) return 1 ;; esac
+}
+
 has_others() {
   [ -n "$(peer_urls_of_others)" ]
 }
@@ -123,7 +128,11 @@ set_cluster_options() {
     is_forced || set_option join "$(well_formed_urls "$(peer_urls_of_others)")"
   elif ! has_data && [ -z "${ETCD_JOIN:-}" ]; then
     # Not with data: in an upgrade, this script reaches pods whose older server refuses `auto`.
-    has_others && unset ETCD_INITIAL_CLUSTER_STATE && set_option initial-cluster-state auto
+    # Nor if the list lacks this member: a drill with production's list would join production.
+    if has_others && is_initial_member; then
+      unset ETCD_INITIAL_CLUSTER_STATE
+      set_option initial-cluster-state auto
+    fi
     set_option initial-snapshot "$1"
     set_option initial-backup "${2:-}"
   fi
@@ -137,9 +146,6 @@ has_started=${TMPDIR:-/tmp}/started
 set_pod_options() {
   ! has_others || set_option rejoin-if-removed true
   set_option rejoin-delay 5m
-  # Each pod is meant to vote, however its join was interrupted.
-  ! has_others || set_option auto-promote true
-  set_option max-voters 0
   [ ! -e "$has_started" ] || set_option rejoin-delay-at-start true
   true >"$has_started" || log WARN "a restart of this container will bring a removed member back"
 }

@@ -53,11 +53,6 @@ exec_etcd() {
   exec etcd "$@"
 }
 
-# Returns whether replicaCount includes this pod, which may also come from `kubectl scale`.
-is_initial_member() {
-  case ,$ETCD_INITIAL_CLUSTER in *",$ETCD_NAME="*) ;; *) return 1 ;; esac
-}
-
 # Ends a server that waits if the settings change: it may wait for a pod that is no longer wanted,
 # or be that pod. The container then starts again. Runs beside the server.
 watch_settings() {
@@ -134,6 +129,9 @@ start() {
   wait_while_unwanted
   has_data || prepare_sole_member
   set_pod_options
+  # Each pod is meant to vote, however its join was interrupted.
+  ! has_others || set_option auto-promote true
+  set_option max-voters 0
   # After a change of the domain or of a port, the update of the other pods must not go on. And two
   # clusters must not serve behind one service. A pod from `kubectl scale` asks too few others.
   if is_initial_member || [ -n "${IS_LEARNER:-}" ]; then

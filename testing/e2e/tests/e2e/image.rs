@@ -391,6 +391,17 @@ fn a_joiner_with_a_password_serves_only_once_authentication_is_on() {
         member
     };
     let _founder = start("m0", "127.0.0.1", &[("ALLOW_NONE_AUTHENTICATION", "yes")]);
+    // A copy with the list of this cluster neither joins it nor enables authentication there.
+    let copy = [
+        ("ETCD_ROOT_PASSWORD", PASSWORD),
+        ("ETCD_INITIAL_CLUSTER", "m0=http://127.0.0.1:2380"),
+        ("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.3:2379"),
+        ("ETCD_LISTEN_PEER_URLS", "http://127.0.0.3:2380"),
+        ("ETCD_INITIAL_ADVERTISE_PEER_URLS", "http://127.0.0.3:2380"),
+    ];
+    assert_eq!(image.run(&image.volume("copy"), &copy, &[]).code, 1);
+    assert_eq!(image.run(&image.volume("client"), &[], &["etcdctl", "put", "a", "b"]).code, 0);
+
     let more = [("ETCD_ROOT_PASSWORD", PASSWORD), ("ETCD_JOIN", "http://127.0.0.1:2380")];
     let _joiner = start("m1", "127.0.0.2", &more);
     let get = ["etcdctl", "--endpoints=127.0.0.2:2379", "get", "color", "--consistency=s"];

@@ -35,7 +35,7 @@ pub struct Policy {
     pub max_voters: Option<usize>,
     /// Whether it serves clients as a learner, and never asks for a vote.
     pub is_permanent_learner: bool,
-    /// Whether it stays a learner if it is new, and an operator has added it as one.
+    /// Whether it stays a learner if an operator has added it as one.
     pub keeps_added_role: bool,
 }
 
@@ -304,7 +304,12 @@ impl Round<'_> {
                     loss.role = Role::Voter;
                 }
             }
-            Some(unused) => self.check_unused(unused, quorum)?,
+            Some(unused) => {
+                self.check_unused(unused, quorum)?;
+                if self.policy.keeps_added_role {
+                    loss.role = loss.role.max(Role::Learner);
+                }
+            }
         }
         Ok(self.record(Stage::Removing(loss), &quorum.list))
     }
@@ -381,6 +386,10 @@ impl Round<'_> {
             self.check_role_is_certain(&quorum.list)?;
             self.check_own_limit(&quorum.list)?;
             self.check_spare_place(&quorum.list)?;
+        }
+        if self.policy.keeps_added_role && self.local.marker.is_none() {
+            // After a restart, this tells the own entry from one that an operator has added.
+            return Ok(self.record(Stage::Joining(None), &quorum.list));
         }
         Ok(Step::Act(Action::AddLearner))
     }
@@ -459,7 +468,8 @@ impl Round<'_> {
     fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
         self.check_unused(entry, quorum)?;
         // Others may have joined in the same moment, so that this one has got the last place.
-        let is_new = self.local.has_added && self.local.marker.is_none() && entry.is_learner;
+        let is_first_id = self.local.marker.is_none_or(|it| it.stage == Stage::Joining(None));
+        let is_new = self.local.has_added && is_first_id && entry.is_learner;
         if is_new
             && self.stays_learner(&quorum.list)
             && self.check_spare_place(&quorum.list).is_err()
@@ -479,7 +489,7 @@ impl Round<'_> {
         let needs_marker = match self.local.marker {
             Some(marker) => marker.stage != stage,
             // Without a marker, a learner starts as in etcd, and asks for no vote.
-            None => self.local.has_added || !entry.is_learner || !self.policy.keeps_added_role,
+            None => !entry.is_learner || !self.policy.keeps_added_role,
         };
         if needs_marker {
             return self.record(stage, list);

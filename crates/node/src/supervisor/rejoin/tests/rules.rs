@@ -186,7 +186,7 @@ fn a_learner_that_an_operator_has_added_in_the_way_of_etcd_asks_for_no_vote() {
         case.list
             .members
             .insert(0, Member { id, peer_urls, is_learner: true, ..Member::default() });
-        assert_says(&case.act(&mut rejoin), "Start", "");
+        assert_says(&case.act(&mut case.open()), "Start", "");
         assert_eq!(case.open().promotion(id, None).is_needless(&case.list), !adds_itself);
     }
 }
