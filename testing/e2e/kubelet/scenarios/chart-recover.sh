@@ -1,15 +1,25 @@
 # shellcheck shell=bash
 # The rows of the table "Failures" in docs/install/helm.md in which most volumes are lost or wrong.
 
-# swap_data POD DIRECTORY: restarts a pod with a copy of another data directory.
-swap_data() {
+# restart_with DIRECTORY: starts the last of three pods with a copy of this data directory.
+restart_with() {
   local volume
-  volume=$(directory_of "data-$1")
-  kubectl scale statefulset/etcd --replicas="${1##*-}"
-  kubectl wait --for=delete "pod/$1" --timeout=2m
+  volume=$(directory_of data-etcd-2)
+  kubectl scale statefulset/etcd --replicas=2
+  kubectl wait --for=delete pod/etcd-2 --timeout=2m
   rm -r "$volume/data"
-  cp -a "$2" "$volume/data"
+  cp -a "$1" "$volume/data"
   kubectl scale statefulset/etcd --replicas=3
+}
+
+# Checks that the last pod logs a text, stays out and keeps its files, until its volume is deleted.
+check_stays_out() {
+  eventually has_logged etcd-2 "$1"
+  throughout 10 is_unready etcd-2
+  prints '' find "$(directory_of data-etcd-2)/data" -name 'old-*'
+  check_writes
+  lose_volumes etcd-2
+  check_release 3
 }
 
 start_node_for_chart
@@ -32,13 +42,22 @@ start_release_writer http
 check_release 3
 
 step 'a pod has its volume from before the recovery'
-swap_data etcd-2 "$lost_volume/data"
-eventually has_logged etcd-2 'cluster'
-throughout 20 is_unready etcd-2
-kubectl logs etcd-2 | tail -n 5
-check_writes
-lose_volumes etcd-2
-check_release 3
+restart_with "$lost_volume/data"
+check_stays_out 'cluster ID mismatch'
+
+step 'a pod that is no member has the data of another cluster'
+eventually ctl member remove "$(id_of etcd-2)"
+restart_with "$lost_volume/data"
+check_stays_out 'It may be the only right copy'
+
+step 'a scale-up after removals of which there is no record, as under etcd'
+upgrade replicaCount=1 --force-conflicts
+wait_for_voters 1
+rm "$(directory_of data-etcd-0)/data/member/pintle/removals"
+kubectl delete pvc/data-etcd-1 pod/etcd-0
+wait_for_voters 1
+upgrade replicaCount=3
+check_stays_out 'this member keeps its files'
 
 step 'all volumes are lost, and a pipeline upgrades the release'
 lose_volumes etcd-0 etcd-1 etcd-2
