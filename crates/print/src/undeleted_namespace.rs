@@ -89,7 +89,9 @@ impl Printable for UndeletedNamespace {
 
     fn json(&self, _hex: bool) -> String {
         let by_object = |texts: &[(ObjectId, String)]| {
-            BTreeMap::from_iter(texts.iter().map(|(id, text)| (id.to_string(), text.clone())))
+            let entry =
+                |(id, text): &(ObjectId, _)| json!({"object": id.to_string(), "text": text});
+            Vec::from_iter(texts.iter().map(entry))
         };
         let report = json!({
             "namespace": self.namespace,

@@ -27,7 +27,7 @@ clusterDNS: [198.18.0.1]
 # A scenario adds its settings to this last document.
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-imageRepository: registry.example.com
+imageRepository: localhost
 encryptionAlgorithm: ECDSA-P256
 networking: { serviceSubnet: 198.18.1.0/24 }
 controllerManager:

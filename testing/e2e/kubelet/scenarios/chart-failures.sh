@@ -40,4 +40,5 @@ upgrade autoCompactionRetention=1day
 eventually has_logged etcd-2 1day
 check_writes
 manual install/helm undo
+prints "*STATE='existing'*" kubectl get configmap etcd-scripts -o 'jsonpath={.data.cluster\.env}'
 check_release 3

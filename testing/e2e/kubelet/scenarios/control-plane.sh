@@ -69,7 +69,7 @@ for number in 0 1 2; do start_member "$number" etcd; done
 start_node "etcd: {external: {endpoints: ['${ETCDCTL_ENDPOINTS//,/\', \'}']," \
   "  caFile: $pki/etcd/ca.crt," \
   "  certFile: $pki/apiserver-etcd-client.crt, keyFile: $pki/apiserver-etcd-client.key}}"
-kubectl create deployment work --image registry.example.com/pause:1
+kubectl create deployment work --image localhost/pause:1
 start_api_writer
 
 measure_pause "etcd's leader is killed twice" kill_leaders etcd

@@ -6,7 +6,6 @@ metrics() { curl -sf http://127.0.0.1:2381/metrics; }
 start_time() { metrics | grep ^process_start_time; }
 certificates() { sha256sum /etc/kubernetes/pki/etcd/{server,peer,healthcheck-client}.crt | sort; }
 
-# The kubelet first takes the place of the old pod in the API, which a later swap would wait for.
 wait_for_pods() { eventually kubectl -n kube-system wait --for=condition=Ready pod --all; }
 
 restart_etcd() {
@@ -38,6 +37,8 @@ manual install/kubeadm snapshot
 measure_pause 'from etcd to pintle' take_over
 wait_for_pods
 manual install/kubeadm tag
+kubectl -n kube-system get configmap kubeadm-config -o 'jsonpath={.data.*}' >stored.yaml
+prints '*registry.example.com/etcd:3.7.1*' kubeadm config images list --config stored.yaml
 
 step 'kubeadm upgrade'
 certificates >before

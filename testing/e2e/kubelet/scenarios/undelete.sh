@@ -53,6 +53,8 @@ step 'from the history'
 kubectl delete namespace shop
 kubectl delete -n shop-2 service web
 other=$(objects shop-2 resourceVersion)
+pintle undelete --kubernetes-namespace shop --dry-run
+prints '' objects shop uid
 manual install/kubernetes undelete
 eventually check_shop
 throughout 120 check_shop

@@ -3,11 +3,12 @@
 //! The guarantee: it writes only missing keys of that namespace, each with the bytes that it had
 //! before the deletion began. It succeeds only if they are still there some seconds later.
 //!
-//! Files in reading order: `moment`, `object`, `plan`.
+//! Files in reading order: `moment`, `object`, `present`, `plan`.
 
 mod moment;
 mod object;
 mod plan;
+mod present;
 #[cfg(test)]
 mod tests;
 
@@ -27,10 +28,11 @@ use super::{explain_compaction, read_keys, restore_all};
 use crate::commands::history::{read_history, with_backup};
 use crate::{Context, Error};
 use object::{Layout, Object};
-use plan::{Plan, Surroundings};
+use plan::Plan;
+use present::Present;
 
-/// The time that the garbage collector gets to see owners before their dependents. It watches each
-/// resource apart, and may still remember the owners as deleted.
+/// The time that the garbage collector gets to see owners before their dependents. It has a separate
+/// watch for each resource, and may still remember the owners as deleted.
 const STAGE_PAUSE: Duration = Duration::from_secs(1);
 /// The time after which the restored objects are looked for again.
 const CHECK_DELAY: Duration = Duration::from_secs(3);
@@ -52,8 +54,7 @@ pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
     // A format without this output must fail before anything is written.
     context.style().await?.print(&report)?;
     let client = context.client_with_call_timeout().await?;
-    let present = Source::Cluster(&client, 0);
-    let current = present.get(layout.namespace_key()).await?;
+    let current = Source::Cluster(&client, 0).get(layout.namespace_key()).await?;
     if current.as_ref().is_some_and(|kv| is_marked_for_deletion(&kv.value)) {
         return Err(Error::failed(
             "Kubernetes is still deleting this namespace, and would delete its objects again: wait \
@@ -65,9 +66,9 @@ pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
     let namespace = past.get(layout.namespace_key()).await?;
     let namespace = moment::check(namespace, current.as_ref(), report.revision)?;
     let objects = past.objects(&layout).await?;
-    let surroundings = present.surroundings(&layout).await?;
-    let plan = Plan::new(layout.namespace_object(namespace), objects, &surroundings);
-    carry_out(&client, plan, &mut report).await?;
+    let present = read_present(&client, &layout).await?;
+    let plan = Plan::new(layout.namespace_object(namespace), objects, &present);
+    carry_out(&client, &layout, plan, &mut report).await?;
     context.print(&report).await?;
     match report.failed.len() {
         0 => Ok(()),
@@ -80,7 +81,7 @@ fn layout(context: &Context) -> Result<Layout, Error> {
     let namespace = flags.text("kubernetes-namespace");
     let is_allowed = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
     if namespace.is_empty() || namespace.starts_with('-') || !namespace.bytes().all(is_allowed) {
-        return Err(Error::bad_arguments(format!("{namespace:?} is no name of a namespace")));
+        return Err(Error::bad_arguments(format!("{namespace:?} is not a valid namespace name")));
     }
     if arguments.words.len() > 1 || flags.bool("all") || flags.bool("prefix") {
         return Err(Error::bad_arguments(
@@ -106,8 +107,8 @@ async fn open_past<'a>(
         let history = read_history(context, key.clone().into()).await?;
         revision = moment::find(&history.versions, exists).map_err(|reason| {
             Error::failed(format!(
-                "cannot find the moment before the deletion of {key}: {reason}. Name a moment at \
-                 which the namespace was whole, with --from-backup URL --to-time TIME or --rev"
+                "cannot find the moment before the deletion of {key}: {reason}. Name that \
+                 moment with --rev, or with --from-backup URL --to-time TIME"
             ))
         })?;
     }
@@ -122,28 +123,29 @@ async fn open_past<'a>(
 /// Writes the stages of a plan, and adds the results to the report.
 async fn carry_out(
     client: &ClusterClient,
-    plan: Plan,
+    layout: &Layout,
+    Plan { stages, existing, left_out, failed, warnings }: Plan,
     report: &mut UndeletedNamespace,
 ) -> Result<(), Error> {
-    (report.left_out, report.warnings, report.failed) = (plan.left_out, plan.warnings, plan.failed);
+    (report.existing, report.left_out) = (existing, left_out);
+    (report.failed, report.warnings) = (failed, warnings);
     let mut written = Undeleted { is_dry_run: report.is_dry_run, ..Undeleted::default() };
-    for (at, stage) in plan.stages.iter().enumerate() {
+    for (at, stage) in stages.iter().enumerate() {
         if at > 0 && !report.is_dry_run {
             tokio::time::sleep(STAGE_PAUSE).await;
         }
-        restore_all(client, &pairs(stage), &mut written).await?;
+        let pairs: Vec<_> = stage.iter().map(|object| object.kv.clone()).collect();
+        restore_all(client, &pairs, &mut written).await?;
     }
-    let objects = plan.stages.iter().flatten();
-    let mut missing = Undeleted { is_dry_run: true, ..Undeleted::default() };
-    if !report.is_dry_run && !written.restored.is_empty() {
-        tokio::time::sleep(CHECK_DELAY).await;
-        restore_all(client, &pairs(objects.clone()), &mut missing).await?;
-    }
-    let deleted_again = "Kubernetes has deleted it again, perhaps because its owner is gone";
-    let deleted = missing.restored.into_iter().map(|key| (key, deleted_again.to_owned()));
-    // The reason of the server replaces that guess.
-    let mut failures: BTreeMap<_, _> = deleted.chain(written.failed).collect();
+    let mut failures = BTreeMap::from_iter(written.failed);
     let restored = BTreeSet::from_iter(written.restored);
+    let objects = stages.iter().flatten();
+    if !report.is_dry_run {
+        let own = objects.clone().filter(|object| restored.contains(&object.kv.key[..]));
+        let reason = "Kubernetes has deleted it again, perhaps because its owner is gone";
+        let deleted = find_deleted_again(client, layout, own.collect()).await?;
+        failures.extend(deleted.iter().map(|object| (object.kv.key.to_vec(), reason.to_owned())));
+    }
     for Object { kv, id, .. } in objects {
         match failures.remove(&kv.key[..]) {
             Some(reason) => report.failed.push((id.clone(), reason)),
@@ -154,8 +156,40 @@ async fn carry_out(
     Ok(())
 }
 
-fn pairs<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Vec<KeyValue> {
-    objects.into_iter().map(|object| object.kv.clone()).collect()
+/// Returns those objects that Kubernetes deletes, once it has not deleted any for a while.
+async fn find_deleted_again<'a>(
+    client: &ClusterClient,
+    layout: &Layout,
+    mut objects: Vec<&'a Object>,
+) -> Result<Vec<&'a Object>, Error> {
+    let mut deleted = Vec::new();
+    while !objects.is_empty() {
+        tokio::time::sleep(CHECK_DELAY).await;
+        let (present, count) = (read_present(client, layout).await?, deleted.len());
+        deleted.extend(objects.extract_if(.., |object| {
+            let current = present.objects.get(&object.kv.key);
+            current
+                .is_none_or(|current| current.is_being_deleted() || current.uid() != object.uid())
+        }));
+        if deleted.len() == count {
+            break;
+        }
+    }
+    Ok(deleted)
+}
+
+async fn read_present(client: &ClusterClient, layout: &Layout) -> Result<Present, Error> {
+    let source = Source::Cluster(client, 0);
+    let mut objects = source.objects(layout).await?;
+    objects.extend(source.get(layout.namespace_key()).await?.map(|kv| layout.namespace_object(kv)));
+    let range = |directory| with_prefix(layout.key(directory));
+    let definitions = range("apiextensions.k8s.io/customresourcedefinitions/");
+    Ok(Present::new(
+        objects,
+        &source.read(range("services/specs/")).await?,
+        &source.read(range("persistentvolumes/")).await?,
+        &source.read(RangeRequest { keys_only: true, ..definitions }).await?,
+    ))
 }
 
 fn with_prefix(prefix: String) -> RangeRequest {
@@ -201,15 +235,5 @@ impl Source<'_> {
             next.key = with_prefix(directory).range_end;
         }
         Ok(objects)
-    }
-
-    async fn surroundings(&self, layout: &Layout) -> Result<Surroundings, Error> {
-        let range = |directory| with_prefix(layout.key(directory));
-        let definitions = range("apiextensions.k8s.io/customresourcedefinitions/");
-        Ok(Surroundings::new(
-            &self.read(range("services/specs/")).await?,
-            &self.read(range("persistentvolumes/")).await?,
-            &self.read(RangeRequest { keys_only: true, ..definitions }).await?,
-        ))
     }
 }

@@ -7,22 +7,24 @@ use print::key_history::KeyVersion;
 use print::kubernetes::{decode, is_marked_for_deletion};
 use proto::mvccpb::KeyValue;
 
+use super::object::content_of;
 use crate::Error;
 
 /// Returns the last revision before the newest deletion in the history of a namespace's key, or the
 /// reason why that is unknown. `exists` says whether the cluster has the key now.
-pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, &'static str> {
+pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> {
     let versions: Vec<_> = history.iter().filter_map(|version| version.kv.as_ref()).collect();
     let is_marked = |kv: &&KeyValue| is_marked_for_deletion(&kv.value);
     let is_encrypted = |kv: &&KeyValue| decode(&kv.value).is_none();
     let last = versions.iter().rposition(|kv| is_marked(kv) || is_encrypted(kv));
     // If a later namespace is gone too, the history lacks its deletion.
     let Some(last) = last.filter(|at| exists || at + 1 == versions.len()) else {
-        return Err("the history does not have it. Check the name, or add --from-backup URL");
+        return Err("the history does not have it. Check the name, or add --from-backup URL".into());
     };
     if is_encrypted(&versions[last]) {
-        return Err("its values are encrypted");
+        return Err("its values are encrypted".into());
     }
+    check_one_namespace(&versions)?;
     let whole = versions[..last].iter().rposition(|kv| !is_marked(kv));
     match whole.map(|at| (versions[at], versions[at + 1])) {
         Some((whole, marked))
@@ -32,11 +34,30 @@ pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, &'static
         {
             Ok(marked.mod_revision - 1)
         }
-        _ => Err("the history has only the end of it"),
+        _ => Err("the history lacks its beginning".into()),
     }
 }
 
-/// Checks that a namespace was whole at a revision, and has been deleted since. Returns it.
+/// Checks that all deletions are of the same namespace. A pipeline may have created a new one,
+/// which the user has deleted to make room for the old one.
+fn check_one_namespace(versions: &[&KeyValue]) -> Result<(), String> {
+    let mut marked: Vec<_> =
+        versions.iter().filter(|kv| is_marked_for_deletion(&kv.value)).collect();
+    marked.dedup_by_key(|kv| kv.create_revision);
+    let field = |kv: &KeyValue, name: &str| content_of(kv)["metadata"][name].to_string();
+    if marked.windows(2).all(|pair| field(pair[0], "uid") == field(pair[1], "uid")) {
+        return Ok(());
+    }
+    let choices = marked
+        .iter()
+        .map(|kv| format!("at {} (--rev={})", field(kv, "deletionTimestamp"), kv.mod_revision - 1));
+    Err(format!(
+        "several namespaces of this name were deleted, {}",
+        Vec::from_iter(choices).join(" and ")
+    ))
+}
+
+/// Checks that the deletion of a namespace has begun and ended after a revision. Returns its pair.
 pub(super) fn check(
     then: Option<KeyValue>,
     now: Option<&KeyValue>,

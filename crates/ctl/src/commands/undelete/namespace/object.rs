@@ -29,6 +29,13 @@ pub(super) struct Object {
     pub(super) content: Value,
 }
 
+/// The reference to an owner.
+pub(super) struct Owner<'a> {
+    pub(super) uid: &'a str,
+    /// The id by which an encrypted owner is found. It is right if its kind has a regular plural.
+    pub(super) likely_id: ObjectId,
+}
+
 impl Layout {
     pub(super) fn new(prefix: &str, namespace: &str) -> Self {
         let prefix = format!("/{}/", prefix.trim_matches('/')).replace("//", "/");
@@ -93,9 +100,26 @@ impl Object {
         self.content["metadata"]["uid"].as_str()
     }
 
-    /// Returns the UIDs of its owners.
-    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
-        self.owner_references().filter_map(|owner| owner["uid"].as_str())
+    /// Returns whether both are versions of one object. Encrypted ones must have the same bytes.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.kv.value == other.kv.value || (self.uid().is_some() && self.uid() == other.uid())
+    }
+
+    pub(super) fn is_being_deleted(&self) -> bool {
+        self.content["metadata"]["deletionTimestamp"].is_string()
+    }
+
+    pub(super) fn owners(&self) -> impl Iterator<Item = Owner<'_>> {
+        self.owner_references().map(|owner| {
+            let text = |field: &str| owner[field].as_str().unwrap_or_default();
+            let plural = text("kind").to_lowercase() + "s";
+            let resource = match text("apiVersion").split_once('/') {
+                Some((group, _)) if group.contains('.') => format!("{plural}.{group}"),
+                _ => plural,
+            };
+            let likely_id = ObjectId { resource, name: text("name").to_owned() };
+            Owner { uid: text("uid"), likely_id }
+        })
     }
 
     pub(super) fn has_controller(&self) -> bool {

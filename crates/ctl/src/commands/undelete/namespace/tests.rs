@@ -9,7 +9,8 @@ const ENCRYPTED: &str = "k8s:enc:aescbc:v1:key:data";
 
 /// Returns an object whose UID is its name.
 fn stored(path: &str, owners: &[&str], spec: Value) -> KeyValue {
-    let owners = Vec::from_iter(owners.iter().map(|uid| json!({"uid": uid, "controller": true})));
+    let reference = |uid| json!({"uid": uid, "kind": "Secret", "name": uid, "controller": true});
+    let owners = Vec::from_iter(owners.iter().map(reference));
     let metadata = json!({"uid": path.rsplit('/').next(), "ownerReferences": owners});
     let mut object = json!({"apiVersion": "v1", "kind": "Any", "metadata": metadata});
     object["spec"] = spec;
@@ -21,10 +22,10 @@ fn owned(path: &str, owners: &[&str]) -> KeyValue {
     stored(path, owners, Value::Null)
 }
 
-fn plan(pairs: Vec<KeyValue>, surroundings: &Surroundings) -> Plan {
+fn plan(pairs: Vec<KeyValue>, present: &Present) -> Plan {
     let layout = Layout::new("registry", "shop");
     let objects = pairs.into_iter().filter_map(|kv| layout.object(kv)).collect();
-    Plan::new(layout.namespace_object(owned("namespaces/shop", &[])), objects, surroundings)
+    Plan::new(layout.namespace_object(owned("namespaces/shop", &[])), objects, present)
 }
 
 fn names<'a>(ids: impl IntoIterator<Item = &'a ObjectId>) -> String {
@@ -36,11 +37,14 @@ fn stages(plan: &Plan) -> Vec<String> {
 }
 
 /// Returns a history with a change at every tenth revision: the namespace is whole (`w`), marked
-/// (`m`), encrypted (`e`) or deleted (`d`). A `-` is a change that the history lacks.
+/// (`m`), encrypted (`e`) or deleted (`d`). A `-` is a change that the history lacks. Capital
+/// letters stand for a namespace with another UID.
 fn history(changes: &str) -> Vec<KeyVersion> {
     let (mut versions, mut kv) = (Vec::new(), KeyValue::default());
     for (change, revision) in changes.chars().zip((10..).step_by(10)) {
-        let metadata = json!({"deletionTimestamp": (change == 'm').then_some("2026")});
+        let uid = change.is_uppercase().to_string();
+        let metadata =
+            json!({"deletionTimestamp": "mM".contains(change).then_some("2026"), "uid": uid});
         let value = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
         kv.value = if change == 'e' { ENCRYPTED.into() } else { value.to_string().into() };
         kv.create_revision = if kv.version == 0 { revision } else { kv.create_revision };
@@ -58,6 +62,8 @@ fn the_moment_is_just_before_the_first_mark_of_the_last_deletion_or_unknown() {
         ("wmdwmmd", false, Some(49)),
         ("wmdww", true, Some(19)),
         ("wm", false, Some(19)),
+        ("wmdW", true, Some(19)),
+        ("wmdWMd", false, None),
         ("wmdw", false, None),
         ("wmdwd", false, None),
         ("wmd-md", false, None),
@@ -74,7 +80,7 @@ fn the_moment_is_just_before_the_first_mark_of_the_last_deletion_or_unknown() {
 #[test]
 fn only_lasting_objects_of_the_namespace_come_back() {
     let pairs = vec![
-        owned("deployments/shop/web", &[]),
+        owned("deployments/shop/web", &["global"]),
         owned("deployments/shop-2/other", &[]),
         owned("example.com/shop/global", &[]),
         owned("clusterroles/shop", &[]),
@@ -90,7 +96,7 @@ fn only_lasting_objects_of_the_namespace_come_back() {
         KeyValue { key: "/registry/services/endpoints/shop/front".into(), ..owned("uid", &[]) },
         stored("services/specs/shop/front", &[], json!({"selector": {}})),
     ];
-    let plan = plan(pairs, &Surroundings::default());
+    let plan = plan(pairs, &Present::default());
     let expected = ["web bare manual front", "set", "secret", "of-secret", "shop", "of-namespace"];
     assert_eq!(stages(&plan), expected);
     assert_eq!(names(&plan.left_out), "event front pod of-pod");
@@ -108,9 +114,9 @@ fn every_object_comes_after_its_owners_and_before_the_namespace() {
             let create_revision = (random.next_u64() % 100) as i64;
             KeyValue { create_revision, ..owned(&format!("secrets/shop/{number}"), &owners) }
         });
-        let (plan, mut written) = (plan(pairs.collect(), &Surroundings::default()), Vec::new());
+        let (plan, mut written) = (plan(pairs.collect(), &Present::default()), Vec::new());
         for stage in &plan.stages {
-            assert!(stage.iter().flat_map(Object::owners).all(|uid| written.contains(&uid)));
+            assert!(stage.iter().flat_map(Object::owners).all(|it| written.contains(&it.uid)));
             written.extend(stage.iter().filter_map(Object::uid));
         }
         assert_eq!((written.len(), written.last()), (31, Some(&"shop")), "{seed}");
@@ -118,7 +124,7 @@ fn every_object_comes_after_its_owners_and_before_the_namespace() {
 }
 
 #[test]
-fn taken_addresses_and_missing_definitions_and_volumes_are_named() {
+fn taken_names_and_addresses_and_missing_definitions_and_volumes_are_named() {
     let service = |path: &str, address: &str, port: Option<u16>| {
         let spec = json!({"clusterIPs": [address], "ports": [{"nodePort": port}]});
         stored(&format!("services/specs/{path}"), &[], spec)
@@ -131,7 +137,10 @@ fn taken_addresses_and_missing_definitions_and_volumes_are_named() {
         stored(&format!("persistentvolumes/{name}"), &[], spec)
     };
     let back = service("shop/back", "10.0.0.3", None);
-    let surroundings = Surroundings::new(
+    let replaced = KeyValue { key: "/registry/jobs/shop/old".into(), ..owned("new", &[]) };
+    let layout = Layout::new("registry", "shop");
+    let present = Present::new(
+        [back.clone(), replaced].into_iter().filter_map(|kv| layout.object(kv)).collect(),
         &[service("a/a", "10.0.0.1", Some(30000)), service("a/b", "None", None), back.clone()],
         &[volume("kept", "Retain"), volume("erased", "Delete")],
         &[owned("definitions/queues.example.com", &[])],
@@ -144,12 +153,15 @@ fn taken_addresses_and_missing_definitions_and_volumes_are_named() {
         owned("example.com/queues/shop/queue", &[]),
         owned("example.com/databases/shop/orders", &[]),
         owned("secrets/shop/password", &["orders"]),
+        owned("jobs/shop/old", &[]),
+        owned("secrets/shop/of-old", &["old"]),
         claim("kept"),
         claim("erased"),
         claim("gone"),
     ];
-    let plan = plan(pairs, &surroundings);
-    assert_eq!(stages(&plan), ["headless back queue kept erased gone", "shop"]);
-    assert_eq!(names(plan.failed.iter().map(|(id, _)| id)), "address port orders password");
-    assert_eq!(names(plan.warnings.iter().map(|(id, _)| id)), "erased gone");
+    let plan = plan(pairs, &present);
+    assert_eq!(stages(&plan), ["headless queue kept erased gone", "shop"]);
+    assert_eq!(names(&plan.existing), "back old");
+    assert_eq!(names(plan.failed.iter().map(|(id, _)| id)), "address port orders password of-old");
+    assert_eq!(names(plan.warnings.iter().map(|(id, _)| id)), "old erased gone");
 }
