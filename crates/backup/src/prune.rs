@@ -57,7 +57,9 @@ pub fn find_expired(
         kept.push(*route);
     }
     let day = |route: &Route| route.base.position.time.0 / DAY_MILLIS;
-    let daily: BTreeMap<_, _> = own.iter().map(|route| (day(route), route.base)).collect();
+    // A user may delete a named base at any time.
+    let unnamed = own.iter().filter(|route| routes.run(route.base.run).label.is_none());
+    let daily: BTreeMap<_, _> = unnamed.map(|route| (day(route), route.base)).collect();
     let mut bases: Vec<_> = daily.into_values().rev().take(retention.daily_bases).collect();
     bases.extend(kept.iter().map(|route| route.base));
     let needed = kept.iter().flat_map(|route| route.segments.iter().chain(&route.evidence));

@@ -137,7 +137,12 @@ fn describe_other_data(
         );
         Finding::warning(text, format!("its last readable point by then is {options}"))
     });
-    Ok(dispute.into_iter().chain(choice).chain(newer).chain(other).collect())
+    let lacks_entry = matches!(request.point, Point::Revision(_)) && plan.segments.is_empty();
+    let later = lacks_entry.then(|| {
+        let text = "only a base has this revision, so users, leases and v2 keys are those of";
+        Finding::warning(format!("{text} {}", plan.end.time), "")
+    });
+    Ok([dispute, choice, newer, other, later].into_iter().flatten().collect())
 }
 
 /// Writes the result with this revision, and returns the findings about it.

@@ -69,3 +69,16 @@ fn check_tries_a_target_that_has_no_backup_yet() {
     fs::write(backup.dir.join("target"), "").unwrap();
     assert_fails(&backup.utl("check", &[]), "cannot write objects in file://");
 }
+
+#[test]
+fn a_revision_that_only_a_base_has_is_restored_with_a_warning() {
+    let backup = Backup::in_directory();
+    let member = backup.start_member(&[]);
+    wait_for(&member, "last_revision", 1);
+    wait_for(&member, "last_revision", write_keys(&member, "a").0);
+    let destination = format!("--data-dir={}", text(&backup.dir.join("new")));
+    for (point, warns) in [("--to-revision=1", true), ("--to-revision=2", false)] {
+        let report = backup.json("restore", &[point, "--dry-run", &destination]).to_string();
+        assert_eq!(report.contains("only a base has this revision"), warns, "{report}");
+    }
+}
