@@ -211,8 +211,7 @@ impl Healer {
         cluster: Option<&ClusterSpec>,
         dialer: Dialer,
     ) -> anyhow::Result<Questions<'a>> {
-        let initial = cluster.iter().flat_map(|cluster| cluster.members.members().values());
-        let urls = initial.flatten().chain(&config.healing.join).map(ToString::to_string);
+        let urls = given_urls(config, cluster).into_iter();
         let mut questions = Questions::new(config, dialer, urls.chain(self.rejoin.known_urls()));
         if self.is_removed() {
             ensure!(!questions.knows_no_other_member(), Fatal::Removed);
@@ -294,9 +293,16 @@ async fn policy(
     Ok(Policy {
         may_add: cluster.is_none() || state == ClusterState::Auto,
         initial_members,
+        given_urls: given_urls(config, cluster),
         restores_snapshot: restored_token.is_some(),
         ..identity(config, *process_id)
     })
+}
+
+/// Returns the URLs of the initial members, and those of `--join`.
+fn given_urls(config: &MemberConfig, cluster: Option<&ClusterSpec>) -> Vec<String> {
+    let initial = cluster.iter().flat_map(|cluster| cluster.members.members().values());
+    initial.flatten().chain(&config.healing.join).map(ToString::to_string).collect()
 }
 
 /// Returns the policy of a member that neither forms a cluster nor is new to one.

@@ -10,6 +10,7 @@ setup() {
   own_url=$(own_peer_url)
   flags=$*
   if [ ! -f "$config_file" ]; then
+    check_listed
     choose_snapshot
     set_cluster_options "$snapshot"
     if is_yes "${ETCD_ON_K8S:-}"; then set_pod_options; fi
@@ -24,6 +25,17 @@ setup() {
     check_snapshot_in_config_file
   fi
   enable_auth "$@"
+}
+
+# Refuses an empty member that its own list lacks, as etcd does. It may be a drill that has kept the
+# list of production. Only a pod from `kubectl scale` cannot be on the list.
+check_listed() {
+  [ "${ETCD_INITIAL_CLUSTER_STATE:-}" = existing ] && has_others || return 0
+  case " $flags" in *-name* | *-join*) return 0 ;; esac
+  if has_data || is_initial_member || [ -n "${ETCD_JOIN:-}" ]; then return 0; fi
+  if is_yes "${ETCD_ON_K8S:-}" && ! is_yes "${ETCD_START_FROM_SNAPSHOT:-}"; then return 0; fi
+  fail "ETCD_INITIAL_CLUSTER does not list $ETCD_NAME. To join the members that it lists, add this \
+one to it. For a separate cluster, replace the list, and set the state to new"
 }
 
 # Keeps an empty member from forming a cluster of its own because the server ignores the variable.

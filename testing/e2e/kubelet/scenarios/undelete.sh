@@ -5,7 +5,7 @@ kinds=deployments,replicasets,services,secrets,persistentvolumeclaims,databases
 
 # objects NAMESPACE FIELD
 objects() {
-  kubectl get -n "$1" "$kinds" -o "custom-columns=:.kind,:.metadata.name,:.metadata.$2"
+  kubectl get -n "$1" "$kinds" --no-headers -o "custom-columns=:.kind,:.metadata.name,:.metadata.$2"
 }
 
 create_application() {

@@ -399,7 +399,10 @@ fn a_joiner_with_a_password_serves_only_once_authentication_is_on() {
         ("ETCD_LISTEN_PEER_URLS", "http://127.0.0.3:2380"),
         ("ETCD_INITIAL_ADVERTISE_PEER_URLS", "http://127.0.0.3:2380"),
     ];
-    assert_eq!(image.run(&image.volume("copy"), &copy, &[]).code, 1);
+    for state in ["new", "existing"] {
+        let settings = [&copy[..], &[("ETCD_INITIAL_CLUSTER_STATE", state)]].concat();
+        assert_eq!(image.run(&image.volume("copy"), &settings, &[]).code, 1);
+    }
     assert_eq!(image.run(&image.volume("client"), &[], &["etcdctl", "put", "a", "b"]).code, 0);
 
     let more = [("ETCD_ROOT_PASSWORD", PASSWORD), ("ETCD_JOIN", "http://127.0.0.1:2380")];

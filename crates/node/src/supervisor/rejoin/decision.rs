@@ -25,6 +25,8 @@ pub struct Policy {
     pub may_add: bool,
     /// The members of the cluster that it may form, including itself; `None` if it forms none.
     pub initial_members: Option<Vec<Member>>,
+    /// The URLs of members in its options. Those in its files may be from a copied volume.
+    pub given_urls: Vec<String>,
     /// Whether it forms that cluster from a snapshot or a backup.
     pub restores_snapshot: bool,
     /// The reason why it cannot get that data now.
@@ -293,6 +295,7 @@ impl Round<'_> {
         let mut loss = loss.clone();
         match entry {
             None => {
+                self.check_options_lead_to(&quorum.list)?;
                 self.check_no_delay()?;
                 self.check_addition(quorum, &self.policy.peer_urls)?;
             }

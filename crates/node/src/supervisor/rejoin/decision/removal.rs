@@ -89,7 +89,7 @@ impl Round<'_> {
              nobody has meant to remove it, look for --force-new-cluster on the others, and keep \
              its files. To bring it back, run `pintle member add {} --learner \
              --peer-urls={urls}`, or in Kubernetes delete its pod. If you have added it as a \
-             voter, move its files away",
+             voter, move its files away. If it is a copy, see `pintle recover` instead",
             loss.reason, self.policy.name
         );
         Err(match (self.local.may_return, self.local.is_removed) {
@@ -98,6 +98,28 @@ impl Round<'_> {
             (false, true) => Action::Leave(reason),
             (false, false) => Action::Refuse(reason),
         })
+    }
+
+    /// Checks that a removed member would return to the cluster that its options name, if they name
+    /// one. The files of a staging copy lead to production.
+    pub(super) fn check_options_lead_to(&self, list: &MemberList) -> Result<(), Action> {
+        let given = &self.policy.given_urls;
+        let statuses = self.answers.at(given).flat_map(|answer| &answer.status);
+        let processes: Vec<_> = statuses.map(|status| status.process_id).collect();
+        let is_named = |member: &Member| {
+            let status = self.answers.status_at(&member.peer_urls);
+            member.peer_urls.iter().chain(&member.client_urls).any(|url| given.contains(url))
+                || status.is_some_and(|status| processes.contains(&status.process_id))
+        };
+        let names_nobody = given.iter().all(|url| self.policy.peer_urls.contains(url));
+        if names_nobody || list.members.iter().any(is_named) {
+            return Ok(());
+        }
+        Err(Action::Wait(
+            "the files of this member are from a cluster that its options do not name. If they are \
+             a copy, see `pintle recover`. Otherwise set --join to a peer URL of that cluster"
+                .to_owned(),
+        ))
     }
 
     /// Checks that a db file that can still be read does not contradict the cluster.

@@ -42,6 +42,16 @@ fn files_are_given_up_only_with_a_proof_that_the_cluster_has_their_data() {
 }
 
 #[test]
+fn a_removed_member_returns_only_to_a_cluster_that_its_options_name() {
+    for (given, action) in [(2, "AddLearner"), (8, "AddLearner"), (9, "Wait")] {
+        let (mut case, mut rejoin) = removed();
+        case.at_urls.push(Answer { url: url(8), ..case.at_urls[2].clone() });
+        case.policy.given_urls = vec![url(1), url(given)];
+        assert_says(&case.act(&mut rejoin), action, "");
+    }
+}
+
+#[test]
 fn files_are_not_given_up_to_a_cluster_with_another_founding() {
     let ids: Vec<_> = Case::new().list.members.iter().map(|member| member.id.0).collect();
     let founding = |request_id, ids: &[u64]| Founding { request_id, member_ids: ids.to_vec() };
