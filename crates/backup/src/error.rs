@@ -71,10 +71,10 @@ pub enum Error {
     )]
     Behind { time: UnixMillis, nearest: Position },
     #[error(
-        "the state at {time} is unknown, because a clock has jumped over that time. The run {run} \
-         has {later}: restore that with --to-revision, or choose a run with --run"
+        "the state at {time} is unknown: the run {run} has a pause of hours there, or its clock has \
+         jumped. Choose another time, or name that run with --run if its clock was right"
     )]
-    ClockJumped { time: UnixMillis, run: RunId, later: Position },
+    SkippedTime { time: UnixMillis, run: RunId },
     /// Runs of different clusters or histories have the point.
     #[error("these runs have different data for {point}; choose one with --run: {}", join(runs))]
     Ambiguous { point: Point, runs: Vec<String> },

@@ -24,7 +24,7 @@ pub struct HistoryId {
 pub struct HistoryEnd {
     pub history: HistoryId,
     pub index: u64,
-    /// The latest time in its names. It is only compared with other times of the same history.
+    /// The latest time in the names of the runs that have this index.
     pub time: UnixMillis,
 }
 
@@ -90,9 +90,8 @@ impl Catalog {
 
     /// Returns the present extent of a history.
     pub(crate) fn end_of(&self, history: HistoryId) -> HistoryEnd {
-        let runs = self.runs_of(history);
-        let times = runs.clone().map(|run| run.end().map_or(run.id.start, |end| end.time));
-        let index = runs.map(Run::highest_index).max().unwrap_or(0);
-        HistoryEnd { history, index, time: times.max().unwrap_or_default() }
+        let end = |run: &Run| (run.highest_index(), run.end().map_or(run.id.start, |end| end.time));
+        let (index, time) = self.runs_of(history).map(end).max().unwrap_or_default();
+        HistoryEnd { history, index, time }
     }
 }

@@ -105,13 +105,7 @@ impl Routes<'_> {
             Point::Newest => self.plan_newest(&routes, owner)?,
             Point::Revision(revision) => self.plan_revision(&routes, revision)?,
             Point::Time(time) if run.is_some() => self.plan_time(&routes, time)?,
-            Point::Time(time) => {
-                let ended = self.catalog.sources_ended_before(time);
-                let current = routes.iter().copied().filter(|it| !ended.contains(&it.history));
-                let plan = self.plan_time(&Vec::from_iter(current), time)?;
-                plan.iter().try_for_each(|plan| self.check_no_jump(plan))?;
-                plan
-            }
+            Point::Time(time) => self.plan_certain_time(&routes, time)?,
         };
         if let Some(plan) = plan.as_ref().filter(|_| run.is_none() && owner.is_none()) {
             self.check_before_dispute(point, plan)?;

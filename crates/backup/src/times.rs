@@ -63,12 +63,6 @@ impl Route {
         (self.base.position.time..=self.end.time).contains(&time)
     }
 
-    /// Returns whether a time is in a long pause of its uploads, or its clock has jumped over it.
-    fn skips(&self, time: UnixMillis) -> bool {
-        let next = self.segments.iter().map(|it| it.end.time).find(|end| *end >= time);
-        next.is_some_and(|next| !is_without_pause(self.named_point_at(time).time, next))
-    }
-
     /// Returns the point that it had reached at a time, as far as the names of its objects show.
     fn named_point_at(&self, time: UnixMillis) -> Position {
         let earlier = self.segments.iter().take_while(|segment| segment.end.time <= time);
@@ -121,17 +115,39 @@ impl Routes<'_> {
         self.furthest_plan(&current, time).map(Some)
     }
 
-    /// Checks that the plan for a time does not owe it to a clock that has jumped ahead.
-    pub(crate) fn check_no_jump(&self, plan: &Plan) -> Result<(), Error> {
-        let time = plan.end.time;
-        let mut spanning =
-            self.all.iter().filter(|it| it.history == plan.history && it.spans(time));
-        match self.find_later_state_at_time(plan) {
-            Some((run, later)) if spanning.all(|route| route.skips(time)) => {
-                Err(Error::ClockJumped { time, run, later })
+    /// Like [`Routes::plan_time`] for a user who has chosen no run. It takes no route of a cluster
+    /// that had been restored by then, and none that skips the time.
+    pub(crate) fn plan_certain_time(
+        &self,
+        routes: &[&Route],
+        time: UnixMillis,
+    ) -> Result<Option<Plan>, Error> {
+        let ended = self.catalog.sources_ended_before(time);
+        let spanning = routes.iter().filter(|it| it.spans(time) && !ended.contains(&it.history));
+        let (skipping, certain): (Vec<&Route>, Vec<_>) =
+            spanning.partition(|it| self.skips(it, time));
+        match skipping.last() {
+            Some(route) if certain.is_empty() => {
+                Err(Error::SkippedTime { time, run: route.last_run() })
             }
-            _ => Ok(()),
+            _ => self.plan_time(&certain, time),
         }
+    }
+
+    /// Returns whether a route has neither an upload nor a readable entry for a long while around a
+    /// time. Its clock may have jumped over that time.
+    fn skips(&self, route: &Route, time: UnixMillis) -> bool {
+        let Some(next) = route.segments.iter().find(|it| it.end.time > time) else { return false };
+        let (mut before, mut after) = (route.named_point_at(time).time, next.end.time);
+        if !is_without_pause(before, after) {
+            for record in segment::read(self.store, next).unwrap_or_default() {
+                match record.time <= time {
+                    true => before = before.max(record.time),
+                    false => after = after.min(record.time),
+                }
+            }
+        }
+        before < time && !is_without_pause(before, after)
     }
 
     /// Returns a point that another run has for the time of a plan. One of their clocks was wrong
@@ -154,7 +170,7 @@ impl Routes<'_> {
     fn find_earlier_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let time = plan.end.time;
         let spanning = || self.all.iter().filter(|it| it.history == plan.history && it.spans(time));
-        spanning().find_map(|route| {
+        spanning().filter(|route| !self.skips(route, time)).find_map(|route| {
             let run = self.run(route.base.run);
             let own = self.own_point(route, time).unwrap_or_else(|_| route.named_point_at(time));
             let began_later = |other: &Run| {

@@ -69,9 +69,10 @@ fn a_time_is_listed_only_if_the_entries_of_all_members_can_be_restored() {
     place.lose(&run.bases[0]);
     place.lose(&run.segments[1]);
     let [Range { end, .. }] = place.ranges()[..] else { panic!("there is one base") };
-    assert_eq!(place.find(Point::Time(end.time), None), Ok((3, 1)));
+    // It has applied nothing for hours, so its times need its run.
+    assert_eq!(place.find(Point::Time(end.time), Some(1)), Ok((3, 1)));
     assert_eq!(end.time.0 + 1, overtaken_at.0);
-    let error = place.find(Point::Time(overtaken_at), None).unwrap_err();
+    let error = place.find(Point::Time(overtaken_at), Some(1)).unwrap_err();
     assert!(error.ends_with(&format!("the nearest point is {end}")), "{error}");
 }
 
@@ -208,5 +209,33 @@ fn a_run_whose_clock_has_jumped_ahead_does_not_fill_a_later_gap() {
     }
     assert_eq!(place.find(Point::Time(place.now().minus(SECOND)), None), Ok((12, 1)));
     let error = place.find(Point::Time(UnixMillis::new(HOUR)), None).unwrap_err();
-    assert!(error.contains("has jumped") && error.contains("has revision 12"), "{error}");
+    assert!(error.contains("has jumped"), "{error}");
+}
+
+#[test]
+fn a_member_that_boots_with_its_clock_behind_does_not_stand_for_earlier_times() {
+    let mut place = Place::new();
+    place.clock.hours_ahead.store(720, Ordering::Relaxed);
+    let mut cluster = place.start(1, 1);
+    cluster.work(1);
+    let earlier = place.now();
+    cluster.work(1);
+    place.clock.hours_ahead.store(0, Ordering::Relaxed);
+    place.restart(&mut cluster, 1);
+    place.clock.hours_ahead.store(720, Ordering::Relaxed);
+    cluster.work(1);
+    assert_eq!(place.find(Point::Time(earlier.minus(SECOND)), None), Ok((3, 1)));
+    assert!(place.find(Point::Time(earlier.minus(9 * HOUR)), None).is_err());
+}
+
+#[test]
+fn the_times_of_entries_that_have_waited_for_hours_need_no_run() {
+    let mut place = Place::new();
+    let mut cluster = place.start(1, 1);
+    for _ in 0..5 {
+        place.clock.monotonic.advance(HOUR);
+        cluster.put(1);
+    }
+    cluster.ship(SECOND);
+    assert_eq!(place.find(Point::Time(UnixMillis::new(3 * HOUR)), None), Ok((4, 1)));
 }

@@ -60,6 +60,16 @@ impl Backup {
         };
         let (routes, run) = self.routes_for(run)?;
         let plan = routes.plan(point, run)?;
+        let needs_certainty = meaning.is_some() && run.is_none();
+        if let Some((other, _)) =
+            needs_certainty.then(|| routes.find_other_state_at_time(&plan)).flatten()
+        {
+            return Err(Error::BadBackup(format!(
+                "the runs {} and {other} have different states at this time, because a clock was \
+                 wrong or a member was behind: choose one with --run, or use --rev",
+                plan.last_run()
+            )));
+        }
         Ok(OldState { state: self.replay(&plan)?, meaning })
     }
 

@@ -86,7 +86,7 @@ impl Backups {
         for end in ranges.iter().flat_map(|range| [range.start, range.end]) {
             for point in [Point::Time(end.time), Point::Revision(end.revision)] {
                 match routes.plan(point, None) {
-                    Err(Error::ClockJumped { .. }) if self.faults.has_wrong_clocks => {}
+                    Err(Error::SkippedTime { .. }) if self.faults.has_wrong_clocks => {}
                     Err(error) => return Err(failure(format!("{point}: {error}"))),
                     Ok(_) => {}
                 }
@@ -103,7 +103,7 @@ impl Backups {
         for point in points {
             match routes.plan(point, None) {
                 Ok(plan) => plans.push((point, plan)),
-                Err(Error::ClockJumped { .. }) if self.faults.has_wrong_clocks => {}
+                Err(Error::SkippedTime { .. }) if self.faults.has_wrong_clocks => {}
                 Err(Error::Behind { .. }) if !is_listed(&ranges, point) => {
                     self.report.refusals += 1
                 }
