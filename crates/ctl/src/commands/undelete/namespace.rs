@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::ClusterClient;
+use env::{Clock as _, RealClock};
 use print::key_history::Undeleted;
 use print::kubernetes::is_marked_for_deletion;
 use print::undeleted_namespace::UndeletedNamespace;
@@ -31,11 +32,14 @@ use object::{Layout, Object};
 use plan::Plan;
 use present::Present;
 
-/// The time that the garbage collector gets to see owners before their dependents. It has a separate
-/// watch for each resource, and may still remember the owners as deleted.
+/// The time that the garbage collector gets to see owners before their dependents. It has a
+/// separate watch for each resource, and may still remember the owners as deleted.
 const STAGE_PAUSE: Duration = Duration::from_secs(1);
 /// The time after which the restored objects are looked for again.
 const CHECK_DELAY: Duration = Duration::from_secs(3);
+/// The further wait for an encrypted namespace, whose `deletionTimestamp` cannot be seen. Its
+/// controller begins a deletion after five seconds.
+const ENCRYPTED_DELAY: Duration = Duration::from_secs(15);
 
 /// The keys at one moment.
 enum Source<'a> {
@@ -67,7 +71,13 @@ pub(super) async fn run(context: &mut Context) -> Result<(), Error> {
     let namespace = moment::check(namespace, current.as_ref(), report.revision)?;
     let objects = past.objects(&layout).await?;
     let present = read_present(&client, &layout).await?;
-    let plan = Plan::new(layout.namespace_object(namespace), objects, &present);
+    let namespace = layout.namespace_object(namespace);
+    if let Some(time) = namespace.content["metadata"]["creationTimestamp"].as_str() {
+        context.write_error_line(format_args!(
+            "This is the namespace that was created at {time:?}."
+        ))?;
+    }
+    let plan = Plan::new(namespace, objects, &present);
     carry_out(&client, &layout, plan, &mut report).await?;
     context.print(&report).await?;
     match report.failed.len() {
@@ -142,9 +152,15 @@ async fn carry_out(
     let objects = stages.iter().flatten();
     if !report.is_dry_run {
         let own = objects.clone().filter(|object| restored.contains(&object.kv.key[..]));
-        let reason = "Kubernetes has deleted it again, perhaps because its owner is gone";
-        let deleted = find_deleted_again(client, layout, own.collect()).await?;
-        failures.extend(deleted.iter().map(|object| (object.kv.key.to_vec(), reason.to_owned())));
+        for object in find_deleted_again(client, layout, own.collect()).await? {
+            let reason = match object.is_encrypted_namespace() {
+                true => "Kubernetes has changed it. If it is being deleted, name an earlier moment",
+                false => {
+                    "Kubernetes has deleted it again. If its owner exists, repeat this command"
+                }
+            };
+            failures.insert(object.kv.key.to_vec(), reason.to_owned());
+        }
     }
     for Object { kv, id, .. } in objects {
         match failures.remove(&kv.key[..]) {
@@ -163,13 +179,16 @@ async fn find_deleted_again<'a>(
     mut objects: Vec<&'a Object>,
 ) -> Result<Vec<&'a Object>, Error> {
     let mut deleted = Vec::new();
+    if objects.iter().any(|object| object.is_encrypted_namespace()) {
+        tokio::time::sleep(ENCRYPTED_DELAY).await;
+    }
     while !objects.is_empty() {
         tokio::time::sleep(CHECK_DELAY).await;
         let (present, count) = (read_present(client, layout).await?, deleted.len());
         deleted.extend(objects.extract_if(.., |object| {
-            let current = present.objects.get(&object.kv.key);
-            current
-                .is_none_or(|current| current.is_being_deleted() || current.uid() != object.uid())
+            let Some(current) = present.objects.get(&object.kv.key) else { return true };
+            let may_be_going = object.is_encrypted_namespace() && !current.is_same(object);
+            may_be_going || current.is_being_deleted() || current.uid() != object.uid()
         }));
         if deleted.len() == count {
             break;
@@ -185,6 +204,7 @@ async fn read_present(client: &ClusterClient, layout: &Layout) -> Result<Present
     let range = |directory| with_prefix(layout.key(directory));
     let definitions = range("apiextensions.k8s.io/customresourcedefinitions/");
     Ok(Present::new(
+        RealClock::new().unix(),
         objects,
         &source.read(range("services/specs/")).await?,
         &source.read(range("persistentvolumes/")).await?,

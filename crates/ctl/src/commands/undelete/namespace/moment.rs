@@ -22,7 +22,11 @@ pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> 
         return Err("the history does not have it. Check the name, or add --from-backup URL".into());
     };
     if is_encrypted(&versions[last]) {
-        return Err("its values are encrypted".into());
+        let recent = &versions[versions.len().saturating_sub(8)..];
+        let revisions: Vec<_> = recent.iter().map(|kv| kv.mod_revision).collect();
+        return Err(format!(
+            "its values are encrypted. It last changed at the revisions {revisions:?}"
+        ));
     }
     check_one_namespace(&versions)?;
     let whole = versions[..last].iter().rposition(|kv| !is_marked(kv));

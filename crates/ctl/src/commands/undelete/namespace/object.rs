@@ -9,6 +9,8 @@
 //!
 //! The key of an object outside of all namespaces has no `NAMESPACE`.
 
+use std::time::Duration;
+
 use print::kubernetes::decode;
 use print::undeleted_namespace::ObjectId;
 use proto::mvccpb::KeyValue;
@@ -94,6 +96,19 @@ impl Object {
 
     pub(super) fn is_encrypted(&self) -> bool {
         self.content.is_null()
+    }
+
+    pub(super) fn is_encrypted_namespace(&self) -> bool {
+        self.is("namespaces") && self.is_encrypted()
+    }
+
+    /// Returns the Unix time at which Kubernetes deletes a finished job that has a TTL.
+    pub(super) fn expiry(&self) -> Option<Duration> {
+        let ttl = self.content["spec"]["ttlSecondsAfterFinished"].as_u64()?;
+        let mut conditions = elements(&self.content["status"]["conditions"]);
+        let end = conditions.find(|it| it["type"] == "Complete" || it["type"] == "Failed")?;
+        let time: jiff::Timestamp = end["lastTransitionTime"].as_str()?.parse().ok()?;
+        Some(Duration::from_secs(ttl.saturating_add_signed(time.as_second())))
     }
 
     pub(super) fn uid(&self) -> Option<&str> {

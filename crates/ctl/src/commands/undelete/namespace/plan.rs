@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use print::undeleted_namespace::ObjectId;
 
-use super::object::{Object, Owner, elements};
+use super::object::{Object, Owner};
 use super::present::Present;
 
 /// The fate of each object of a namespace.
@@ -43,14 +43,14 @@ impl Plan {
             for object in stage {
                 let current = present.objects.get(&object.kv.key);
                 let absence = match current {
-                    _ if is_transient(&object, &selecting) => Some(Absence::Transient),
+                    _ if is_transient(&object, &selecting, present) => Some(Absence::Transient),
                     Some(current) => (!current.is_same(&object)).then_some(Absence::Replaced),
                     None => absence_with_owners(&object, &absent_uids)
                         .or_else(|| present.obstacle(&object).map(Absence::Failed)),
                 };
                 absent_uids.extend(object.uid().map(str::to_owned).zip(absence.clone()));
                 match absence {
-                    Some(absence) => plan.add_absent(object.id, absence),
+                    Some(absence) => plan.add_absent(object, absence),
                     None if current.is_some() => plan.existing.push(object.id),
                     None => plan.add_to_last_stage(object, present),
                 }
@@ -60,12 +60,16 @@ impl Plan {
         plan
     }
 
-    fn add_absent(&mut self, id: ObjectId, absence: Absence) {
+    fn add_absent(&mut self, object: Object, absence: Absence) {
+        let (is_encrypted, id) = (object.is_encrypted(), object.id);
         match absence {
             Absence::Transient => self.left_out.push(id),
             Absence::Failed(reason) => self.failed.push((id, reason)),
             Absence::Replaced => {
-                let text = "a newer object has its name, so its old content does not come back";
+                let text = match is_encrypted {
+                    true => "it exists, and may differ from the old one",
+                    false => "a newer object has its name, so its old content does not come back",
+                };
                 self.warnings.push((id.clone(), text.to_owned()));
                 self.existing.push(id);
             }
@@ -96,16 +100,12 @@ fn absence_with_owners(object: &Object, absent_uids: &HashMap<String, Absence>) 
 
 /// Returns whether an object is of no use any more, or a controller creates it anew. `selecting`
 /// has the names of the services whose endpoints Kubernetes manages.
-fn is_transient(object: &Object, selecting: &HashSet<String>) -> bool {
+fn is_transient(object: &Object, selecting: &HashSet<String>, present: &Present) -> bool {
     let by_resource = match object.id.resource.as_str() {
         "events" | "leases" => true,
         "pods" | "endpointslices" => object.has_controller() || object.is_encrypted(),
         "endpoints" => selecting.contains(&object.id.name),
-        "jobs" => {
-            let mut conditions = elements(&object.content["status"]["conditions"]);
-            object.content["spec"]["ttlSecondsAfterFinished"].is_number()
-                && conditions.any(|it| it["type"] == "Complete" || it["type"] == "Failed")
-        }
+        "jobs" => object.expiry().is_some_and(|time| time <= present.now),
         _ => false,
     };
     by_resource || object.is_being_deleted() || object.kv.lease != 0

@@ -1,6 +1,7 @@
 //! The present objects of the cluster, as far as those that come back depend on them.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
@@ -10,6 +11,8 @@ use super::object::{Object, content_of, elements};
 
 #[derive(Default)]
 pub(super) struct Present {
+    /// The Unix time.
+    pub(super) now: Duration,
     /// The namespace and its objects, by key.
     pub(super) objects: HashMap<Bytes, Object>,
     /// The keys of services, by their addresses and node ports.
@@ -22,6 +25,7 @@ pub(super) struct Present {
 
 impl Present {
     pub(super) fn new(
+        now: Duration,
         objects: Vec<Object>,
         services: &[KeyValue],
         volumes: &[KeyValue],
@@ -35,6 +39,7 @@ impl Present {
             addresses_of(&content_of(kv)).into_iter().map(|address| (address, kv.key.clone()))
         });
         Self {
+            now,
             objects: objects.into_iter().map(|it| (it.kv.key.clone(), it)).collect(),
             addresses: addresses.collect(),
             volumes: volumes.iter().map(|kv| (name(kv), content_of(kv))).collect(),
@@ -64,7 +69,7 @@ impl Present {
             ("namespaces", true) => {
                 "it is encrypted. If its pods are too, those without a controller do not come back"
             }
-            ("services", true) => "it is encrypted: check that no other service has its address",
+            ("services", true) => "it is encrypted: check that its address and node ports are free",
             ("services", false) if spec["type"] == "LoadBalancer" => {
                 "its load balancer was deleted, and the new one may have another address"
             }

@@ -140,6 +140,7 @@ fn taken_names_and_addresses_and_missing_definitions_and_volumes_are_named() {
     let replaced = KeyValue { key: "/registry/jobs/shop/old".into(), ..owned("new", &[]) };
     let layout = Layout::new("registry", "shop");
     let present = Present::new(
+        Duration::ZERO,
         [back.clone(), replaced].into_iter().filter_map(|kv| layout.object(kv)).collect(),
         &[service("a/a", "10.0.0.1", Some(30000)), service("a/b", "None", None), back.clone()],
         &[volume("kept", "Retain"), volume("erased", "Delete")],
@@ -164,4 +165,18 @@ fn taken_names_and_addresses_and_missing_definitions_and_volumes_are_named() {
     assert_eq!(names(&plan.existing), "back old");
     assert_eq!(names(plan.failed.iter().map(|(id, _)| id)), "address port orders password of-old");
     assert_eq!(names(plan.warnings.iter().map(|(id, _)| id)), "old erased gone");
+}
+
+#[test]
+fn a_finished_job_is_left_out_only_after_its_ttl() {
+    let end = json!({"type": "Complete", "lastTransitionTime": "1970-01-01T00:01:00Z"});
+    let mut job = stored("jobs/shop/job", &[], json!({"ttlSecondsAfterFinished": 60}));
+    let mut content = object::content_of(&job);
+    content["status"] = json!({"conditions": [end]});
+    job.value = content.to_string().into();
+    for (seconds, left_out) in [(119, ""), (120, "job result")] {
+        let present = Present::new(Duration::from_secs(seconds), Vec::new(), &[], &[], &[]);
+        let plan = plan(vec![job.clone(), owned("secrets/shop/result", &["job"])], &present);
+        assert_eq!(names(&plan.left_out), left_out);
+    }
 }
