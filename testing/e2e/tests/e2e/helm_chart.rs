@@ -1,6 +1,7 @@
 //! Renders the Helm chart, and starts members with the arguments of its pods.
 //!
-//! The tests need `helm` from the `PATH` or from `PINTLE_HELM`.
+//! The tests need `helm` from the `PATH` or from `PINTLE_HELM`. They control the order in which
+//! pods start and stop. The ordinary life of a release is tested in `testing/e2e/kubelet`.
 
 mod chart;
 mod kubernetes_api;
@@ -170,7 +171,7 @@ fn contradictory_values_are_named() {
 /// Pods are started in the order in which Kubernetes would start them, with the same commands.
 #[test]
 #[ignore = "needs Helm"]
-fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
+fn pods_with_client_certificates_join_and_a_removed_one_stays_out_until_it_is_replaced() {
     let mut pods = Pods::install("helm-pods", &SECURE);
     for at in 0..3 {
         pods.start(at);
@@ -186,19 +187,6 @@ fn pods_form_a_cluster_that_grows_shrinks_and_replaces_a_lost_volume() {
     pods.upgrade(&[&SECURE[..], &["--set=replicaCount=4,initialClusterState=existing"]].concat());
     pods.start(3);
     pods.wait_for_members(4);
-
-    // The volume of a pod is lost.
-    let old = pods.member_id(1);
-    pods.delete_pod(1);
-    pods.delete_volume(1);
-    pods.start(1);
-    pods.wait_for_members(4);
-    assert_ne!(pods.member_id(1), old, "a member without its votes must not return");
-    pods.wait_for(
-        1,
-        &["sh", "/scripts/pod.sh", "ctl", "get", "color", "--print-value-only"],
-        |it| it.stdout == "blue\n",
-    );
 
     // Scale down: first the hook, then Kubernetes deletes the pod, which stays out until then.
     pods.upgrade(&[&SECURE[..], &["--set=replicaCount=3"]].concat());
@@ -276,24 +264,6 @@ fn pods_without_volumes_form_a_cluster_after_an_upgrade_and_are_ready_only_with_
         // The server that enables authentication serves its own pod only, and logs only warnings.
         assert!(pods.log(at).contains("authentication is enabled"), "{}", pods.log(at));
     }
-}
-
-#[test]
-#[ignore = "needs Helm"]
-fn a_volume_of_another_cluster_is_not_taken_for_that_of_a_removed_member() {
-    let values = |count| [QUICK, "--set=auth.rbac.create=false", count];
-    let mut pods = Pods::install("helm-other-cluster", &values("--set=replicaCount=2"));
-    (0..2).for_each(|at| pods.start(at));
-    pods.wait_for_members(2);
-    (0..2).for_each(|at| pods.delete_pod(at));
-    pods.delete_volume(0);
-    pods.upgrade(&values("--set=replicaCount=1"));
-    pods.start(0);
-    pods.wait_for_members(1);
-    pods.upgrade(&values("--set=replicaCount=2,initialClusterState=existing"));
-    pods.start(1);
-    pods.wait_for_log(1, "It may be the only right copy");
-    assert!(pods.volume("data-etcd-1").join("data/member/wal").exists());
 }
 
 /// After an installation with a wrong image, Kubernetes replaces the pods from the highest one
@@ -437,44 +407,6 @@ fn a_new_snapshot_stays_although_other_names_sort_after_it() {
     assert_eq!(pods.run_job("etcd-snapshotter").code, 0);
     let sizes = std::fs::read_dir(&dir).unwrap().map(|it| it.unwrap().metadata().unwrap().len());
     assert_eq!(Vec::from_iter(sizes.map(|size| size > 0)), [true]);
-}
-
-#[test]
-#[ignore = "needs Helm"]
-fn a_pod_uploads_encrypted_backups_and_a_new_one_starts_from_them() {
-    const VALUES: &str = "--set=replicaCount=1,auth.rbac.create=false";
-    let mut pods = Pods::install("helm-backups", &[VALUES]);
-    let (key, target) = ("0123456789abcdef".repeat(4), pods.volume("backups"));
-    let url = format!("file://{}", target.display());
-    pods.add_secret("backup-key", "backup.key", &key);
-    pods.upgrade(&[VALUES, &format!("--set=backup.urls={{{url}}},backup.keySecret=backup-key")]);
-    pods.start(0);
-    pods.wait_for_members(1);
-    assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);
-
-    let snapshots = pods.volume("etcd-snapshotter");
-    std::fs::write(snapshots.join("key"), key).unwrap();
-    let restore = |flags: &[&str]| {
-        let mut command = std::process::Command::new(e2e::Server::pintle().path);
-        command.args(["utl", "backup", "restore", &url, "--to-revision=2", "--output-snapshot=db"]);
-        e2e::run(command.args(flags).current_dir(&snapshots), "", &snapshots).unwrap()
-    };
-    let is_restored = || (restore(&["--backup-key-file=key"]).code == 0).then_some(());
-    assert!(e2e::wait_until(crate::timing::TIMEOUT, is_restored).is_some(), "{}", pods.log(0));
-    let without_key = restore(&[]).stderr;
-    assert!(without_key.contains("encrypted"), "{without_key}");
-
-    let from_snapshot = "--set=startFromSnapshot.enabled=true,disasterRecovery.enabled=true,\
-                         startFromSnapshot.snapshotFilename=db";
-    let from_backup = format!("--set=backup.initialUrl={url},backup.keySecret=backup-key");
-    for values in [from_snapshot, &from_backup] {
-        pods.delete_pod(0);
-        pods.delete_volume(0);
-        pods.upgrade(&[VALUES, values]);
-        pods.start(0);
-        pods.wait_for_members(1);
-        assert_eq!(pods.ctl(&["get", "color", "--print-value-only"]).stdout, "blue\n");
-    }
 }
 
 #[test]

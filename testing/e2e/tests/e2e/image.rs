@@ -189,6 +189,7 @@ fn check_data_directories(image: &Image) {
     assert!(refused.stderr.contains("data-dir to /etcd_data."), "{refused:?}");
 
     // A script keeps its directory in the volume, but starts no empty member there.
+    std::fs::create_dir(volume.join("new")).unwrap();
     let unused = [("ETCD_DATA_DIR", "/bitnami/etcd/new"), ("ETCD_NAME_FILE", "/missing")];
     assert!(image.run(&volume, &unused, &["env"]).stdout.contains("DIR=/bitnami/etcd/new\n"));
     let refused = image.run(&volume, &unused, script);

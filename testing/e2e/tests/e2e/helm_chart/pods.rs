@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use e2e::{CommandOutput, RunningCommand, Server};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::chart::Chart;
 use super::find;
@@ -110,11 +110,6 @@ impl Pods {
         let mut secret = find(&objects, "Secret", "etcd-client-tls").clone();
         secret["metadata"]["name"] = name.into();
         self.objects.push(secret);
-    }
-
-    pub(super) fn add_secret(&mut self, name: &str, file: &str, text: &str) {
-        let (metadata, data) = (json!({ "name": name }), json!({ file: text }));
-        self.objects.push(json!({ "kind": "Secret", "metadata": metadata, "data": data }));
     }
 
     pub(super) fn delete_volume(&self, ordinal: usize) {
@@ -226,14 +221,6 @@ impl Pods {
     pub(super) fn wait_for_log(&self, ordinal: usize, text: &str) {
         let found = e2e::wait_until(TIMEOUT, || self.log(ordinal).contains(text).then_some(()));
         assert!(found.is_some(), "{text:?} is missing:\n{}", self.logs());
-    }
-
-    /// Returns the id of the member that a pod runs.
-    pub(super) fn member_id(&self, ordinal: usize) -> String {
-        let listed = self.ctl(&["member", "list"]).stdout;
-        let name = format!(", etcd-{ordinal}, ");
-        let line = listed.lines().find(|line| line.contains(&name)).expect("the pod is a member");
-        line.split(',').next().unwrap_or_default().to_owned()
     }
 
     fn logs(&self) -> String {
