@@ -88,16 +88,14 @@ impl<'a> Questions<'a> {
 
     /// Asks the known URLs, then those of the members that they list, then a quorum.
     pub(super) async fn ask_all(&self, admin: &mut Admin) -> Answers {
-        let mut asked: BTreeSet<_> =
-            self.other_urls.iter().chain(&self.own_urls).cloned().collect();
-        let (mut at_urls, errors) = self.ask(admin, asked.clone()).await;
+        let asked: BTreeSet<_> = self.other_urls.iter().chain(&self.own_urls).cloned().collect();
+        let (mut at_urls, mut errors) = self.ask(admin, asked.clone()).await;
         if self.stand_in.is_some() {
             self.drop_own_lists(&mut at_urls);
         }
-        let lists = at_urls.iter().filter_map(|answer| answer.list.as_ref());
-        let listed = lists.flat_map(|list| &list.members).flat_map(|member| &member.peer_urls);
-        let listed: Vec<_> = listed.filter(|url| asked.insert((*url).clone())).cloned().collect();
-        at_urls.extend(self.ask(admin, listed).await.0);
+        let listed = &listed_urls(&at_urls) - &asked;
+        let of_listed = self.ask(admin, listed).await.0;
+        errors.extend(follow_lists(&mut at_urls, of_listed));
         let quorum = match choose_cluster(&at_urls, self.cluster_id, &errors) {
             // Another cluster must not get the password.
             Ok((id, lists)) if self.cluster_id.is_none_or(|own| own == id) => {
@@ -299,6 +297,34 @@ impl<'a> Questions<'a> {
     }
 }
 
+/// Returns the peer URLs in the lists of some answers.
+fn listed_urls(answers: &[Answer]) -> BTreeSet<String> {
+    let members = answers.iter().flat_map(|answer| &answer.list).flat_map(|list| &list.members);
+    members.flat_map(|member| member.peer_urls.clone()).collect()
+}
+
+/// Adds the answers at the URLs that the first answers list. Drops the list of a process that is at
+/// none of its URLs, and returns an error for it: a copied volume leads to the original's cluster.
+fn follow_lists(first: &mut Vec<Answer>, of_listed: Vec<Answer>) -> Vec<String> {
+    let process_at = |it: &Answer| Some((it.status.as_ref()?.process_id, it.url.clone()));
+    let processes: BTreeSet<_> = first.iter().chain(&of_listed).filter_map(process_at).collect();
+    let mut errors = Vec::new();
+    for answer in first.iter_mut() {
+        let Some((process, url)) = process_at(answer) else { continue };
+        let mut urls = listed_urls(std::slice::from_ref(answer)).into_iter();
+        let is_listed = urls.any(|listed| processes.contains(&(process, listed)));
+        if answer.list.take_if(|list| list.has_served() && !is_listed).is_some() {
+            errors.push(format!(
+                "{url}: this member is at none of the peer URLs that it lists. If it has moved, \
+                 run `pintle member update`; if it is a copy, see `pintle recover`"
+            ));
+        }
+    }
+    let trusted = listed_urls(first);
+    first.extend(of_listed.into_iter().filter(|answer| trusted.contains(&answer.url)));
+    errors
+}
+
 async fn ask_peer(
     dialer: &Dialer,
     url: &str,
@@ -340,4 +366,28 @@ pub(super) fn member_list(
     members: Vec<proto::etcdserverpb::Member>,
 ) -> MemberList {
     MemberList { cluster_id, members: members.into_iter().map(bootstrap::member_from).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use node::rejoin::PeerStatus;
+
+    use super::*;
+
+    #[test]
+    fn the_list_of_an_alias_is_followed_and_that_of_a_copy_is_not() {
+        let urls = vec!["http://original:2380".to_owned()];
+        let (peer_urls, client_urls) = (urls.clone(), urls.clone());
+        let members = vec![node::Member { peer_urls, client_urls, ..Default::default() }];
+        let answer = |url: &str, process_id| {
+            let status = PeerStatus { process_id, ..PeerStatus::default() };
+            let list = MemberList { cluster_id: 1, members: members.clone() };
+            Answer::new(url.to_owned(), Some(status), Some(list))
+        };
+        for (process, lists, errors) in [(1, 2, 0), (2, 0, 1)] {
+            let mut answers = vec![answer("http://given:2380", process)];
+            assert_eq!(follow_lists(&mut answers, vec![answer(&urls[0], 1)]).len(), errors);
+            assert_eq!(answers.iter().flat_map(|answer| &answer.list).count(), lists);
+        }
+    }
 }
