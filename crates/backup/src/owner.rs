@@ -199,16 +199,6 @@ impl Catalog {
         })
     }
 
-    /// Returns the history that a cluster continues if it is restored from this one. That is the
-    /// owner also for a point from before the owner's own restore, so that a second try is no
-    /// dispute.
-    pub(crate) fn source_for_restore(&self, history: HistoryId) -> HistoryEnd {
-        match self.contenders()[..] {
-            [owner] if self.lineage(&[owner]).contains_key(&history) => self.end_of(owner),
-            _ => self.end_of(history),
-        }
-    }
-
     /// Describes a history if the target also has others.
     pub fn describe_if_shared(&self, history: HistoryId) -> Option<Candidate> {
         (self.histories().len() > 1).then(|| Candidate::of(self.runs_of(history)))

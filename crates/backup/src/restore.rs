@@ -87,7 +87,7 @@ impl Routes<'_> {
     ) -> Result<State, Error> {
         let member = MemberDir::of_db(db.path).expect("the path is that of a member's db file");
         let files = Identity::files(Arc::clone(db.disk), &member);
-        let source = self.catalog.source_for_restore(plan.history);
+        let source = self.catalog.end_of(plan.history);
         Identity::write_source(&files, source, self.store.place())
             .map_err(Error::file(member.path()))?;
         Replay::begin(self.store, plan, db, progress)?.finish_without_alarms()

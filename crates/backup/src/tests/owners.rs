@@ -23,7 +23,7 @@ impl Place {
 
     /// Starts a cluster that was restored from the first history of another one.
     fn start_restored(&mut self, cluster_id: u64, source: u64) -> Cluster {
-        let source = self.catalog().source_for_restore(HistoryId { cluster_id: source, number: 0 });
+        let source = self.catalog().end_of(HistoryId { cluster_id: source, number: 0 });
         self.identity.source = Some(source);
         let cluster = self.start(cluster_id, cluster_id);
         self.identity.source = None;
@@ -83,11 +83,23 @@ fn a_restored_cluster_owns_the_target_until_its_source_uploads_again() {
 }
 
 #[test]
-fn a_second_restore_from_the_first_cluster_is_no_dispute() {
+fn a_second_restore_from_the_first_cluster_needs_a_claim_and_leaves_the_other_try_behind() {
+    let mut place = Place::new();
+    place.start(1, 1).work(3);
+    place.start_restored(2, 1).work(2);
+    let second = place.start_restored(3, 1);
+    assert!(place.is_disputed());
+    place.claim(&second);
+    let at = |hours| place.find(Point::Time(UnixMillis::new(hours * HOUR)), None).ok();
+    assert_eq!((at(2u32), at(4)), (Some((4, 1)), None));
+}
+
+#[test]
+fn a_chain_of_restores_has_an_owner_also_without_the_runs_in_its_middle() {
     let mut place = Place::new();
     place.start(1, 1).work(3);
     place.start_restored(2, 1).work(1);
-    place.start_restored(3, 1);
+    place.start_restored(3, 2);
     assert_eq!(place.find(Point::Newest, None), Ok((2, 3)));
     let between = find_objects_of_run(&place.store, &place.catalog().runs[1]).unwrap();
     place.store.delete(&between, &|_| {}).unwrap();
