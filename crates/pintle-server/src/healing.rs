@@ -181,7 +181,7 @@ impl Healer {
                     bail!(Fatal::Removed);
                 }
                 Action::Wait(reason) => reason,
-                change => match self.change_members(&policy, change).await {
+                change => match self.change_members(config, change).await {
                     Ok(()) => continue,
                     Err(reason) => reason,
                 },
@@ -231,9 +231,14 @@ impl Healer {
         Ok(questions.about_removal_of(self.rejoin.ids_to_ask_about()))
     }
 
-    async fn change_members(&mut self, policy: &Policy, change: Action) -> Result<(), String> {
+    async fn change_members(
+        &mut self,
+        config: &MemberConfig,
+        change: Action,
+    ) -> Result<(), String> {
         match change {
             Action::Remove(id) => {
+                self.admin.check_no_twin(id, &config.advertise.client).await?;
                 self.admin.remove(id).await?;
                 let reason = self.rejoin.reason().unwrap_or("it had the last place for a learner");
                 tracing::warn!(
@@ -243,7 +248,7 @@ impl Healer {
                 );
             }
             Action::AddLearner => {
-                self.admin.add_learner(&policy.peer_urls).await?;
+                self.admin.add_learner(&own_peer_urls(config)).await?;
                 tracing::info!("added this member to the cluster as a learner");
             }
             Action::Update(entry) => {

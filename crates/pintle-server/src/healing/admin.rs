@@ -23,6 +23,8 @@ use super::questions::member_list;
 /// The gRPC status code of a user without the needed role.
 const PERMISSION_DENIED: u32 = 7;
 const UNIMPLEMENTED: u32 = 12;
+/// The time for which a member looks for its old id at a client URL of its own.
+const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client with the credentials of the `--join-*` options.
 pub(super) struct Admin {
@@ -189,6 +191,25 @@ impl Admin {
     /// Closes the connection, so that the next one checks the credentials again.
     pub(super) fn disconnect(&mut self) {
         self.session = None;
+    }
+
+    /// Checks that no process serves with the old id of this member at its client URLs. A second
+    /// cluster with the same options has the same ids, and may advertise the URLs of the first.
+    pub(super) async fn check_no_twin(&self, id: MemberId, urls: &[Url]) -> Result<(), String> {
+        for url in urls.iter().map(Url::to_string) {
+            let Ok(mut client) = self.client_of((url.clone(), None), self.user_at(&url)?) else {
+                continue;
+            };
+            let status = tokio::time::timeout(TWIN_TIMEOUT, client.unary(&StatusRequest {})).await;
+            let header = status.ok().and_then(|status| status.ok()?.header);
+            if header.is_some_and(|header| header.member_id == id.0) {
+                return Err(format!(
+                    "another process serves as the member {id} at {url}: correct \
+                     --advertise-client-urls of all members, which may lead to another cluster"
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn remove(&mut self, id: MemberId) -> Result<(), String> {

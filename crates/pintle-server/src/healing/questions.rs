@@ -1,7 +1,7 @@
 //! One round of questions to the other members.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use config::MemberConfig;
@@ -168,7 +168,7 @@ impl<'a> Questions<'a> {
                             Ok(list) => Ok(Answer::new(url, None, Some(list))),
                             Err(other) => Err(format!("{error}; as a client URL: {other}")),
                         },
-                        (answer, _) => answer,
+                        (answer, _) => check_etcd_is_listed(answer?, timeout).await,
                     }
                 });
             }
@@ -305,6 +305,7 @@ fn listed_urls(answers: &[Answer]) -> BTreeSet<String> {
 
 /// Adds the answers at the URLs that the first answers list. Drops the list of a process that is at
 /// none of its URLs, and returns an error for it: a copied volume leads to the original's cluster.
+/// So may a restored one, whose list has never served.
 fn follow_lists(first: &mut Vec<Answer>, of_listed: Vec<Answer>) -> Vec<String> {
     let process_at = |it: &Answer| Some((it.status.as_ref()?.process_id, it.url.clone()));
     let processes: BTreeSet<_> = first.iter().chain(&of_listed).filter_map(process_at).collect();
@@ -314,15 +315,50 @@ fn follow_lists(first: &mut Vec<Answer>, of_listed: Vec<Answer>) -> Vec<String> 
         let mut urls = listed_urls(std::slice::from_ref(answer)).into_iter();
         let is_listed = urls.any(|listed| processes.contains(&(process, listed)));
         if answer.list.take_if(|list| list.has_served() && !is_listed).is_some() {
-            errors.push(format!(
-                "{url}: this member is at none of the peer URLs that it lists. If it has moved, \
-                 run `pintle member update`; if it is a copy, see `pintle recover`"
-            ));
+            errors.push(describe_unlisted(&url));
         }
     }
-    let trusted = listed_urls(first);
-    first.extend(of_listed.into_iter().filter(|answer| trusted.contains(&answer.url)));
+    let is_of_same_cluster = |answer: &Answer| {
+        let mut lists = first.iter().flat_map(|it| &it.list).filter(|list| list.has_served());
+        lists.any(|list| {
+            list.member_at(std::slice::from_ref(&answer.url)).is_some()
+                && answer.list.as_ref().is_none_or(|own| own.cluster_id == list.cluster_id)
+        })
+    };
+    let followed: Vec<_> = of_listed.into_iter().filter(is_of_same_cluster).collect();
+    first.extend(followed);
     errors
+}
+
+/// Refuses the answer at a peer URL of etcd unless its list has that URL, or one with the same
+/// address. etcd reports no process id by which a copy could be told from an alias.
+async fn check_etcd_is_listed(answer: Answer, timeout: Duration) -> Result<Answer, String> {
+    let listed = listed_urls(std::slice::from_ref(&answer));
+    let has_served = answer.list.as_ref().is_some_and(MemberList::has_served);
+    if answer.status.is_some() || !has_served || listed.contains(&answer.url) {
+        return Ok(answer);
+    }
+    let own = resolve(&answer.url, timeout).await.unwrap_or_default();
+    for url in listed {
+        if resolve(&url, timeout).await.iter().flatten().any(|address| own.contains(address)) {
+            return Ok(answer);
+        }
+    }
+    Err(describe_unlisted(&answer.url))
+}
+
+async fn resolve(url: &str, timeout: Duration) -> Option<Vec<SocketAddr>> {
+    let url = Url::parse(url).ok()?;
+    let lookup = SystemDns.addresses(url.hostname(), url.port().parse().ok()?);
+    tokio::time::timeout(timeout, lookup).await.ok()?.ok()
+}
+
+fn describe_unlisted(url: &str) -> String {
+    format!(
+        "{url}: this member is at none of the peer URLs that it lists. If it is a copy, see \
+         `pintle recover`. If it has moved, run `pintle member update`. For etcd behind a \
+         balancer, name the members themselves"
+    )
 }
 
 async fn ask_peer(
@@ -374,20 +410,37 @@ mod tests {
 
     use super::*;
 
+    const ORIGINAL: &str = "http://127.0.0.1:2380";
+
+    fn answer(url: &str, process: Option<u64>, cluster_id: u64, has_served: bool) -> Answer {
+        let peer_urls = vec![ORIGINAL.to_owned()];
+        let client_urls = if has_served { peer_urls.clone() } else { Vec::new() };
+        let members = vec![node::Member { peer_urls, client_urls, ..Default::default() }];
+        let status = process.map(|process_id| PeerStatus { process_id, ..PeerStatus::default() });
+        Answer::new(url.to_owned(), status, Some(MemberList { cluster_id, members }))
+    }
+
     #[test]
     fn the_list_of_an_alias_is_followed_and_that_of_a_copy_is_not() {
-        let urls = vec!["http://original:2380".to_owned()];
-        let (peer_urls, client_urls) = (urls.clone(), urls.clone());
-        let members = vec![node::Member { peer_urls, client_urls, ..Default::default() }];
-        let answer = |url: &str, process_id| {
-            let status = PeerStatus { process_id, ..PeerStatus::default() };
-            let list = MemberList { cluster_id: 1, members: members.clone() };
-            Answer::new(url.to_owned(), Some(status), Some(list))
-        };
-        for (process, lists, errors) in [(1, 2, 0), (2, 0, 1)] {
-            let mut answers = vec![answer("http://given:2380", process)];
-            assert_eq!(follow_lists(&mut answers, vec![answer(&urls[0], 1)]).len(), errors);
-            assert_eq!(answers.iter().flat_map(|answer| &answer.list).count(), lists);
+        for (process, cluster_id, has_served, is_followed) in [
+            (Some(1), 1, true, true),
+            (Some(2), 1, true, false),
+            (Some(2), 1, false, false),
+            (None, 2, true, false),
+        ] {
+            let mut answers = vec![answer("http://given:2380", process, cluster_id, has_served)];
+            follow_lists(&mut answers, vec![answer(ORIGINAL, Some(1), 1, true)]);
+            let chosen = choose_cluster(&answers, None, &[]);
+            assert_eq!(chosen.is_ok_and(|(id, _)| id == 1), is_followed);
+        }
+    }
+
+    #[tokio::test]
+    async fn etcd_must_answer_at_an_address_in_its_list() {
+        for (url, is_listed) in [("http://localhost:2380", true), ("http://127.0.0.1:2381", false)]
+        {
+            let checked = check_etcd_is_listed(answer(url, None, 1, true), Duration::from_secs(60));
+            assert_eq!(checked.await.is_ok(), is_listed, "{url}");
         }
     }
 }
