@@ -25,7 +25,8 @@ pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> 
         let recent = &versions[versions.len().saturating_sub(8)..];
         let revisions: Vec<_> = recent.iter().map(|kv| kv.mod_revision).collect();
         return Err(format!(
-            "its values are encrypted. It last changed at the revisions {revisions:?}"
+            "its values are encrypted. It last changed at the revisions {revisions:?}. A deletion \
+             changes it at least twice, and the moment is the revision before the first of these"
         ));
     }
     check_one_namespace(&versions)?;

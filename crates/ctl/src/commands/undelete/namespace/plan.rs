@@ -38,6 +38,12 @@ impl Plan {
             |it: &&Object| it.is("services") && it.content["spec"]["selector"].is_object();
         let selecting = all.iter().filter(has_selector).map(|it| it.id.name.clone()).collect();
         let (mut plan, mut absent_uids) = (Self::default(), HashMap::new());
+        if namespace.is_encrypted() {
+            let text = "it is encrypted, so the moment may be too late. Unless `kubectl get \
+                        namespace` shows it as Active, name an earlier one. Encrypted pods without \
+                        a controller do not come back";
+            plan.warnings.push((namespace.id.clone(), text.to_owned()));
+        }
         for stage in order(namespace, all) {
             plan.stages.push(Vec::new());
             for object in stage {

@@ -66,9 +66,6 @@ impl Present {
     pub(super) fn warning(&self, object: &Object) -> Option<String> {
         let spec = &object.content["spec"];
         let text = match (object.id.resource.as_str(), object.is_encrypted()) {
-            ("namespaces", true) => {
-                "it is encrypted. If its pods are too, those without a controller do not come back"
-            }
             ("services", true) => "it is encrypted: check that its address and node ports are free",
             ("services", false) if spec["type"] == "LoadBalancer" => {
                 "its load balancer was deleted, and the new one may have another address"

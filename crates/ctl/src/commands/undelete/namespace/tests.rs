@@ -168,6 +168,14 @@ fn taken_names_and_addresses_and_missing_definitions_and_volumes_are_named() {
 }
 
 #[test]
+fn an_encrypted_namespace_gets_a_warning_also_if_it_is_back_already() {
+    let kv = KeyValue { value: ENCRYPTED.into(), ..owned("namespaces/shop", &[]) };
+    let namespace = || Layout::new("registry", "shop").namespace_object(kv.clone());
+    let present = Present::new(Duration::ZERO, vec![namespace()], &[], &[], &[]);
+    assert!(Plan::new(namespace(), Vec::new(), &present).warnings[0].1.contains("Active"));
+}
+
+#[test]
 fn a_finished_job_is_left_out_only_after_its_ttl() {
     let end = json!({"type": "Complete", "lastTransitionTime": "1970-01-01T00:01:00Z"});
     let mut job = stored("jobs/shop/job", &[], json!({"ttlSecondsAfterFinished": 60}));
