@@ -134,7 +134,9 @@ impl Catalog {
     pub fn check_newest_base(&self, store: &Store, cluster_id: u64) -> Result<(), Error> {
         let runs = self.contending_runs().into_iter().filter(|it| it.id.cluster_id == cluster_id);
         let bases = runs.filter_map(|run| Some((run, run.bases.last()?)));
-        let newest = bases.max_by_key(|(run, base)| (run.history, base.position.index));
+        // The base of `backup now` may be newer, but has no log after it.
+        let rank = |run: &Run| (run.history, run.highest_index(), !run.segments.is_empty());
+        let newest = bases.max_by_key(|(run, base)| (rank(run), base.position.index));
         newest.map_or(Ok(()), |(run, base)| run.check_base(store, base))
     }
 }

@@ -112,8 +112,10 @@ impl Backups {
         let targets = (0..).zip(&config.backups.urls).zip(stores).map(|((number, url), store)| {
             let place = hash_of_place(url);
             let identity = Identity::read(&files, &place, node.cluster_id(), config.name.clone());
+            // The status of the members is public, so it has no URL.
+            let shared = short_hash(&url.place_with(&targets::process_variable));
             Arc::new(Target {
-                id: node.backups().add_target(place, url.is_bucket(), config.backups.log_interval),
+                id: node.backups().add_target(shared, url.is_bucket(), config.backups.log_interval),
                 identity: Mutex::new(identity),
                 identity_files: files.clone(),
                 url: url.clone(),
@@ -170,9 +172,13 @@ impl Drop for Backups {
     }
 }
 
-/// Returns the name of a target among the members. Their status is public, so it is no URL.
+/// Returns the name of the file with the member's identity in a target.
 fn hash_of_place(url: &TargetUrl) -> String {
-    Sha256::digest(url.place())[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    short_hash(&url.place())
+}
+
+fn short_hash(text: &str) -> String {
+    Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn new_runtime() -> std::io::Result<tokio::runtime::Runtime> {

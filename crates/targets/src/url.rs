@@ -7,6 +7,12 @@ use std::path::PathBuf;
 
 use urltext::{percent_encode, unescape_valid};
 
+use crate::Variables;
+
+/// The variables that choose a server. The first one that is set counts.
+pub(crate) const S3_ENDPOINT: [&str; 2] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
+pub(crate) const AZURE_ACCOUNT: [&str; 2] = ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"];
+
 const FORMS: &str = "file:///DIR, s3://BUCKET/PATH, az://CONTAINER/PATH or gs://BUCKET/PATH";
 
 /// The reason why a text is no URL of a target.
@@ -139,6 +145,19 @@ impl TargetUrl {
             _ => self.to_string(),
         }
     }
+
+    /// Like [`TargetUrl::place`], but with the server or account that the variables choose.
+    pub fn place_with(&self, variables: Variables<'_>) -> String {
+        let names: &[&str] = match self {
+            Self::Bucket(BucketUrl { cloud: Cloud::S3, endpoint: None, .. }) => &S3_ENDPOINT,
+            Self::Bucket(BucketUrl { cloud: Cloud::Azure, endpoint: None, .. }) => &AZURE_ACCOUNT,
+            _ => &[],
+        };
+        match names.iter().copied().find_map(variables) {
+            Some(server) => format!("{self} {server}"),
+            None => self.place(),
+        }
+    }
 }
 
 impl Cloud {
@@ -258,6 +277,15 @@ mod tests {
         ] {
             let error = TargetUrl::parse(text).unwrap_err().to_string();
             assert!(error.contains(problem) && !error.contains("secret"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_server_in_the_environment_makes_another_place() {
+        for (url, differs) in [("s3://a", true), ("az://a", true), ("/a", false)] {
+            let url = TargetUrl::parse(url).unwrap();
+            assert_eq!(url.place_with(&|_| None), url.place());
+            assert_eq!(url.place_with(&|_| Some("other".to_owned())) != url.place(), differs);
         }
     }
 }

@@ -378,3 +378,16 @@ fn an_idle_source_gives_no_time_after_the_restore() {
     let at = |hours| place.find(Point::Time(UnixMillis::new(hours * HOUR)), None).ok();
     assert_eq!((at(1u32), at(3)), (Some((3, 2)), None));
 }
+
+#[test]
+fn a_backup_on_request_does_not_hide_that_a_member_lacks_the_key_of_the_log() {
+    let mut place = Place::new();
+    let without_key = place.store.clone();
+    place.store = without_key.with_keys(Keys::parse(&[b'1'; 64]).unwrap());
+    let mut cluster = place.start(1, 1);
+    cluster.work(1);
+    place.store = without_key;
+    place.upload_base(&mut cluster, None);
+    let checked = place.catalog().check_newest_base(&place.store, 1);
+    assert!(matches!(checked, Err(Error::UnknownKey(_))), "{checked:?}");
+}

@@ -12,7 +12,7 @@ use super::aws_profile;
 use super::external_account::ExternalAccount;
 use super::http_client::Connector;
 use crate::Variables;
-use crate::url::{BucketUrl, Cloud, parse_endpoint};
+use crate::url::{AZURE_ACCOUNT, BucketUrl, Cloud, S3_ENDPOINT, parse_endpoint};
 
 /// The variables that name files with credentials, which [`connect`] reads.
 pub(crate) const CREDENTIAL_FILES: [&str; 2] = [AWS_FILE, GOOGLE_FILE];
@@ -83,8 +83,7 @@ fn connect_s3(
     let parse = |endpoint: Option<String>| {
         endpoint.as_deref().map(parse_endpoint).transpose().map_err(|error| error.to_string())
     };
-    let mut endpoint =
-        parse(url.endpoint.clone().or_else(|| first(["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])))?;
+    let mut endpoint = parse(url.endpoint.clone().or_else(|| first(S3_ENDPOINT)))?;
     if url.is_virtual {
         endpoint = endpoint.map(|it| it.replacen("://", &format!("://{}.", url.bucket), 1));
     }
@@ -135,7 +134,7 @@ fn connect_azure(
     variables: Variables<'_>,
     connector: Connector,
 ) -> Result<Arc<dyn ObjectStore>, String> {
-    let account = variables("AZURE_STORAGE_ACCOUNT").or(variables("AZURE_STORAGE_ACCOUNT_NAME"));
+    let account = AZURE_ACCOUNT.into_iter().find_map(variables);
     let account = account.ok_or("there is no account: set AZURE_STORAGE_ACCOUNT")?;
     let builder = MicrosoftAzureBuilder::new().with_container_name(&url.bucket);
     let mut builder = builder.with_account(account).with_retry(retries());

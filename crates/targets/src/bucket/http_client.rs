@@ -19,7 +19,7 @@ use object_store::client::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::xml::without_stray_names;
+use super::xml::{check_listing, without_stray_names};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for the head of a response, beside that for sending the request, and for each
@@ -128,8 +128,11 @@ impl HttpService for Connector {
             content.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
         }
         self.idle().push((server, sender, Instant::now()));
-        if is_listing {
-            content = without_stray_names(&String::from_utf8_lossy(&content)).into();
+        if is_listing && head.status.is_success() {
+            let page = String::from_utf8_lossy(&content);
+            check_listing(&page)
+                .map_err(|text| HttpError::new_boxed(HttpErrorKind::Request, text.into()))?;
+            content = without_stray_names(&page).into();
         }
         Ok(Response::from_parts(head, Bytes::from(content).into()))
     }

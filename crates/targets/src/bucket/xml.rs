@@ -8,6 +8,19 @@ pub(crate) fn xml_field<'a>(document: &'a str, name: &str) -> Option<&'a str> {
     Some(rest.split_once(&format!("</{name}>"))?.0)
 }
 
+/// Checks a page of a listing. `object_store` takes any other document for an empty listing, and a
+/// page without a token for the last one.
+pub(crate) fn check_listing(page: &str) -> Result<(), &'static str> {
+    let is_truncated = xml_field(page, "IsTruncated") == Some("true");
+    if !page.contains("ListBucketResult") && !page.contains("EnumerationResults") {
+        Err("the reply is not a listing")
+    } else if is_truncated && xml_field(page, "NextContinuationToken").is_none_or(str::is_empty) {
+        Err("the listing is cut off without a token: the store must support ListObjectsV2")
+    } else {
+        Ok(())
+    }
+}
+
 /// Returns a listing without the objects whose names `object_store` refuses, such as `a//b`. One of
 /// them would fail the whole listing, and no member has written it.
 pub(crate) fn without_stray_names(listing: &str) -> String {
@@ -27,4 +40,17 @@ fn is_stray(escaped_name: &str) -> bool {
         number.strip_prefix('x').map_or(number.parse(), |hex| u8::from_str_radix(hex, 16)).ok()
     });
     references.any(|byte| byte.is_ascii_control()) || Path::parse(escaped_name).is_err()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_listing;
+
+    #[test]
+    fn only_a_whole_listing_or_one_that_goes_on_is_accepted() {
+        let cut = "<ListBucketResult><IsTruncated>true</IsTruncated>";
+        let with_token = format!("{cut}<NextContinuationToken>a</NextContinuationToken>");
+        let pages = ["<ListBucketResult/>", "<EnumerationResults/>", &with_token, cut, "<html/>"];
+        assert_eq!(pages.map(|page| check_listing(page).is_ok()), [true, true, true, false, false]);
+    }
 }
