@@ -49,8 +49,20 @@ check_release() {
   check_writes
 }
 
+# delete_objects KIND/NAME...: deletes pods and claims, and waits until they are gone. kubectl's own
+# wait can miss that, and then waits for the deletion of their successors with the same names.
+delete_objects() {
+  kubectl get "$@" --no-headers -o custom-columns=:.metadata.uid | sort >deleted
+  kubectl delete --wait=false "$@"
+  eventually prints '' list_undeleted
+}
+
+list_undeleted() {
+  kubectl get pods,pvc --no-headers -o custom-columns=:.metadata.uid | sort | comm -12 deleted -
+}
+
 # lose_volumes POD...
-lose_volumes() { kubectl delete "${@/#/pvc/data-}" "${@/#/pod/}"; }
+lose_volumes() { delete_objects "${@/#/pvc/data-}" "${@/#/pod/}"; }
 
 # start_release_writer SCHEME [SERVICE]: starts a writer that calls the JSON gateway as root.
 start_release_writer() {

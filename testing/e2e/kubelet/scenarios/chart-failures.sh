@@ -16,7 +16,7 @@ wait_for_voters 3
 start_release_writer http
 
 step 'all pods restart'
-kubectl delete pod etcd-0 etcd-1 etcd-2
+delete_objects pod/etcd-{0,1,2}
 check_release 3
 
 step 'one volume is damaged'
@@ -25,14 +25,14 @@ db=$(directory_of data-etcd-1)/data/member/snap/db
 cp -p "$db" "$db.damaged"
 dd if=/dev/zero of="$db.damaged" bs=4096 count=4 conv=notrunc
 mv "$db.damaged" "$db"
-kubectl delete pod etcd-1
+delete_objects pod/etcd-1
 check_replaced etcd-1 "$old_id"
 
 step 'a member is rebuilt'
 old_id=$(id_of etcd-2)
 eventually ctl member remove "$old_id"
 eventually has_logged etcd-2 'this member stays out'
-kubectl delete pod etcd-2
+delete_objects pod/etcd-2
 check_replaced etcd-2 "$old_id"
 
 step 'an upgrade has a wrong option'

@@ -54,7 +54,7 @@ step 'a scale-up after removals of which there is no record, as under etcd'
 upgrade replicaCount=1 --force-conflicts
 wait_for_voters 1
 rm "$(directory_of data-etcd-0)/data/member/pintle/removals"
-kubectl delete pvc/data-etcd-1 pod/etcd-0
+delete_objects pvc/data-etcd-1 pod/etcd-0
 wait_for_voters 1
 upgrade replicaCount=3
 check_stays_out 'this member keeps its files'
@@ -62,6 +62,7 @@ check_stays_out 'this member keeps its files'
 step 'all volumes are lost, and a pipeline upgrades the release'
 lose_volumes etcd-0 etcd-1 etcd-2
 upgrade replicaCount=3
-kubectl delete pod etcd-0 etcd-1 etcd-2
+eventually kubectl get pod/etcd-{0,1,2}
+delete_objects pod/etcd-{0,1,2}
 eventually has_logged etcd-0 'waiting to join the cluster'
 throughout 60 is_unready etcd-0
