@@ -154,7 +154,7 @@ impl TargetUrl {
             _ => &[],
         };
         match names.iter().copied().find_map(variables) {
-            Some(server) => format!("{self} {server}"),
+            Some(server) => format!("{self} {}", server.trim_end_matches('/')),
             None => self.place(),
         }
     }

@@ -27,8 +27,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The rate below which an upload times out.
 const MIN_BYTES_PER_SECOND: u64 = 100_000;
-/// An unused connection is kept for this long. Servers close theirs after 20 s or more.
-const IDLE_TIME: Duration = Duration::from_secs(10);
+/// The age up to which a connection is used again. Servers close an idle one after 20 s or more,
+/// and a busy one would stay at the old server after the store's name has moved.
+const MAX_AGE: Duration = Duration::from_secs(10);
 
 type Sender = SendRequest<HttpRequestBody>;
 
@@ -36,7 +37,7 @@ type Sender = SendRequest<HttpRequestBody>;
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
     dialer: Dialer,
-    /// Each with the address of its server, and the end of its last request.
+    /// Each with the address of its server, and the time at which it was opened.
     idle: Arc<Mutex<Vec<(Url, Sender, Instant)>>>,
 }
 
@@ -55,11 +56,12 @@ impl Connector {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take_idle(&self, server: &Url) -> Option<Sender> {
+    fn take_idle(&self, server: &Url) -> Option<(Sender, Instant)> {
         let mut idle = self.idle();
-        idle.retain(|(_, sender, since)| !sender.is_closed() && since.elapsed() < IDLE_TIME);
+        idle.retain(|(_, sender, since)| !sender.is_closed() && since.elapsed() < MAX_AGE);
         let at = idle.iter().rposition(|(known, ..)| known == server)?;
-        Some(idle.remove(at).1)
+        let (_, sender, opened_at) = idle.remove(at);
+        Some((sender, opened_at))
     }
 
     /// Returns the dialer for a request. A proxy must not see the credentials from a metadata
@@ -107,9 +109,13 @@ impl HttpService for Connector {
         let server = address_request(&mut request)?;
         let dialer = self.dialer_for(&server, &request);
         dialer.address_request(&server, &mut request);
-        let mut sender = match self.take_idle(&server) {
-            Some(sender) => sender,
-            None => within(CONNECT_TIMEOUT, HttpErrorKind::Connect, open(&dialer, &server)).await?,
+        let (mut sender, opened_at) = match self.take_idle(&server) {
+            Some(connection) => connection,
+            None => {
+                let opened =
+                    within(CONNECT_TIMEOUT, HttpErrorKind::Connect, open(&dialer, &server));
+                (opened.await?, Instant::now())
+            }
         };
         let is_listing = is_listing(&request);
         let sending = request.body().content_length() as u64 / MIN_BYTES_PER_SECOND;
@@ -127,7 +133,7 @@ impl HttpService for Connector {
         {
             content.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
         }
-        self.idle().push((server, sender, Instant::now()));
+        self.idle().push((server, sender, opened_at));
         if is_listing && head.status.is_success() {
             let page = String::from_utf8_lossy(&content);
             check_listing(&page)
@@ -179,6 +185,29 @@ async fn within<T, E: Into<Box<dyn std::error::Error + Send + Sync>>>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_does_not_make_its_connection_younger() {
+        use std::io::{BufRead as _, BufReader, Write as _};
+
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            let (stream, _) = listener.accept().unwrap();
+            for _ in BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty)
+            {
+                (&stream).write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+            }
+        });
+        let connector = Connector { dialer: Dialer::default(), idle: Arc::default() };
+        let mut times = Vec::new();
+        for _ in 0..2 {
+            let request = http::Request::get(&url).body(HttpRequestBody::empty()).unwrap();
+            connector.call(request).await.unwrap();
+            times.push(connector.idle()[0].2);
+        }
+        assert_eq!(times[0], times[1]);
+    }
 
     /// Only chooses the way, and opens no socket.
     #[test]
