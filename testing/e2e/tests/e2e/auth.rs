@@ -117,14 +117,17 @@ fn a_snapshot_ends_only_the_tokens_of_users_whose_password_it_changes() {
     let cluster = Cluster::start_with_stable_leader("auth-snap", &[&pintle; 3], &flags).unwrap();
     set_up_users!(|request| cluster.call(0, request));
     let [root, u] = ["root", "u"].map(|name| cluster.call(2, &login(name, name)).unwrap().token);
+    let lost_peers = || cluster.member(0).log().matches("peer became inactive").count();
+    let before = lost_peers();
     cluster.isolate(2);
+    // Until then, the links would hold appends, and these could later overtake the snapshot.
+    e2e::wait_until(TIMEOUT, || (lost_peers() > before).then_some(())).expect("the streams end");
     let write = |count| (0..count).try_for_each(|_| cluster.call_as(&root, 0, &put("b")).map(drop));
-    // The links deliver what they have held, which is at most 512 appends.
-    write(520).unwrap();
+    write(3).unwrap();
     let (name, password) = ("u".into(), "new".into());
     let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
     cluster.call_as(&root, 0, &change).unwrap();
-    write(100).unwrap();
+    write(600).unwrap();
     cluster.heal();
     let has_snapshot = || cluster.member(2).log().contains("applied snapshot").then_some(());
     e2e::wait_until(TIMEOUT, has_snapshot).expect("a snapshot is received");
