@@ -25,8 +25,9 @@ pub(super) fn find(history: &[KeyVersion], exists: bool) -> Result<i64, String> 
         let recent = &versions[versions.len().saturating_sub(8)..];
         let revisions: Vec<_> = recent.iter().map(|kv| kv.mod_revision).collect();
         return Err(format!(
-            "its values are encrypted. It last changed at the revisions {revisions:?}. A deletion \
-             changes it at least twice, and the moment is the revision before the first of these"
+            "its values are encrypted. It last changed at the revisions {revisions:?}. The \
+             deletion made the last two or more of these changes, and the moment is one revision \
+             before it began. Check your choice with --dry-run"
         ));
     }
     check_one_namespace(&versions)?;

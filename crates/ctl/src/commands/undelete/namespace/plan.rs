@@ -39,9 +39,9 @@ impl Plan {
         let selecting = all.iter().filter(has_selector).map(|it| it.id.name.clone()).collect();
         let (mut plan, mut absent_uids) = (Self::default(), HashMap::new());
         if namespace.is_encrypted() {
-            let text = "it is encrypted, so the moment may be too late. Unless `kubectl get \
-                        namespace` shows it as Active, name an earlier one. Encrypted pods without \
-                        a controller do not come back";
+            let text = "it is encrypted, so the moment may be too late. If it is not Active \
+                        after the restore, wait until it is gone, and name an earlier one. \
+                        Encrypted pods without a controller do not come back";
             plan.warnings.push((namespace.id.clone(), text.to_owned()));
         }
         for stage in order(namespace, all) {
