@@ -316,7 +316,12 @@ impl Shipper {
             Some(catalog) => Some(identity.choose_origin(catalog, index)),
             None => identity.history.map(|history| Origin { history, index: 0 }),
         };
-        let uploaded = self.buffer.take_uploaded_index();
+        // A bucket can return from an outage without the last uploads.
+        let listed = caught_up.catalog.as_ref().map_or(u64::MAX, |catalog| {
+            let runs = catalog.runs.iter().filter(|run| run.id.cluster_id == identity.cluster_id);
+            runs.map(crate::Run::highest_index).max().unwrap_or(0)
+        });
+        let uploaded = self.buffer.take_uploaded_index().map(|index| index.min(listed));
         let next_index = self.buffer.begin_run(index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
         let (time, now) = (self.buffer.time_of_base(index), self.buffer.now());

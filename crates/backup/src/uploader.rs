@@ -20,7 +20,9 @@ pub enum TargetStatus {
     Disputed(Vec<Candidate>),
     /// It must begin a new run, in the history with this number.
     WrongHistory(u64),
-    /// It is cut off or behind, or the listing lacks its base. It must check again.
+    /// The listing lacks its base, so a restore would not find it.
+    Unlisted,
+    /// It is cut off or behind, and must check again.
     Unknown,
 }
 
@@ -44,9 +46,8 @@ impl Uploader<'_> {
         let own = self.own_run();
         let history = match own {
             Some(own) => own.history,
-            None if self.run.is_some() || !member.is_up_to_date() => {
-                return Ok(TargetStatus::Unknown);
-            }
+            None if self.run.is_some() => return Ok(TargetStatus::Unlisted),
+            None if !member.is_up_to_date() => return Ok(TargetStatus::Unknown),
             None => identity.id(identity.choose_origin(catalog, member.applied()).history),
         };
         let highest = catalog.end_of(history).index;

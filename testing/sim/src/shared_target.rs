@@ -194,7 +194,7 @@ impl World {
                         self.report.moves += 1;
                         self.sites[at].move_to(number, &self.store, &mut self.random);
                     }
-                    TargetStatus::Unknown => {}
+                    TargetStatus::Unknown | TargetStatus::Unlisted => {}
                     status => drop(statuses.insert(at, status)),
                 }
             }

@@ -44,12 +44,12 @@ fn a_clock_that_is_far_ahead_for_a_while_prunes_nothing_within_the_retention() {
 
 #[test]
 fn a_member_that_takes_over_long_after_the_last_upload_leaves_no_gap_or_counts_it() {
-    for (max_bytes, gaps) in [(1 << 20, 0), (4000, 1)] {
+    for (max_bytes, kept_writes, gaps) in [(1 << 20, 40, 0), (4000, 40, 1), (1 << 20, 5, 1)] {
         let mut place = Place::new();
         let (mut first, mut standby) = (place.start(1, 1), Place::new().start(1, 1));
         standby.clock = Arc::clone(&place.clock);
         let buffer = standby.stand_by(max_bytes);
-        first.put(40);
+        first.put(kept_writes);
         first.ship(SECOND);
         standby.put(40);
         buffer.note_uploaded(41);

@@ -60,9 +60,13 @@ fn store_for_restore(Target { store, options, .. }: &Target) -> Store {
 /// Sets the metrics, and logs a problem when it begins.
 fn report(Target { metrics, url, .. }: &Target, checked: Result<&TargetStatus, &Error>) {
     let was_unreadable = metrics.unreadable.get() > 0.0;
-    metrics.unreadable.set(f64::from(checked.is_err()));
+    metrics.unreadable.set(f64::from(matches!(checked, Err(_) | Ok(TargetStatus::Unlisted))));
     let problem = match checked {
-        Err(_) if was_unreadable => return,
+        Err(_) | Ok(TargetStatus::Unlisted) if was_unreadable => return,
+        Ok(TargetStatus::Unlisted) => {
+            let error = "the listing lacks the base that this member has uploaded";
+            return tracing::warn!(target = %url, error, "cannot read the backup");
+        }
         Err(error) => return tracing::warn!(target = %url, %error, "cannot read the backup"),
         Ok(TargetStatus::Unknown) => return,
         Ok(TargetStatus::Owner(_)) => None,
@@ -123,7 +127,7 @@ pub(super) fn claim(
                 return Ok(true);
             }
             _ if clock.now() > CLAIM_TIME => return Err("the member has no leader".to_owned()),
-            TargetStatus::Unknown | TargetStatus::WrongHistory(_) => {}
+            TargetStatus::Unknown | TargetStatus::Unlisted | TargetStatus::WrongHistory(_) => {}
             _ if has_claimed => return Err("another cluster has arrived or claimed it".to_owned()),
             _ => {
                 let (store, identity) = (&target.store, &target.identity());

@@ -17,6 +17,11 @@ const CALLS: [&str; 4] = ["write", "list", "read", "delete"];
 
 /// Returns a finding for each call.
 pub(crate) fn check(disk: &Arc<dyn Disk>, url: &str) -> Result<Report, Error> {
+    if url.contains(',') {
+        let problem =
+            "a member takes a comma for the start of another target: check each on its own";
+        return Err(Error::BadBackup(problem.to_owned()));
+    }
     let url = parse_url(url)?;
     let target = targets::open(&url, disk, &targets::process_variable);
     let target = target.map_err(|problem| Error::BadBackup(problem.to_string()))?;
