@@ -74,6 +74,9 @@ struct StatusJson {
     founding: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     founder: bool,
+    /// Whether the member serves `pintlepb.Monitor/Process`, which earlier builds lack.
+    #[serde(default)]
+    process_call: bool,
 }
 
 /// Returns the body of the response.
@@ -107,6 +110,7 @@ pub(crate) fn encode_with(status: &PeerStatus, report: Option<&PeerReport>) -> S
         was_voter: status.was_voter,
         founding: status.founding.as_ref().map(Founding::encode),
         founder: status.is_founder,
+        process_call: true,
         removed_ids: status.removed_ids.iter().map(|id| format!("{id:x}")).collect(),
     };
     serde_json::to_string(&json).expect("the status can be serialized") + "\n"
@@ -167,7 +171,30 @@ pub async fn fetch(
     timeout: Duration,
 ) -> Result<Option<PeerStatus>, RequestError> {
     let path = asker.map_or(PATH.to_owned(), |id| format!("{PATH}?{ASKER_QUERY}{id:x}"));
-    match cluster_info::fetch(dialer, url, &path, timeout).await {
+    fetch_with(dialer, url, &path, timeout, decode).await
+}
+
+/// Returns the process id that the member at a peer URL must also report to its clients. It is
+/// `None` for etcd and earlier builds, which report none there.
+pub async fn fetch_process_id(
+    dialer: &Dialer,
+    url: &str,
+    timeout: Duration,
+) -> Result<Option<u64>, RequestError> {
+    let parse = |body: &[u8]| serde_json::from_slice::<StatusJson>(body).ok();
+    let json = fetch_with(dialer, url, PATH, timeout, parse).await?;
+    let json = json.filter(|json| json.process_call);
+    Ok(json.and_then(|json| u64::from_str_radix(&json.process_id, 16).ok()))
+}
+
+async fn fetch_with<T>(
+    dialer: &Dialer,
+    url: &str,
+    path: &str,
+    timeout: Duration,
+    decode: fn(&[u8]) -> Option<T>,
+) -> Result<Option<T>, RequestError> {
+    match cluster_info::fetch(dialer, url, path, timeout).await {
         Ok(response) => decode(response.body())
             .map(Some)
             .ok_or_else(|| RequestError::Malformed("no status of a member".to_owned())),
@@ -192,7 +219,7 @@ mod tests {
         let text = format!("{text}\"priority\":-1,\"max-learners\":2}}\n");
         let status = decode(text.as_bytes()).unwrap();
         assert_eq!((status.state, status.cluster_id), (DataState::Empty, Some(0xa1)));
-        assert_eq!(encode(&status), text);
+        assert_eq!(encode(&status), text.replace('}', r#","process-call":true}"#));
         let later = text.replace("\"empty\"", "\"new\",\"more\":1");
         assert_eq!(decode(later.as_bytes()).unwrap().state, DataState::Member);
     }

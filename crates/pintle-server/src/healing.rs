@@ -1,8 +1,9 @@
 //! A member that joins its cluster and replaces itself. [`node::rejoin`] decides; this asks the
 //! other members, and changes the member list through their client API, which etcd has too.
 //!
-//! Files in reading order: this one, `questions`, `admin`, `directories`, `waiting_room`,
-//! `initial_data`, `initial_snapshot`, `initial_backup`, `mounts`, `final_role`, `readiness`.
+//! Files in reading order: this one, `questions`, `admin`, `same_process`, `directories`,
+//! `waiting_room`, `initial_data`, `initial_snapshot`, `initial_backup`, `mounts`, `final_role`,
+//! `readiness`.
 
 mod admin;
 mod directories;
@@ -13,6 +14,7 @@ mod initial_snapshot;
 mod mounts;
 mod questions;
 mod readiness;
+mod same_process;
 mod waiting_room;
 
 use std::time::Duration;

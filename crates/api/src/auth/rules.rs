@@ -29,7 +29,7 @@ pub(super) fn access_rule(service: &str, method: &str) -> AccessRule {
         // The range, txn and lease calls that they make are checked one by one.
         ("v3lockpb.Lock" | "v3electionpb.Election", _) => AccessRule::CheckedByHandler,
         ("pintlepb.Monitor", "Usage") => AccessRule::CheckedByHandler,
-        ("pintlepb.Monitor", "Quotas") => AccessRule::AnyUser,
+        ("pintlepb.Monitor", "Quotas" | "Process") => AccessRule::AnyUser,
         ("grpc.health.v1.Health", _) => AccessRule::Anyone,
         _ => AccessRule::Admin,
     }

@@ -266,6 +266,7 @@ fn all_calls() -> Vec<(&'static str, Bytes)> {
         ("pintlepb.Monitor/Top", none()),
         ("pintlepb.Monitor/Usage", none()),
         ("pintlepb.Monitor/Quotas", none()),
+        ("pintlepb.Monitor/Process", none()),
         ("pintlepb.Backup/BackupNow", none()),
         ("pintlepb.Backup/BackupList", none()),
         ("pintlepb.Backup/BackupClaim", none()),
@@ -284,7 +285,8 @@ const NO_USER_NEEDED: [&str; 7] = [
 ];
 
 /// Calls that any user may make, whatever its roles.
-const ANY_USER_ALLOWED: [&str; 9] = [
+const ANY_USER_ALLOWED: [&str; 10] = [
+    "pintlepb.Monitor/Process",
     "pintlepb.Monitor/Quotas",
     "etcdserverpb.Lease/LeaseGrant",
     "etcdserverpb.Lease/LeaseRevoke",

@@ -8,7 +8,8 @@ use mvcc::{MAX_DIRECTORIES, Reader};
 use node::RequiredPermission;
 use proto::key_range::with_prefix;
 use proto::pintlepb::{
-    Load, QuotasRequest, QuotasResponse, TopRequest, TopResponse, UsageRequest, UsageResponse,
+    Load, ProcessResponse, QuotasRequest, QuotasResponse, TopRequest, TopResponse, UsageRequest,
+    UsageResponse,
 };
 use tokio::time::Instant;
 
@@ -127,6 +128,12 @@ pub(super) async fn quotas(
     }
     let omitted = truncate(&mut reply.quotas, limit);
     Ok(encode(&QuotasResponse { header: Some(services.node.header()), omitted, ..reply }))
+}
+
+/// Returns the id of this process.
+pub(super) async fn process(services: Arc<Services>, _: Caller, _: Bytes) -> Result<Bytes, Status> {
+    let node = &services.node;
+    Ok(encode(&ProcessResponse { header: Some(node.header()), process_id: node.process_id() }))
 }
 
 /// Keeps the first `limit` rows, or all for 0. Returns the number of the others.

@@ -99,6 +99,7 @@ pub(crate) fn rows() -> Vec<Row<Services>> {
         unary!(TOP, monitor::top),
         unary!(USAGE, monitor::usage),
         unary!(QUOTAS, monitor::quotas),
+        unary!(PROCESS, monitor::process),
         unary!(BACKUP_NOW, backup::now),
         unary!(BACKUP_LIST, backup::list),
         unary!(BACKUP_CLAIM, backup::claim),

@@ -10,6 +10,7 @@ use config::MemberConfig;
 use net::{ClientTls, TlsInfo, Url};
 use node::rejoin::{MemberList, Quorum};
 use node::{Member, MemberId};
+use peer::Dialer;
 use proto::Rpc;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthStatusRequest, AuthUserListRequest, MemberAddRequest,
@@ -19,10 +20,11 @@ use proto::etcdserverpb::{
 use tokio::task::JoinSet;
 
 use super::questions::member_list;
+use super::same_process::Peers;
 
 /// The gRPC status code of a user without the needed role.
 const PERMISSION_DENIED: u32 = 7;
-const UNIMPLEMENTED: u32 = 12;
+pub(super) const UNIMPLEMENTED: u32 = 12;
 /// The time for which a member looks for its old id at a client URL of its own.
 const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -102,6 +104,7 @@ impl Admin {
     /// does not tell its cluster, a `stand_in` is returned instead of a login.
     pub(super) fn list_at(
         &self,
+        dialer: Dialer,
         url: String,
         address: Option<IpAddr>,
         cluster_id: Option<u64>,
@@ -109,35 +112,39 @@ impl Admin {
     ) -> impl Future<Output = Result<MemberList, String>> + use<> {
         let client_with = |user| self.client_of((url.clone(), address), user);
         let (logged_in, anonymous) = (self.user_at(&url).and_then(client_with), client_with(None));
+        let timeout = self.options.dial_timeout;
         async move {
-            let mut anonymous = anonymous?;
-            match list(&mut anonymous, false).await {
-                Err(error) if error.needs_new_token() => {}
-                listed => return listed.map_err(explain),
-            }
-            let named = match cluster_id {
-                Some(_) => ask_cluster_id(&mut anonymous).await?,
-                None => None,
-            };
-            match (named, stand_in) {
-                (Some(other), _) if named != cluster_id => {
-                    Ok(MemberList { cluster_id: other, members: Vec::new() })
+            let mut client = anonymous?;
+            let mut listed = list(&mut client, false).await;
+            if listed.as_ref().is_err_and(Error::needs_new_token) {
+                let named = match cluster_id {
+                    Some(_) => ask_cluster_id(&mut client).await?,
+                    None => None,
+                };
+                match (named, stand_in) {
+                    (Some(other), _) if named != cluster_id => {
+                        return Ok(MemberList { cluster_id: other, members: Vec::new() });
+                    }
+                    (None, Some(list)) => return Ok(list),
+                    _ => client = logged_in?,
                 }
-                (None, Some(list)) => Ok(list),
-                _ => list(&mut logged_in?, false).await.map_err(explain),
+                listed = list(&mut client, false).await;
             }
+            let (list, sender) = listed.map_err(explain)?;
+            let peers = Peers { members: list.members.clone(), dialer, timeout };
+            peers.check_same_process(&mut client, sender).await.map(|()| list)
         }
     }
 
     /// Returns the current member list from one of these members. Later calls go to that one.
-    pub(super) async fn confirm_members<'a>(
+    pub(super) async fn confirm_members(
         &mut self,
         cluster_id: u64,
-        members: impl Iterator<Item = &'a Member>,
+        peers: Peers,
         own_peer_urls: &[String],
     ) -> Result<Quorum, String> {
         if let Some(session) = &mut self.session
-            && let Ok(list) = confirm(&mut session.client, cluster_id, own_peer_urls).await
+            && let Ok(list) = confirm(&mut session.client, cluster_id, &peers, own_peer_urls).await
         {
             return Ok(list);
         }
@@ -145,15 +152,18 @@ impl Admin {
         let is_other_voter = |member: &&Member| {
             !member.is_learner && !member.peer_urls.iter().any(|url| own_peer_urls.contains(url))
         };
-        let urls = members
+        let urls = peers
+            .members
+            .iter()
             .filter(is_other_voter)
             .flat_map(|member| client_urls(member, self.user.is_some()));
         let mut asking = JoinSet::new();
         for url in urls.collect::<BTreeSet<_>>() {
             let mut client = self.client_of((url.clone(), None), self.user_at(&url)?)?;
             let own_urls = own_peer_urls.to_vec();
+            let peers = peers.clone();
             asking.spawn(async move {
-                (confirm(&mut client, cluster_id, &own_urls).await, client, url)
+                (confirm(&mut client, cluster_id, &peers, &own_urls).await, client, url)
             });
         }
         let mut errors = BTreeSet::new();
@@ -193,8 +203,8 @@ impl Admin {
         self.session = None;
     }
 
-    /// Checks that no process serves with the old id of this member at its client URLs. A second
-    /// cluster with the same options has the same ids, and may advertise the URLs of the first.
+    /// Checks that no process serves with the old id of this member at its client URLs. This is
+    /// the only sign of a copy whose other members run etcd, and so report no process id.
     pub(super) async fn check_no_twin(&self, id: MemberId, urls: &[Url]) -> Result<(), String> {
         for url in urls.iter().map(Url::to_string) {
             let Ok(mut client) = self.client_of((url.clone(), None), self.user_at(&url)?) else {
@@ -258,17 +268,19 @@ fn client_urls(member: &Member, has_password: bool) -> Vec<String> {
 async fn confirm(
     client: &mut Client,
     cluster_id: u64,
+    peers: &Peers,
     own_peer_urls: &[String],
 ) -> Result<Quorum, String> {
     let read = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
     let header = client.unary(&read).await.map_err(explain)?.header.unwrap_or_default();
-    let list = list(client, true).await.map_err(explain)?;
+    let (list, sender) = list(client, true).await.map_err(explain)?;
     if list.cluster_id != cluster_id {
         return Err(format!("it belongs to another cluster, {:x}", list.cluster_id));
     }
-    if list.member_at(own_peer_urls).is_some_and(|own| own.id.0 == header.member_id) {
+    if list.member_at(own_peer_urls).is_some_and(|own| own.id.0 == sender) {
         return Err("it leads to this member: correct --advertise-client-urls of the others".into());
     }
+    peers.check_same_process(client, sender).await?;
     Ok(Quorum { list, revision: header.revision, obstacle: None, corrupt: Vec::new() })
 }
 
@@ -282,9 +294,11 @@ async fn ask_cluster_id(client: &mut Client) -> Result<Option<u64>, String> {
     }
 }
 
-async fn list(client: &mut Client, linearizable: bool) -> Result<MemberList, Error> {
+/// Returns the member list, and the id of the member that has sent it.
+async fn list(client: &mut Client, linearizable: bool) -> Result<(MemberList, u64), Error> {
     let reply = client.unary(&MemberListRequest { linearizable }).await?;
-    Ok(member_list(reply.header.unwrap_or_default().cluster_id, reply.members))
+    let header = reply.header.unwrap_or_default();
+    Ok((member_list(header.cluster_id, reply.members), header.member_id))
 }
 
 fn explain(error: Error) -> String {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::MemberConfig;
-use node::rejoin::{MemberList, Promotion};
+use node::rejoin::Promotion;
 use node::{Fatal, MemberId, Node};
 use peer::Dialer;
 use prometheus::IntGauge;
@@ -98,28 +98,22 @@ impl Healer {
         let is_unlisted = |url: &String| own.member_at(std::slice::from_ref(url)).is_none();
         urls.extend(self.rejoin.known_urls().filter(is_unlisted));
         let (answers, _) = questions.ask(&self.admin, urls).await;
-        let list = self.confirm_members(&own, node).await?;
+        let entry = own.members.iter().find(|member| member.id.0 == node.member_id());
+        let own_urls = entry.map(|entry| entry.peer_urls.as_slice()).unwrap_or_default();
+        let peers = questions.peers(&own.members);
+        let list = self.admin.confirm_members(own.cluster_id, peers, own_urls).await?.list;
         promotion.check_turn(&own, &answers, &list).map_err(|error| error.to_string())?;
         let Err(reason) = self.admin.promote(node.member_id()).await else { return Ok(()) };
         // A follower cannot forward the request of a user that has a certificate and no token.
         self.admin.disconnect();
         let leader_id = node.status().response().leader;
         let leader = list.members.iter().filter(|member| member.id.0 == leader_id);
-        let quorum = self.admin.confirm_members(list.cluster_id, leader, &[]).await;
+        let quorum =
+            self.admin.confirm_members(list.cluster_id, questions.peers(leader), &[]).await;
         promotion
             .check_turn(&own, &answers, &quorum.map_err(|_| reason)?.list)
             .map_err(|error| error.to_string())?;
         self.admin.promote(node.member_id()).await
-    }
-
-    async fn confirm_members(
-        &mut self,
-        own: &MemberList,
-        node: &Node,
-    ) -> Result<MemberList, String> {
-        let entry = own.members.iter().find(|member| member.id.0 == node.member_id());
-        let own_urls = entry.map(|entry| entry.peer_urls.as_slice()).unwrap_or_default();
-        Ok(self.admin.confirm_members(own.cluster_id, own.members.iter(), own_urls).await?.list)
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::admin::Admin;
 use super::directories::check_directories;
+use super::same_process::Peers;
 use crate::bootstrap;
 
 /// The disk space that a new member needs beside its db file: two segments of the log.
@@ -155,6 +156,7 @@ impl<'a> Questions<'a> {
             for remote_address in if is_of_join { self.addresses(&url).await } else { vec![None] } {
                 let as_client = is_of_join.then(|| {
                     admin.list_at(
+                        self.dialer.clone(),
                         url.clone(),
                         remote_address,
                         self.cluster_id,
@@ -194,6 +196,12 @@ impl<'a> Questions<'a> {
         let (answers, _) = self.ask(admin, urls.clone()).await;
         let answer_at = |url: &String| answers.iter().find(|answer| answer.url == *url).cloned();
         urls.iter().map(|url| (url.clone(), answer_at(url))).collect()
+    }
+
+    /// Returns these members with the way to their peer URLs.
+    pub(super) fn peers<'m>(&self, members: impl IntoIterator<Item = &'m node::Member>) -> Peers {
+        let members = members.into_iter().cloned().collect();
+        Peers { members, dialer: self.dialer.clone(), timeout: self.timeout() }
     }
 
     fn timeout(&self) -> Duration {
@@ -241,7 +249,7 @@ impl<'a> Questions<'a> {
     ) -> Result<Quorum, String> {
         let members = lists.iter().flat_map(|list| &list.members);
         let Quorum { list, revision, .. } =
-            admin.confirm_members(cluster_id, members, &self.own_urls).await?;
+            admin.confirm_members(cluster_id, self.peers(members), &self.own_urls).await?;
         let corrupt = match self.check_fit(admin, &list, answers).await {
             // The status names all alarms among its errors.
             Ok(status) if status.errors.is_empty() => Ok(Vec::new()),

@@ -90,6 +90,16 @@ pub struct BackupClaimResponse {
     pub other_targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProcessRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProcessResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// A random number that is new at each start. The member also reports it at its peer URLs.
+    #[prost(uint64, tag = "2")]
+    pub process_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopRequest {
     /// From 1 to 60,000.
     #[prost(uint64, tag = "1")]

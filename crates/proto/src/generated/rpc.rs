@@ -494,6 +494,14 @@ impl Rpc for crate::pintlepb::QuotasRequest {
     const PATH: &str = QUOTAS.path;
 }
 
+/// The unary method `Process` of `pintlepb.Monitor`.
+pub const PROCESS: Method<crate::pintlepb::ProcessRequest, crate::pintlepb::ProcessResponse> =
+    Method::new("pintlepb.Monitor", "Process", "/pintlepb.Monitor/Process");
+impl Rpc for crate::pintlepb::ProcessRequest {
+    type Reply = crate::pintlepb::ProcessResponse;
+    const PATH: &str = PROCESS.path;
+}
+
 /// The unary method `Campaign` of `v3electionpb.Election`.
 pub const CAMPAIGN: Method<
     crate::v3electionpb::CampaignRequest,

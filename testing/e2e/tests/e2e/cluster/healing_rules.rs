@@ -167,3 +167,26 @@ fn a_member_whose_log_volume_is_missing_keeps_its_id_and_its_db_file() {
     cluster.restart_without_waiting(2).unwrap();
     assert_eq!(cluster.wait_until_voter(2).unwrap(), id);
 }
+
+#[test]
+fn the_client_url_of_a_copy_adds_no_member_to_the_original() {
+    let mut cluster = Cluster::start("joined-copy", &[&Server::pintle()], &[AT_ONCE]).unwrap();
+    let copy = cluster.start_copy(0).unwrap();
+    wait_for_log(&cluster, copy, "ready to serve client requests");
+    let url = format!("http://{}", cluster.member(copy).address());
+    let joiner = cluster.join_member(&url, &[]).unwrap();
+    cluster.wait_for_reason(joiner, "one of the two is a copy").unwrap();
+}
+
+#[test]
+fn a_member_is_not_added_at_an_advertised_url_that_leads_to_a_copy() {
+    let mut cluster = Cluster::start("advertised-copy", &[&Server::pintle()], &[AT_ONCE]).unwrap();
+    let copy = cluster.start_copy(0).unwrap();
+    cluster
+        .add_flag(0, &format!("--advertise-client-urls=http://{}", cluster.member(copy).address()));
+    cluster.stop(0).unwrap();
+    cluster.restart(0).unwrap();
+    let url = cluster.peer_url(0).to_owned();
+    let joiner = cluster.join_member(&url, &[]).unwrap();
+    cluster.wait_for_reason(joiner, "one of the two is a copy").unwrap();
+}
