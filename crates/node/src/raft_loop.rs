@@ -3,15 +3,17 @@
 //! It has no thread and no clock. Each step gets the input and the time from its caller: the raft
 //! thread, the thread of a request, or a simulation.
 //!
-//! Files in reading order: this one, `queue`, `batch`, `propose`, `log`, `log_writer`, `apply`,
-//! `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `supervision`, `leases`,
-//! `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`, `lost_position`, `history`,
-//! `history_marker`, `held_forwarded`, `v2`, `serving_learner`.
+//! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `log`, `log_writer`,
+//! `apply`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `election`,
+//! `supervision`, `leases`, `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`,
+//! `lost_position`, `history`, `history_marker`, `held_forwarded`, `v2`, `serving_learner`.
 
 mod apply;
 mod backlog;
 pub(crate) mod batch;
 mod catch_up;
+mod db_commits;
+mod election;
 mod failover;
 mod heartbeats;
 mod held_forwarded;
@@ -25,6 +27,7 @@ mod lost_log;
 mod lost_position;
 mod messages;
 mod old_entries;
+mod proposals;
 mod propose;
 pub(crate) mod queue;
 mod read_index;
@@ -33,7 +36,6 @@ mod supervision;
 mod unrenewed_file;
 mod v2;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,9 +51,9 @@ use crate::context::Context;
 use crate::log_memory::LogMemory;
 use crate::observability::slow_request_log::RequestTimings;
 use crate::raft_loop::log_writer::{LogJob, LogWriter};
-use crate::raft_loop::queue::{Input, Proposal, ResponseSender};
+use crate::raft_loop::queue::Input;
 use crate::storage::auto_compactor::AutoCompactor;
-use crate::storage::snapshot::{DueSnapshot, PurgeJob, SnapshotJob, Snapshots};
+use crate::storage::snapshot::{PurgeJob, SnapshotJob, Snapshots};
 use crate::transport::Peer;
 use crate::wire::{self, Payload};
 use apply::PendingApplies;
@@ -59,9 +61,9 @@ pub use apply::Tap;
 use backlog::Backlog;
 use batch::Batch;
 use catch_up::CatchUp;
-use failover::FastCampaign;
+use db_commits::DbCommits;
+use election::Election;
 use heartbeats::HeartbeatTimes;
-use held_forwarded::HeldForwarded;
 use history::History;
 pub(crate) use install_snapshot::ReceivedSnapshot;
 use leases::LeaseSchedule;
@@ -70,9 +72,9 @@ use lost_log::LeaderCheck;
 use messages::OutgoingSnapshots;
 use old_entries::OldEntries;
 pub(crate) use old_entries::{LogRead, LogReadJob};
+use proposals::{PendingRequest, Proposals};
 pub use propose::no_op_request;
 pub(crate) use propose::no_space_alarm_request;
-use propose::{Marker, MemberChangeProposal};
 use read_index::PendingReads;
 use serving_learner::AgeCheck;
 
@@ -165,15 +167,6 @@ pub(crate) struct FollowUp {
     pub(crate) replaced: Option<state::Views>,
 }
 
-/// A proposed request whose caller waits for the result.
-struct PendingRequest {
-    answer: ResponseSender,
-    /// The term of the proposal.
-    term: u64,
-    /// The time of the proposal.
-    since: Duration,
-}
-
 /// Steps the raft node, the log and the state machine of a member.
 pub(crate) struct RaftLoop {
     context: Arc<Context>,
@@ -183,18 +176,10 @@ pub(crate) struct RaftLoop {
     released: Vec<raft::Message<Payload>>,
     outbox: Vec<proto::raftpb::Message>,
     follow_up: FollowUp,
-    pending_requests: HashMap<u64, PendingRequest>,
+    proposals: Proposals,
     batch: Batch,
     catch_up: CatchUp,
     age_check: AgeCheck,
-    /// Requests that wait for a leader, for this member to catch up, or for its backlog.
-    held_proposals: Vec<Proposal>,
-    /// Changes of the members that wait for a leader.
-    held_changes: Vec<MemberChangeProposal>,
-    held_forwarded: HeldForwarded,
-    /// The time at which requests of earlier terms fail as lost.
-    give_up_at: Option<Duration>,
-    marker: Option<Marker>,
     pending_reads: PendingReads,
     pending_appends: PendingAppends,
     pending_applies: PendingApplies,
@@ -202,10 +187,7 @@ pub(crate) struct RaftLoop {
     old_entries: OldEntries,
     /// Whether steps write and sync the log, instead of leaving that to a thread.
     sync_inline: bool,
-    fast_campaign: Option<FastCampaign>,
-    election_grace_until: Duration,
-    /// The time that this candidate gives the voters for their syncs.
-    time_for_voters: Duration,
+    election: Election,
     /// Whether this step has lost the leader, or as the leader its quorum, by an election timeout.
     has_leader_timed_out: bool,
     heartbeats: HeartbeatTimes,
@@ -226,14 +208,10 @@ pub(crate) struct RaftLoop {
     now: Duration,
     next_tick: Duration,
     leases: LeaseSchedule,
-    next_seal: Duration,
+    db_commits: DbCommits,
     /// The revision of an automatic compaction that was proposed and is not applied yet, and the
     /// time of the proposal.
     auto_compaction: Option<(i64, Duration)>,
-    /// The number of sealed buffers.
-    seals: u64,
-    /// The raft snapshot that is due once the last sealed buffer is committed.
-    sealed: Option<DueSnapshot>,
     /// Set if the member makes backups.
     tap: Option<Tap>,
     /// Whether a step has failed. The state may then be inconsistent, so no other step runs.
@@ -254,7 +232,7 @@ impl RaftLoop {
         context.member_status.committed.set(found.commit.0);
         context.member_status.set_applied(parts.state.applied().index);
         let raft_loop = Self {
-            seals: parts.state.views().backend.commits(),
+            db_commits: DbCommits::new(&parts.state.views().backend, now + options.batch_interval),
             old_entries: OldEntries::new(parts.snapshots.last_index),
             context,
             parts,
@@ -263,23 +241,16 @@ impl RaftLoop {
             released: Vec::new(),
             outbox: Vec::new(),
             follow_up: FollowUp::default(),
-            pending_requests: HashMap::new(),
+            proposals: Proposals::new(&options),
             batch: Batch::default(),
             catch_up: CatchUp::new(now),
             age_check: AgeCheck::default(),
-            held_proposals: Vec::new(),
-            held_changes: Vec::new(),
-            held_forwarded: HeldForwarded::new(&options),
-            give_up_at: None,
-            marker: None,
             pending_reads: PendingReads::default(),
             pending_appends: PendingAppends::default(),
             pending_applies: PendingApplies::default(),
             backlog: Backlog::default(),
             sync_inline: true,
-            fast_campaign: None,
-            election_grace_until: now,
-            time_for_voters: Duration::ZERO,
+            election: Election::new(now),
             has_leader_timed_out: false,
             heartbeats: HeartbeatTimes::default(),
             leader_check: LeaderCheck::default(),
@@ -297,9 +268,7 @@ impl RaftLoop {
             now,
             next_tick: now + options.tick,
             leases: LeaseSchedule::new(now),
-            next_seal: now + options.batch_interval,
             auto_compaction: None,
-            sealed: None,
             tap: None,
             failed: false,
         };
@@ -325,12 +294,9 @@ impl RaftLoop {
     }
 
     fn drop_requests(&mut self) {
-        self.pending_requests.clear();
+        self.proposals = Proposals::new(&self.options);
         self.batch = Batch::default();
         self.context.member_status.delays_proposals.set(false);
-        self.held_proposals.clear();
-        self.held_changes.clear();
-        self.held_forwarded = HeldForwarded::new(&self.options);
         self.pending_reads.clear();
         self.pending_applies = PendingApplies::default();
     }
@@ -448,8 +414,7 @@ impl RaftLoop {
         if leader != 0 && leader != before {
             self.context.metrics.leader_changes.inc();
             self.context.member_log().leader_elected(leader, term);
-            self.fast_campaign = None;
-            self.election_grace_until = self.now;
+            self.election.on_leader_elected(self.now);
         }
         if leader == 0 && before != 0 {
             self.context.member_log().leader_lost(before, term);
@@ -479,9 +444,11 @@ impl RaftLoop {
         }
         match soft_state.role {
             StateRole::PreCandidate => self.schedule_campaign(1),
-            StateRole::Candidate => self.on_voted(),
+            StateRole::Candidate => self.election.on_voted(self.now, self.options.election_timeout),
             // A leader that steps down may be the one with the longest log.
-            StateRole::Follower if self.fast_campaign.is_none() => self.schedule_campaign(1),
+            StateRole::Follower if self.election.campaign_at().is_none() => {
+                self.schedule_campaign(1);
+            }
             StateRole::Follower | StateRole::Leader => {}
         }
         self.update_leader_flags();
@@ -528,11 +495,12 @@ impl RaftLoop {
         let backend = self.parts.state.views().backend.clone();
         let begun = begun.filter(|begun| begun.backend.is_same(&backend));
         if self.parts.state.is_applying() {
-            self.next_seal = self.now;
+            self.db_commits.schedule_seal(self.now);
         }
         let wanted = begun.as_ref().map(|begun| begun.commits);
-        let sealed = wanted.is_none_or(|commits| commits > self.seals) && self.seal();
-        let commits = wanted.unwrap_or_else(|| self.seals + u64::from(backend.pending().ops > 0));
+        let sealed = wanted.is_none_or(|commits| commits > self.db_commits.seals()) && self.seal();
+        let commits = wanted
+            .unwrap_or_else(|| self.db_commits.seals() + u64::from(backend.pending().ops > 0));
         Ok(Flush { sealed, commits, backend })
     }
 
@@ -586,7 +554,12 @@ impl RaftLoop {
         if can_apply {
             return self.now;
         }
-        let also = [self.campaign_at(), self.give_up_at, self.stop_at, self.batch.due_at()];
+        let also = [
+            self.election.campaign_at(),
+            self.proposals.give_up_at(),
+            self.stop_at,
+            self.batch.due_at(),
+        ];
         also.into_iter().flatten().fold(self.next_tick, Duration::min)
     }
 
@@ -626,7 +599,7 @@ impl RaftLoop {
         if now >= self.next_tick {
             self.serve_lessor(true);
             self.track_lags();
-            self.drop_abandoned_requests();
+            self.proposals.drop_abandoned();
             self.context.member_status.ticked.notify_waiters();
             if !self.pause_election() && !self.is_muted() {
                 self.parts.raft.tick();

@@ -16,7 +16,8 @@ use state::{
     Outcome, Rejected, Reply,
 };
 
-use super::{AppliedRequest, PendingRequest, RaftLoop, ReceivedSnapshot, ResponseSender};
+use super::queue::ResponseSender;
+use super::{AppliedRequest, PendingRequest, RaftLoop, ReceivedSnapshot};
 use crate::context::Context;
 use crate::observability::lifecycle_log;
 use crate::observability::request_metrics::{KeyOpCounts, RequestKind};
@@ -185,7 +186,7 @@ impl RaftLoop {
     /// applied everything from before.
     fn lead_if_elected(&mut self, at: EntryId) {
         let term = at.term;
-        self.new_term_begins();
+        self.proposals.on_new_term(self.now);
         let status = self.parts.raft.status();
         if status.soft_state.role != StateRole::Leader
             || status.hard_state.term.0 != term
@@ -229,11 +230,11 @@ impl RaftLoop {
     ) -> Result<(), Fatal> {
         let request = owned.borrow();
         let id = request.header.as_ref().map_or(request.id, |header| header.id);
-        let (answer, proposed) = match self.pending_requests.remove(&id) {
+        let (answer, proposed) = match self.proposals.take_pending(id) {
             Some(PendingRequest { answer, since, .. }) => (Some(answer), since),
             None => (None, Duration::ZERO),
         };
-        self.check_marker(id);
+        self.proposals.check_marker(id);
         let durable = self.pending_appends.durable_at(at.index);
         let is_new = at.index > self.parts.state.applied().index;
         if is_new && let Some(publication) = &request.cluster_member_attr_set {
@@ -422,7 +423,7 @@ impl RaftLoop {
         if outcome.is_ok() {
             self.update_peers();
         }
-        if let Some(pending) = self.pending_requests.remove(&encoded.id()) {
+        if let Some(pending) = self.proposals.take_pending(encoded.id()) {
             let revision = self.parts.state.views().reader.current_revision();
             let outcome = outcome.map(|()| AppliedRequest {
                 reply: Reply::Nothing,

@@ -87,8 +87,8 @@ impl RaftLoop {
 
     /// Returns whether forwarded requests pass those that wait. Their member answers them without
     /// waiting for the leader to apply them, so small ones may use the memory of the waiting ones.
-    pub(super) fn may_overtake_backlog(&self, entries: &[EntryBody<Payload>]) -> bool {
-        let bytes = self.backlog.bytes + self.held_forwarded.bytes();
+    pub(super) fn may_overtake_backlog(&mut self, entries: &[EntryBody<Payload>]) -> bool {
+        let bytes = self.backlog.bytes + self.proposals.forwarded().bytes();
         let has_room =
             bytes < self.options.log_memory.backlog_bytes + self.options.log_memory.total_bytes;
         let are_small = entries.iter().all(|body| body.payload_size() <= SMALL_REQUEST_BYTES);

@@ -66,8 +66,8 @@ impl RaftLoop {
         let timeout = self.options.election_timeout;
         self.catch_up.next_probe_at = self.now + timeout / 2;
         self.catch_up.probe.take_if(|read| read.try_recv() != Err(TryRecvError::Empty));
-        let mut awaited = self.pending_requests.values().filter(|it| !it.answer.is_closed());
-        if self.catch_up.probe.is_none() && awaited.any(|it| self.now >= it.since + timeout) {
+        let is_late = self.proposals.oldest_awaited().is_some_and(|at| self.now >= at + timeout);
+        if self.catch_up.probe.is_none() && is_late {
             self.catch_up.probe = Some(self.start_own_read());
         }
     }

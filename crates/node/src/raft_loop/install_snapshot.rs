@@ -94,10 +94,9 @@ impl RaftLoop {
         self.parts.log.wal().release_lock_to(index);
         self.parts.snapshots.last_index = index;
         self.old_entries.recent_after = index;
-        self.sealed = None;
         self.cancel_outgoing_snapshots();
         self.auto_compaction = None;
-        self.seals = self.parts.state.views().backend.commits();
+        self.db_commits.replace_backend(&self.parts.state.views().backend);
         self.follow_up.commit = false;
         self.follow_up.compactions =
             self.parts.state.take_resumed_compaction().into_iter().collect();

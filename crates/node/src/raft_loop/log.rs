@@ -262,7 +262,7 @@ impl RaftLoop {
         let now = self.now;
         let pending = self.parts.state.views().backend.pending();
         let unsealed_bytes = pending.bytes.max(self.pending_applies.unsealed_bytes);
-        let due = now >= self.next_seal
+        let due = self.db_commits.is_seal_due(now)
             || pending.blocks_compaction
             || pending.ops >= self.options.batch_limit
             || unsealed_bytes >= SEAL_BYTES.min(self.options.write_buffer_bytes / 2)
@@ -277,7 +277,7 @@ impl RaftLoop {
         }
         if due && self.seal() {
             self.follow_up.commit = true;
-            self.next_seal = now + self.options.batch_interval;
+            self.db_commits.schedule_seal(now + self.options.batch_interval);
         }
         Ok(())
     }
@@ -287,13 +287,13 @@ impl RaftLoop {
     pub(super) fn seal(&mut self) -> bool {
         let sealed = self.parts.state.seal();
         if sealed {
-            self.seals += 1;
             self.pending_applies.unsealed_bytes = 0;
-            self.sealed = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
+            let due_snapshot = self.parts.snapshots.due_snapshot(&self.parts.state, self.now);
+            self.db_commits.on_sealed(due_snapshot);
             self.prepare_outgoing_snapshots();
         } else if self.outgoing_snapshots.needs_commit()
             && !self.parts.state.is_applying()
-            && self.parts.state.views().backend.commits() == self.seals
+            && self.db_commits.are_done(&self.parts.state.views().backend)
         {
             // Nothing was written since the last commit: the db file is complete.
             self.prepare_outgoing_snapshots();
@@ -308,11 +308,11 @@ impl RaftLoop {
         if let Some(job) = self.parts.snapshots.due_purge(self.now) {
             self.follow_up.purge = Some(job.keeping(self.kept_log()));
         }
-        if self.parts.state.views().backend.commits() != self.seals {
+        if !self.db_commits.are_done(&self.parts.state.views().backend) {
             return Ok(());
         }
         self.send_snapshots();
-        if let Some(due) = self.sealed.take() {
+        if let Some(due) = self.db_commits.take_due_snapshot(&self.parts.state.views().backend) {
             self.follow_up.snapshot = Some(self.parts.snapshots.job(due));
         }
         Ok(())

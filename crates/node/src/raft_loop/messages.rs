@@ -96,12 +96,12 @@ impl RaftLoop {
             if !self.accepts_proposals() {
                 // A failed transfer of the leadership ends after one election timeout.
                 let max_age = self.options.election_timeout * 2;
-                return self.held_forwarded.push(self.now, max_age, message);
+                return self.proposals.forwarded().push(self.now, max_age, message);
             }
             let lacks_room = self.backlog_delays_forwarded() && !self.may_overtake_backlog(entries);
             if lacks_room || self.awaits_successor() {
                 let max_age = self.context.limits.request_timeout;
-                return self.held_forwarded.push(self.now, max_age, message);
+                return self.proposals.forwarded().push(self.now, max_age, message);
             }
         }
         if self.backlog_drops(&message) || self.is_vote_for_old_log(&message) {

@@ -1,39 +1,17 @@
 //! Proposes requests of callers and of the member itself.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, LeaseRevokeRequest,
 };
-use raft::{ConfChange, DropReason, StateRole, StepError};
+use raft::{DropReason, StateRole, StepError};
 
-use super::{PendingRequest, RaftLoop};
+use super::RaftLoop;
+use super::proposals::{MemberChangeProposal, PendingRequest};
 use crate::observability::lifecycle_log;
-use crate::raft_loop::queue::{Command, Proposal, ResponseSender};
+use crate::raft_loop::queue::{Command, Proposal};
 use crate::wire::{Payload, version_compat};
 use crate::{Error, Fatal};
-
-/// Limit on requests that wait for a leader.
-const HELD_LIMIT: usize = 5000;
-/// Time after the first entry of a new leader in which a request of an earlier term may still reach
-/// it, because the previous leader may have forwarded it.
-const LATE_ENTRY_GRACE: Duration = Duration::from_millis(100);
-
-/// A change of the members whose caller waits for the result.
-pub(super) struct MemberChangeProposal {
-    id: u64,
-    change: ConfChange<Payload>,
-    answer: ResponseSender,
-}
-
-/// A request without an effect, which follows pending requests whose fate is unknown into the log.
-pub(super) struct Marker {
-    id: u64,
-    /// The ids of these requests, each with its error for the case that the marker overtakes it.
-    earlier: BTreeMap<u64, Error>,
-}
 
 impl RaftLoop {
     pub(super) fn run_command(&mut self, command: Command) -> Result<(), Fatal> {
@@ -57,14 +35,14 @@ impl RaftLoop {
 
     fn propose_member_change(&mut self, proposal: MemberChangeProposal) {
         if !self.accepts_proposals() && !self.is_sole_voter() {
-            self.held_changes.push(proposal);
+            self.proposals.hold_change(proposal);
             return;
         }
         let MemberChangeProposal { id, change, answer } = proposal;
         let term = self.parts.raft.status().hard_state.term.0;
         match self.parts.raft.propose_conf_change(change) {
             Ok(()) => {
-                self.pending_requests.insert(id, PendingRequest { answer, term, since: self.now });
+                self.proposals.add_pending(id, PendingRequest { answer, term, since: self.now });
             }
             // The caller may have gone away.
             Err(error) => drop(answer.send(Err(proposal_error(&error)))),
@@ -84,7 +62,7 @@ impl RaftLoop {
         // A request of the leader itself must never be held: it could reach the next leader.
         let is_too_early = answer.is_some() && self.must_callers_wait();
         if is_too_early || (!self.accepts_proposals() && !self.is_sole_voter()) {
-            self.hold(Proposal { request, encoded, answer });
+            self.proposals.hold(Proposal { request, encoded, answer });
             return;
         }
         // An entry in an older format is decoded from the log, as on other members.
@@ -93,8 +71,8 @@ impl RaftLoop {
         match self.parts.raft.propose(payload) {
             Ok(()) => {
                 if let Some(answer) = answer {
-                    self.pending_requests
-                        .insert(id, PendingRequest { answer, term, since: self.now });
+                    self.proposals
+                        .add_pending(id, PendingRequest { answer, term, since: self.now });
                 }
             }
             Err(failure) => {
@@ -112,12 +90,6 @@ impl RaftLoop {
         self.catch_up.is_pending() || self.backlog_delays_callers()
     }
 
-    /// Frees the memory of the requests for which nobody waits any more.
-    pub(super) fn drop_abandoned_requests(&mut self) {
-        self.held_proposals.retain(|held| !held.is_abandoned());
-        self.pending_requests.retain(|_, pending| !pending.answer.is_closed());
-    }
-
     /// Returns whether there is a leader that accepts proposals, as far as this member knows. A
     /// leader that is transferring its leadership drops them.
     pub(super) fn accepts_proposals(&self) -> bool {
@@ -125,50 +97,29 @@ impl RaftLoop {
         status.soft_state.leader.is_some() && status.transferee.is_none()
     }
 
-    /// Keeps a request until there is a leader, and this member has caught up and has room.
-    fn hold(&mut self, proposal: Proposal) {
-        if self.held_proposals.len() >= HELD_LIMIT {
-            self.held_proposals
-                .retain(|held| held.answer.as_ref().is_some_and(|answer| !answer.is_closed()));
-        }
-        if self.held_proposals.len() < HELD_LIMIT {
-            self.held_proposals.push(proposal);
-        } else if let Some(answer) = proposal.answer {
-            let _ = answer.send(Err(Error::TooManyRequests));
-        }
-    }
-
-    /// Fails the held requests of callers. They were never proposed, so they have no effect.
-    pub(super) fn refuse_held(&mut self) {
-        let proposals = self.held_proposals.extract_if(.., |held| held.answer.is_some());
-        let changes = self.held_changes.drain(..).map(|change| change.answer);
-        for answer in proposals.filter_map(|held| held.answer).chain(changes) {
-            let _ = answer.send(Err(Error::NoLeader));
-        }
-    }
-
     /// Proposes the held requests if there is a leader that accepts them. Returns whether it has.
     pub(super) fn propose_held(&mut self) -> bool {
-        let has_proposals = !self.held_proposals.is_empty() && !self.must_callers_wait();
-        let has_forwarded = !self.held_forwarded.is_empty()
+        let has_proposals = self.proposals.holds_requests() && !self.must_callers_wait();
+        let has_forwarded = !self.proposals.forwarded().is_empty()
             && !self.backlog_delays_forwarded()
             && !self.awaits_successor();
-        let nothing_held = !has_proposals && self.held_changes.is_empty() && !has_forwarded;
+        let nothing_held = !has_proposals && !self.proposals.holds_changes() && !has_forwarded;
         if nothing_held || !self.accepts_proposals() {
             return false;
         }
         if has_forwarded {
-            for message in self.held_forwarded.take(self.now) {
+            for message in self.proposals.forwarded().take(self.now) {
                 // A refused message is lost, which raft allows for any message.
                 let _ = self.parts.raft.step(message);
             }
         }
-        for change in std::mem::take(&mut self.held_changes) {
+        let (changes, proposals) = self.proposals.take_held();
+        for change in changes {
             if !change.answer.is_closed() {
                 self.propose_member_change(change);
             }
         }
-        for proposal in std::mem::take(&mut self.held_proposals) {
+        for proposal in proposals {
             if !proposal.is_abandoned() {
                 self.propose(proposal);
             }
@@ -176,47 +127,23 @@ impl RaftLoop {
         true
     }
 
-    /// Handles the first entry of a new leader. Requests of earlier terms that are not applied by
-    /// now are lost, unless the previous leader has forwarded them.
-    pub(super) fn new_term_begins(&mut self) {
-        if !self.pending_requests.is_empty() {
-            self.give_up_at = Some(self.now + LATE_ENTRY_GRACE);
-        }
-    }
-
     pub(super) fn give_up_if_due(&mut self) {
-        if self.give_up_at.is_none_or(|at| self.now < at) {
-            return;
+        if self.proposals.end_grace(self.now) {
+            self.propose_marker(self.parts.state.applied().term, &Error::LeaderLost);
         }
-        self.give_up_at = None;
-        let term = self.parts.state.applied().term;
-        let old = self.pending_requests.iter().filter(|(_, pending)| pending.term < term);
-        self.propose_marker(old.map(|(id, _)| (*id, Error::LeaderLost)).collect());
     }
 
     /// Finds out which pending requests were inside a snapshot that was just installed, and will
     /// therefore never be applied here. Others may still follow in the log.
     pub(super) fn give_up_after_snapshot(&mut self) {
-        self.propose_marker(self.pending_requests.keys().map(|id| (*id, Error::Timeout)).collect());
+        self.propose_marker(u64::MAX, &Error::Timeout);
     }
 
-    /// Proposes a marker behind these requests. It also replaces an earlier one, which may be lost.
-    fn propose_marker(&mut self, mut earlier: BTreeMap<u64, Error>) {
-        earlier.extend(self.marker.take().into_iter().flat_map(|marker| marker.earlier));
-        earlier.retain(|id, _| self.pending_requests.contains_key(id));
-        if !earlier.is_empty() {
-            self.marker = Some(Marker { id: self.propose_no_op(), earlier });
-        }
-    }
-
-    /// Fails the requests that the marker has overtaken, if this is its id. Their results are
-    /// unknown, as after a timeout.
-    pub(super) fn check_marker(&mut self, applied_id: u64) {
-        let Some(marker) = self.marker.take_if(|marker| marker.id == applied_id) else { return };
-        for (id, error) in marker.earlier {
-            if let Some(pending) = self.pending_requests.remove(&id) {
-                let _ = pending.answer.send(Err(error));
-            }
+    /// Proposes a marker behind the requests from before a term.
+    fn propose_marker(&mut self, term: u64, error: &Error) {
+        if self.proposals.doubt_before(term, error) {
+            let id = self.propose_no_op();
+            self.proposals.set_marker(id);
         }
     }
 

@@ -55,7 +55,7 @@ impl RaftLoop {
             self.check_age();
         }
         if is_cut_off {
-            self.refuse_held();
+            self.proposals.refuse_held();
             self.pending_reads.refuse_all();
         }
     }

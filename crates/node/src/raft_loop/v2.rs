@@ -13,7 +13,7 @@ impl RaftLoop {
     pub(super) fn apply_v2_request(&mut self, at: EntryId, request: &Request) {
         self.parts.snapshots.record_v2_request(at.index);
         let result = self.parts.state.apply_v2(at, request, self.context.environment.v2_time());
-        let Some(pending) = self.pending_requests.remove(&request.id()) else { return };
+        let Some(pending) = self.proposals.take_pending(request.id()) else { return };
         if let Some(result) = result {
             let revision = self.parts.state.views().reader.current_revision();
             let (reply, timings) = (Reply::V2(result), RequestTimings::default());
