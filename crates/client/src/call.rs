@@ -6,6 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
 use http::HeaderMap;
+use proto::Code;
 use proto::Message;
 
 use crate::Error;
@@ -220,8 +221,9 @@ impl Call {
 /// Returns the status of the call, if the headers contain one.
 fn parse_status(headers: &HeaderMap) -> Option<Result<(), Error>> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let code = text("grpc-status")?.parse().unwrap_or(2);
-    if code == 0 {
+    let number = text("grpc-status")?.parse().unwrap_or(usize::MAX);
+    let code = Code::ALL.get(number).copied().unwrap_or(Code::Unknown);
+    if code == Code::Ok {
         return Some(Ok(()));
     }
     let message = urltext::unescape_valid(text("grpc-message").unwrap_or_default());

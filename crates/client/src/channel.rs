@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::LocalDialer;
+use proto::Code;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -180,11 +181,11 @@ impl Channel {
                 // The call has used its attempts for learners already.
                 _ if error.is_from_learner() => 0,
                 Error::Lost(_) => MAX_ATTEMPTS,
-                Error::Status { code: Error::UNAVAILABLE, message } if message == NO_LEADER => {
+                Error::Status { code: Code::Unavailable, message } if message == NO_LEADER => {
                     endpoint_count
                 }
                 Error::Status {
-                    code: Error::UNAVAILABLE | Error::CANCELED | Error::DEADLINE_EXCEEDED,
+                    code: Code::Unavailable | Code::Canceled | Code::DeadlineExceeded,
                     ..
                 } => MAX_ATTEMPTS,
                 _ => 0,

@@ -246,7 +246,10 @@ mod tests {
             let permission_denied = "etcdserver: permission denied";
             let mut errors = [TOKEN_ERRORS.as_slice(), &[permission_denied]].concat();
             errors.retain(|&message| {
-                login.can_resolve(&Error::Status { code: 3, message: message.to_owned() })
+                login.can_resolve(&Error::Status {
+                    code: proto::Code::InvalidArgument,
+                    message: message.to_owned(),
+                })
             });
             errors
         };

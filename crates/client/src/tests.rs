@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Request, Response};
+use proto::Code;
 use proto::Message;
 use proto::etcdserverpb::{
     AuthenticateResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, WatchResponse,
@@ -162,10 +163,10 @@ async fn returns_status_errors_and_keeps_the_connection() {
     let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
     let status = |code, message: &str| Error::Status { code, message: message.to_owned() };
     let error = client.put("", "").await.expect_err("the server returns an error");
-    assert_eq!(error, status(3, "etcdserver: key is not provided ä"));
+    assert_eq!(error, status(Code::InvalidArgument, "etcdserver: key is not provided ä"));
     assert_eq!(
         client.get("k").await.expect_err("the server returns an error"),
-        status(8, "no space")
+        status(Code::ResourceExhausted, "no space")
     );
     drop(client);
     server.abort();
@@ -183,7 +184,7 @@ async fn tries_the_next_endpoint_after_a_failure() {
     let mut client =
         Client::new(options(&[nowhere.clone(), first, second])).expect("the endpoints are valid");
     let failed = client.get("k").await.expect_err("the first reachable endpoint returns an error");
-    assert!(matches!(failed, Error::Status { code: 14, .. }), "{failed}");
+    assert!(matches!(failed, Error::Status { code: Code::Unavailable, .. }), "{failed}");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "second");
     drop(client);
     let mut client = Client::new(options(&[nowhere])).expect("the endpoints are valid");
@@ -476,7 +477,7 @@ async fn rejects_too_large_requests_before_sending() {
     let channel = channel(&[address]);
     let large = vec![0; 1001];
     let error = channel.unary(PUT, &Metadata::default(), &large, RetryPolicy::Repeatable).await;
-    assert!(matches!(error, Err(Error::Status { code: 8, .. })), "{error:?}");
+    assert!(matches!(error, Err(Error::Status { code: Code::ResourceExhausted, .. })), "{error:?}");
     assert_eq!(calls.load(Ordering::SeqCst), 0);
     server.abort();
 }

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use proto::rpc;
@@ -10,10 +11,6 @@ use crate::{ClusterClient, Error, Stream};
 /// The delay before a watch continues on another connection.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const NO_LEADER: &str = "etcdserver: no leader";
-/// The gRPC status codes after which a new attempt may succeed.
-const INTERNAL: u32 = 13;
-const UNAVAILABLE: u32 = 14;
-const FAILED_PRECONDITION: u32 = 9;
 
 /// A watch that continues after the last event if its connection breaks.
 #[derive(Debug)]
@@ -100,8 +97,10 @@ fn revision(response: &WatchResponse) -> i64 {
 /// Returns true if the watch can continue on another connection.
 fn may_retry(error: &Error, tries_other_members: bool) -> bool {
     match error {
-        Error::Status { code: UNAVAILABLE, message } => tries_other_members || message != NO_LEADER,
-        Error::Status { code: INTERNAL, .. } | Error::Lost(_) => true,
+        Error::Status { code: Code::Unavailable, message } => {
+            tries_other_members || message != NO_LEADER
+        }
+        Error::Status { code: Code::Internal, .. } | Error::Lost(_) => true,
         _ => tries_other_members && error.is_from_learner(),
     }
 }
@@ -116,5 +115,5 @@ pub fn cancel_reason(response: &WatchResponse) -> String {
         reason if response.header.is_none() => return reason.to_owned(),
         reason => reason,
     };
-    Error::Status { code: FAILED_PRECONDITION, message: reason.to_owned() }.to_string()
+    Error::Status { code: Code::FailedPrecondition, message: reason.to_owned() }.to_string()
 }

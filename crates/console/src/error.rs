@@ -2,17 +2,9 @@
 
 use client::{Error as CallError, V2Error};
 use http::StatusCode;
+use proto::Code;
 use serde::Serialize;
 
-/// gRPC status codes.
-pub(crate) const INVALID_ARGUMENT: u32 = 3;
-pub(crate) const NOT_FOUND: u32 = 5;
-pub(crate) const PERMISSION_DENIED: u32 = 7;
-pub(crate) const RESOURCE_EXHAUSTED: u32 = 8;
-pub(crate) const FAILED_PRECONDITION: u32 = 9;
-pub(crate) const OUT_OF_RANGE: u32 = 11;
-pub(crate) const UNIMPLEMENTED: u32 = 12;
-const UNAVAILABLE: u32 = 14;
 /// Error codes of the v2 API.
 pub(crate) const V2_KEY_NOT_FOUND: u32 = 100;
 const V2_COMPARE_FAILED: u32 = 101;
@@ -83,9 +75,9 @@ impl From<CallError> for Error {
                 let text = "this member is a learner: use the console of a voting member";
                 return Self::new(Kind::Refused, text);
             }
-            CallError::Status { code: PERMISSION_DENIED, .. } => Kind::Denied,
-            CallError::Status { code: OUT_OF_RANGE, .. } => Kind::Compacted,
-            CallError::Status { code: UNAVAILABLE, .. } => Kind::Unavailable,
+            CallError::Status { code: Code::PermissionDenied, .. } => Kind::Denied,
+            CallError::Status { code: Code::OutOfRange, .. } => Kind::Compacted,
+            CallError::Status { code: Code::Unavailable, .. } => Kind::Unavailable,
             CallError::Status { .. } | CallError::Canceled(_) => Kind::Refused,
             CallError::Timeout => {
                 return Self::new(Kind::Unavailable, "the cluster has not answered in time");

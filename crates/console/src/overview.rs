@@ -9,11 +9,12 @@ use futures_util::future::join_all;
 use http::Method;
 use print::finding::Findings;
 use print::top::{ClusterLoad, Order, Top};
+use proto::Code;
 use proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use proto::pintlepb::TopRequest;
 use serde_json::{Value, json};
 
-use crate::error::{Error, Kind, UNIMPLEMENTED};
+use crate::error::{Error, Kind};
 use crate::json::as_value;
 use crate::rights;
 use crate::session::Session;
@@ -204,7 +205,7 @@ pub(crate) async fn top(session: &Session<'_>) -> Result<Value, Error> {
         let client = target.status().await?.1.0.clone();
         let reply = client.with_call_timeout(Some(2 * TOP_INTERVAL)).read(&request).await;
         reply.map_err(|error| match error {
-            CallError::Status { code: UNIMPLEMENTED, .. } => {
+            CallError::Status { code: Code::Unimplemented, .. } => {
                 Error::new(Kind::NotFound, "only members of pintle record their load")
             }
             error => error.into(),

@@ -5,11 +5,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use client::Error as CallError;
+use proto::Code;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::error::{Error, Kind, OUT_OF_RANGE};
+use crate::error::{Error, Kind};
 use crate::session::Session;
 use crate::users;
 
@@ -28,7 +29,7 @@ pub(crate) struct RootCache(Mutex<HashMap<Identity, (bool, Instant)>>);
 /// future revision it fails right after that check.
 async fn is_root(session: &Session<'_>) -> Result<bool, Error> {
     match session.client.read(&HashKvRequest { revision: i64::MAX }).await {
-        Ok(_) | Err(CallError::Status { code: OUT_OF_RANGE, .. }) => Ok(true),
+        Ok(_) | Err(CallError::Status { code: Code::OutOfRange, .. }) => Ok(true),
         Err(error) if error.is_from_learner() => Err(error.into()),
         Err(error) => match Error::from(error) {
             Error { kind: Kind::Denied, .. } => Ok(false),

@@ -6,12 +6,13 @@ use std::time::Duration;
 use client::{Channel, ChannelOptions, ClusterClient, Connector, User, V2Client, V2Options};
 use http::Method;
 use net::LocalDialer;
+use proto::Code;
 use proto::etcdserverpb::AuthenticateRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use crate::error::{Error, FAILED_PRECONDITION, Kind};
+use crate::error::{Error, Kind};
 use crate::logins::Logins;
 use crate::rights::RootCache;
 
@@ -221,7 +222,7 @@ impl Session<'_> {
         let client = client.with_call_timeout(Some(TIMEOUT));
         let token = match client.read(&AuthenticateRequest { name: name.clone(), password }).await {
             // Auth is off. etcd 3.4 refuses an invalid token even then.
-            Err(client::Error::Status { code: FAILED_PRECONDITION, message })
+            Err(client::Error::Status { code: Code::FailedPrecondition, message })
                 if is_own_user && message == AUTH_NOT_ENABLED =>
             {
                 // Once auth is on, the certificate would count for a session without a token.

@@ -1,11 +1,12 @@
 //! The sizes and quotas of prefixes. The member checks which of them the user may read.
 
 use client::Error as CallError;
+use proto::Code;
 use proto::pintlepb::{QuotasRequest, UsageRequest};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::error::{Error, Kind, UNIMPLEMENTED};
+use crate::error::{Error, Kind};
 use crate::json::{Base64, as_value, base64};
 use crate::session::Session;
 
@@ -46,7 +47,7 @@ pub(crate) async fn quotas(session: &Session<'_>, arguments: Arguments) -> Resul
 
 fn explain(error: CallError) -> Error {
     match error {
-        CallError::Status { code: UNIMPLEMENTED, .. } => {
+        CallError::Status { code: Code::Unimplemented, .. } => {
             Error::new(Kind::NotFound, "only members of pintle know the sizes of prefixes")
         }
         error => error.into(),

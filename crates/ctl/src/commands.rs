@@ -69,9 +69,6 @@ pub(crate) type Command = cli::program::Command<Run>;
 pub(crate) type Run =
     for<'a> fn(&'a mut Context) -> Pin<Box<dyn Future<Output = Result<(), Error>> + 'a>>;
 
-/// The gRPC status code of a server that does not have the call.
-const UNIMPLEMENTED: u32 = 12;
-
 /// The titles of the groups in the help text.
 const KEY_VALUE: &str = "Key-value commands";
 const MAINTENANCE: &str = "Cluster maintenance commands";

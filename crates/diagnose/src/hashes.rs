@@ -5,6 +5,7 @@
 
 use client::{ClusterClient, Error as CallError};
 use print::finding::Finding;
+use proto::Code;
 use proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use proto::key_range;
 use tokio::time::Instant;
@@ -14,10 +15,6 @@ use crate::{Cluster, EndpointState, remedies};
 
 /// A compaction can spoil an attempt.
 const ATTEMPTS: usize = 5;
-/// The gRPC status code for a compacted revision.
-const OUT_OF_RANGE: u32 = 11;
-/// The gRPC status code for an unknown method.
-const UNIMPLEMENTED: u32 = 12;
 
 /// The result of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,12 +60,12 @@ pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Option<Comp
             Ok::<_, CallError>(compare(cluster, revision, &samples))
         };
         match compared.await {
-            Ok(None) | Err(CallError::Status { code: OUT_OF_RANGE, .. }) => {}
+            Ok(None) | Err(CallError::Status { code: Code::OutOfRange, .. }) => {}
             Ok(comparison) => return comparison,
             Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => {
                 return Some(Comparison::NotAllowed);
             }
-            Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
+            Err(CallError::Status { code: Code::Unimplemented, .. }) => {
                 return Some(Comparison::Unsupported);
             }
             Err(error) => return Some(Comparison::Unknown(reason(error))),

@@ -6,6 +6,7 @@ use client::{ClusterClient, Error as CallError};
 use goformat::human_bytes;
 use print::finding::Finding;
 use print::text::quote;
+use proto::Code;
 use proto::etcdserverpb::AlarmType;
 use proto::pintlepb::{PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest};
 use tokio::time::Instant;
@@ -15,7 +16,6 @@ use crate::probe::ask_each;
 
 const LISTED_PREFIXES: u64 = 5;
 const WARNING_PERCENT: u64 = 80;
-const UNIMPLEMENTED: u32 = 12;
 
 /// The replies of the members about prefixes.
 #[derive(Debug, Clone, Default)]
@@ -34,7 +34,7 @@ pub(crate) async fn examine(cluster: &Cluster, deadline: Instant) -> Prefixes {
     if members.iter().any(|it| it.metrics.value("pintle_quota_file_valid").is_some()) {
         let ask = |client: ClusterClient| async move {
             match client.read(&QuotasRequest { limit: LISTED_PREFIXES, serializable: true }).await {
-                Err(CallError::Status { code: UNIMPLEMENTED, .. }) => {
+                Err(CallError::Status { code: Code::Unimplemented, .. }) => {
                     Some(QuotasResponse::default())
                 }
                 reply => reply.ok(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use client::{ClusterClient, Connector, Error as CallError, Tls, V2Client, V2Options};
 use env::{Clock as _, RealClock};
 use net::CertificateInfo;
+use proto::Code;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmRequest, LeaseLeasesRequest, Member, MemberListRequest, RangeRequest, StatusRequest,
@@ -21,12 +22,7 @@ use crate::metrics::Metrics;
 use crate::{Cluster, access, hashes, key_usage, v2_keys};
 
 /// The gRPC status codes for a read without a user or permission. The member has a leader then.
-pub(crate) const NOT_ALLOWED: [u32; 2] = [3, 7];
-/// The gRPC status code for an invalid argument. A request without arguments gets it for a wrong
-/// user name or password.
-const INVALID_ARGUMENT: u32 = 3;
-/// The gRPC status code of a member that has too many requests.
-const RESOURCE_EXHAUSTED: u32 = 8;
+pub(crate) const NOT_ALLOWED: [Code; 2] = [Code::InvalidArgument, Code::PermissionDenied];
 /// The time between two looks at a member's progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A slower response does not tell when the member has read its clock.
@@ -223,7 +219,7 @@ async fn probe_writes(cluster: &mut Cluster, time_limit: Duration) {
     for (state, reply) in cluster.endpoints.iter_mut().filter(|it| it.works()).zip(replies) {
         match reply {
             Ok(reply) if cluster.alarms.is_empty() => cluster.alarms = reply.alarms,
-            Ok(_) | Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) => {}
+            Ok(_) | Err(CallError::Status { code: Code::ResourceExhausted, .. }) => {}
             Err(CallError::Status { code, .. }) if NOT_ALLOWED.contains(&code) => {}
             Err(error) => state.write_error = Some(reason(error)),
         }
@@ -310,7 +306,7 @@ impl Prober {
             Ok(status) => status,
             Err(error) => {
                 state.rejects_login =
-                    matches!(error, CallError::Status { code: INVALID_ARGUMENT, .. });
+                    matches!(error, CallError::Status { code: Code::InvalidArgument, .. });
                 state.error = reason(error);
                 return state;
             }

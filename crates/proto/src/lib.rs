@@ -41,6 +41,7 @@
 #[path = "generated/authpb.rs"]
 pub mod authpb;
 pub mod byte_text;
+mod code;
 #[path = "generated/etcdserverpb.rs"]
 pub mod etcdserverpb;
 #[path = "generated/json.rs"]
@@ -76,6 +77,7 @@ pub mod v3lockpb;
 #[path = "generated/walpb.rs"]
 pub mod walpb;
 
+pub use code::Code;
 pub use key_range::prefix_end;
 pub use nested_txn::{MAX_TXN_LEVELS, descend};
 pub use prost::{DecodeError, Message};

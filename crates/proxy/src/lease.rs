@@ -8,6 +8,7 @@ use std::time::Duration;
 use api::{Caller, Replies, Requests, Status};
 use bytes::Bytes;
 use client::{Call, Error, Metadata, RetryPolicy};
+use proto::Code;
 use proto::etcdserverpb::LeaseTimeToLiveResponse;
 use proto::rpc;
 use tokio::time::sleep;
@@ -95,7 +96,9 @@ pub(crate) async fn keep_alive(
 fn is_connection_error(error: &Error) -> bool {
     match error {
         Error::Lost(_) => true,
-        Error::Status { code, message } => *code == 14 && message != crate::leader::NO_LEADER,
+        Error::Status { code, message } => {
+            *code == Code::Unavailable && message != crate::leader::NO_LEADER
+        }
         _ => false,
     }
 }

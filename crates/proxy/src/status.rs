@@ -9,10 +9,7 @@ use proto::Message;
 /// have the texts of etcd's proxy.
 pub(crate) fn from_client_error(error: Error) -> Status {
     match error {
-        Error::Status { code, message } => {
-            let code = Code::ALL.get(code as usize).copied().unwrap_or(Code::Unknown);
-            Status::new(code, message)
-        }
+        Error::Status { code, message } => Status::new(code, message),
         Error::Timeout => Status::new(Code::DeadlineExceeded, "context deadline exceeded"),
         Error::Unreachable { endpoint, reason } => {
             let reason = reason.split(" (os error").next().unwrap_or_default().to_lowercase();

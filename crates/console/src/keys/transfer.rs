@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use proto::Code;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
@@ -16,9 +17,7 @@ use serde_json::{Value, json};
 use super::Arguments;
 use super::spans::Span;
 use super::v3::{Readable, Scan, is_unchanged};
-use crate::error::{
-    Error, INVALID_ARGUMENT, Kind, NOT_FOUND, PERMISSION_DENIED, RESOURCE_EXHAUSTED,
-};
+use crate::error::{Error, Kind};
 use crate::json::{Base64, Revision, base64, lease_id};
 use crate::session::Session;
 
@@ -27,7 +26,8 @@ const PAGE_KEYS: usize = 1000;
 const PAGE_BYTES: usize = 1 << 20;
 /// The number of requests in flight.
 const PARALLEL: usize = 32;
-const REFUSALS: [u32; 3] = [INVALID_ARGUMENT, PERMISSION_DENIED, RESOURCE_EXHAUSTED];
+const REFUSALS: [Code; 3] =
+    [Code::InvalidArgument, Code::PermissionDenied, Code::ResourceExhausted];
 
 /// Some keys of a file.
 #[derive(Debug, Deserialize)]
@@ -155,7 +155,7 @@ async fn put_if_unchanged(
             Some(Response::ResponseRange(range)) if range.kvs.iter().any(is_equal) => Ok(None),
             _ => Ok(Some("somebody else has changed it meanwhile".to_owned())),
         },
-        Err(CallError::Status { code: NOT_FOUND, .. }) => {
+        Err(CallError::Status { code: Code::NotFound, .. }) => {
             Ok(Some("its lease has ended".to_owned()))
         }
         // After other errors, the key may have been put.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError, Watcher};
 use futures_util::future::select_all;
+use proto::Code;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
 use super::spans::Span;
 use super::{describe_value, previews};
-use crate::error::{Error, INVALID_ARGUMENT, Kind, RESOURCE_EXHAUSTED};
+use crate::error::{Error, Kind};
 use crate::json::lease_id;
 use crate::session::Session;
 use crate::users;
@@ -66,7 +67,7 @@ impl<'a> Scan<'a> {
         let range = RangeRequest { keys_only, limit, revision, serializable, ..request(span) };
         let reply = match client.read(&range).await {
             // The reply is too large.
-            Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. }) if limit > 1 => {
+            Err(CallError::Status { code: Code::ResourceExhausted, .. }) if limit > 1 => {
                 self.limit = 1;
                 return Ok(Vec::new());
             }
@@ -264,7 +265,7 @@ pub(super) async fn write_unread(
     let put = PutRequest { key, value, ..Default::default() };
     match client.write(&PutRequest { ignore_lease: true, ..put.clone() }).await {
         // The key does not exist, so it has no lease to keep.
-        Err(CallError::Status { code: INVALID_ARGUMENT, .. }) => client.write(&put).await?,
+        Err(CallError::Status { code: Code::InvalidArgument, .. }) => client.write(&put).await?,
         reply => reply?,
     };
     Ok(())

@@ -7,14 +7,12 @@ use client::{ClusterClient, Error as CallError};
 use print::backup::Report;
 use print::finding::{Finding, Findings};
 use print::json::{self, Object};
+use proto::Code;
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use proto::pintlepb::{BackupClaimRequest, BackupNowRequest, BackupPoint};
 
-use super::{Command, MAINTENANCE, UNIMPLEMENTED};
+use super::{Command, MAINTENANCE};
 use crate::{Context, Error};
-
-/// The gRPC code of a member without `--backup-url`.
-const FAILED_PRECONDITION: u32 = 9;
 
 /// `backup`.
 pub(super) const COMMAND: Command = Command {
@@ -71,7 +69,9 @@ async fn claim(context: &mut Context) -> Result<(), Error> {
                 others.extend(reply.other_targets);
             }
             // It runs etcd, or has no backups.
-            Err(CallError::Status { code: UNIMPLEMENTED | FAILED_PRECONDITION, .. }) => {}
+            Err(CallError::Status {
+                code: Code::Unimplemented | Code::FailedPrecondition, ..
+            }) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -120,7 +120,7 @@ async fn now(context: &mut Context) -> Result<(), Error> {
     quick.read(&StatusRequest {}).await?;
     let client = client.with_call_timeout(context.given_timeout());
     let reply = client.write(&BackupNowRequest { name }).await.map_err(|error| match error {
-        CallError::Status { code: UNIMPLEMENTED, .. } => Error::failed(
+        CallError::Status { code: Code::Unimplemented, .. } => Error::failed(
             "the endpoint is etcd, a gRPC proxy or an older pintle: use a member with --backup-url",
         ),
         error => error.into(),

@@ -9,6 +9,7 @@ use goformat::GoDuration;
 use net::{DnsLookup as _, Stream, SystemDns, Url};
 use print::Format;
 use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
+use proto::Code;
 use proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
@@ -18,9 +19,6 @@ use tokio::time::{Instant, timeout};
 use super::alarm::active_alarms;
 use super::{Command, MAINTENANCE};
 use crate::{Context, Error};
-
-/// The gRPC status code of a member that has a leader, but does not allow the read.
-const PERMISSION_DENIED: u32 = 7;
 
 /// `--cluster`.
 pub(super) const CLUSTER: Flag =
@@ -114,7 +112,9 @@ async fn check_health(client: ClusterClient, endpoint: String) -> EndpointHealth
     let reply = client.read(&request).await;
     let took = GoDuration::from_std(start.elapsed()).to_string();
     let error = match reply {
-        Ok(_) | Err(CallError::Status { code: PERMISSION_DENIED, .. }) => alarm_text(&client).await,
+        Ok(_) | Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
+            alarm_text(&client).await
+        }
         Err(error) => error.to_string(),
     };
     EndpointHealth { endpoint, health: error.is_empty(), took, error }

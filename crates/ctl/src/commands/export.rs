@@ -6,12 +6,12 @@ use bytes::Bytes;
 use cli::{FlagKind, flag};
 use client::{ClusterClient, Error as CallError};
 use print::progress::{Progress, Unit};
+use proto::Code;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::key_range;
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
 
 use super::history::{FROM_BACKUP, check_time_flag, with_backup};
-use super::undelete::OUT_OF_RANGE;
 use super::{Command, KEY_VALUE};
 use crate::key_file::Line;
 use crate::{Context, Error};
@@ -20,8 +20,6 @@ use crate::{Context, Error};
 const PAGE_BYTES: usize = 4 << 20;
 const MAX_PAGE_KEYS: usize = 2000;
 const FIRST_PAGE_KEYS: i64 = 8;
-/// The gRPC status code of a reply that is too large.
-const RESOURCE_EXHAUSTED: u32 = 8;
 
 /// `export`.
 pub(super) const COMMAND: Command = Command {
@@ -86,12 +84,12 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 async fn read_page(client: &ClusterClient, mut page: RangeRequest) -> Result<RangeResponse, Error> {
     loop {
         match client.read(&page).await {
-            Err(CallError::Status { code: RESOURCE_EXHAUSTED, .. } | CallError::Timeout)
+            Err(CallError::Status { code: Code::ResourceExhausted, .. } | CallError::Timeout)
                 if page.limit > 1 =>
             {
                 page.limit = if page.limit > FIRST_PAGE_KEYS { FIRST_PAGE_KEYS } else { 1 };
             }
-            Err(CallError::Status { code: OUT_OF_RANGE, message }) => {
+            Err(CallError::Status { code: Code::OutOfRange, message }) => {
                 let remedy = "export the newest revision, or use --from-backup URL";
                 return Err(Error::failed(format!("{message}: {remedy}")));
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError};
 use print::text::quote;
+use proto::Code;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
@@ -34,10 +35,6 @@ use crate::{Context, Error};
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The delay after a failed renewal or check of the key. Each new attempt costs a login.
 const HOLDER_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The gRPC status codes after which a new attempt may succeed.
-const INTERNAL: u32 = 13;
-const UNAVAILABLE: u32 = 14;
-const FAILED_PRECONDITION: u32 = 9;
 
 /// The reason why another client may hold the lock, or lead.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
@@ -273,7 +270,9 @@ pub(super) async fn wait_for_change(
     let request =
         WatchCreateRequest { key, range_end, start_revision, ..WatchCreateRequest::default() };
     match watch_once(client, request).await {
-        Err(CallError::Lost(_) | CallError::Status { code: INTERNAL | UNAVAILABLE, .. }) => {
+        Err(
+            CallError::Lost(_) | CallError::Status { code: Code::Internal | Code::Unavailable, .. },
+        ) => {
             sleep(RETRY_DELAY).await;
             Ok(())
         }
@@ -288,7 +287,7 @@ async fn watch_once(client: &ClusterClient, request: WatchCreateRequest) -> Resu
     stream.send(&WatchRequest { request_union })?;
     while let Some(response) = stream.next().await? {
         if response.canceled && response.compact_revision == 0 {
-            let (code, message) = (FAILED_PRECONDITION, response.cancel_reason);
+            let (code, message) = (Code::FailedPrecondition, response.cancel_reason);
             return Err(CallError::Status { code, message });
         }
         if response.canceled || !response.events.is_empty() {

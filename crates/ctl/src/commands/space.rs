@@ -2,10 +2,11 @@
 
 use cli::{Flag, FlagKind, flag};
 use client::Error as CallError;
+use proto::Code;
 use proto::Rpc;
 use proto::pintlepb::{QuotasRequest, UsageRequest};
 
-use super::{Command, KEY_VALUE, MAINTENANCE, UNIMPLEMENTED};
+use super::{Command, KEY_VALUE, MAINTENANCE};
 use crate::{Context, Error};
 
 const ROWS: Flag = flag("rows", FlagKind::Uint(32), "100", "number of prefixes to list; 0 is all");
@@ -93,7 +94,7 @@ fn is_serializable(context: &Context) -> Result<bool, Error> {
 async fn ask<R: Rpc>(context: &mut Context, request: &R) -> Result<R::Reply, Error> {
     let mut reply = context.client().await?.read(request).await;
     let mut endpoints = context.endpoints().await?.into_iter();
-    while matches!(reply, Err(CallError::Status { code: UNIMPLEMENTED, .. })) {
+    while matches!(reply, Err(CallError::Status { code: Code::Unimplemented, .. })) {
         let endpoint = endpoints.next().ok_or_else(|| {
             Error::failed(
                 "the endpoint is etcd, a gRPC proxy or an older pintle: use a member of pintle",

@@ -10,10 +10,11 @@ use client::{ClusterClient, Error as CallError};
 use futures_util::future::join_all;
 use print::Format;
 use print::top::{ClusterLoad, Order, Top};
+use proto::Code;
 use proto::pintlepb::TopRequest;
 
 use super::endpoint::{CLUSTER, endpoints};
-use super::{Command, MAINTENANCE, UNIMPLEMENTED};
+use super::{Command, MAINTENANCE};
 use crate::{Context, Error};
 
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -109,7 +110,7 @@ impl Members {
         for ((endpoint, _), reply) in self.clients.iter().zip(join_all(calls).await) {
             match reply {
                 Ok(reply) => load.add(reply),
-                Err(CallError::Status { code: UNIMPLEMENTED, .. }) => load.add_failure(
+                Err(CallError::Status { code: Code::Unimplemented, .. }) => load.add_failure(
                     endpoint,
                     "it is etcd, a gRPC proxy or an older pintle; top needs a member of pintle",
                 ),

@@ -13,6 +13,7 @@ use client::ClusterClient;
 use print::key_history::{Deletion, Deletions, Undeleted};
 use print::kubernetes::is_marked_for_deletion;
 use print::progress::{Progress, Unit};
+use proto::Code;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -34,10 +35,9 @@ const PAGE_KEYS: i64 = 500;
 /// The limits of a transaction, well below those of a server: 128 operations and 1.5 MiB.
 const BATCH_KEYS: usize = 32;
 const BATCH_BYTES: usize = 512 << 10;
-/// The gRPC status code of a revision that is compacted, or in the future.
-pub(super) const OUT_OF_RANGE: u32 = 11;
 /// The codes with which a server refuses a key that is too large, or that the user may not write.
-pub(super) const REFUSALS: [u32; 3] = [3, 7, 8];
+pub(super) const REFUSALS: [Code; 3] =
+    [Code::InvalidArgument, Code::PermissionDenied, Code::ResourceExhausted];
 
 /// `undelete`.
 pub(super) const COMMAND: Command = Command {
@@ -128,7 +128,7 @@ async fn restore_marked(
 
 fn explain_compaction(error: client::Error) -> Error {
     match error {
-        client::Error::Status { code: OUT_OF_RANGE, message } => {
+        client::Error::Status { code: Code::OutOfRange, message } => {
             Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
         }
         other => other.into(),

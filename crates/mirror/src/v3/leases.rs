@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use proto::Code;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -18,8 +19,6 @@ use tokio::time::{Instant, sleep};
 use super::failure::Failure;
 use super::source::read_lease;
 
-/// The gRPC status code for a lease that exists already.
-const FAILED_PRECONDITION: u32 = 9;
 /// The interval at which due renewals and checks are made.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a renewal is repeated, possibly with another member.
@@ -150,7 +149,7 @@ impl Shared {
             let request = LeaseGrantRequest { ttl, id };
             match target.write(&request).await {
                 // Another mirror has just created it.
-                Ok(_) | Err(CallError::Status { code: FAILED_PRECONDITION, .. }) => {}
+                Ok(_) | Err(CallError::Status { code: Code::FailedPrecondition, .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }

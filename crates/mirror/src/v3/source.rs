@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError, Stream, V2Client, Watcher};
+use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
@@ -18,8 +19,6 @@ use super::failure::Failure;
 use super::position::LogPosition;
 use crate::source_processes::SourceProcesses;
 
-/// The gRPC status code for a revision that is compacted, or that does not exist yet.
-const OUT_OF_RANGE: u32 = 11;
 /// The pause before a stream is opened at the next endpoint.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval of messages that keep proxies from closing an idle stream.
@@ -134,7 +133,7 @@ impl Source {
     async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
         let reply = self.client.read(&request).await;
         reply.map_err(|error| match error {
-            CallError::Status { code: OUT_OF_RANGE, .. } => Failure::Compacted,
+            CallError::Status { code: Code::OutOfRange, .. } => Failure::Compacted,
             error => Failure::Source(error),
         })
     }

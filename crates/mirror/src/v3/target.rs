@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use client::{Client, Error as CallError, Options};
+use proto::Code;
 use proto::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
@@ -22,11 +23,6 @@ const POSITIONS: &str = "pintle-mirror/";
 pub(super) const KEYS_PER_PAGE: PageLimit = PageLimit { keys: 32, max_keys: 4096 };
 /// The size up to which gRPC accepts a request, whatever `--max-request-bytes` is.
 const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
-/// gRPC status codes.
-const INVALID_ARGUMENT: u32 = 3;
-const NOT_FOUND: u32 = 5;
-const PERMISSION_DENIED: u32 = 7;
-const RESOURCE_EXHAUSTED: u32 = 8;
 
 /// The copies, and the key with the position.
 #[derive(Debug)]
@@ -132,7 +128,7 @@ impl Target {
         let never = vec![has_revision(name.to_owned().into(), -1)];
         self.position_key =
             match key.commit(&mut self.client, never, Vec::new(), Some(Bytes::new())).await {
-                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => None,
+                Err(CallError::Status { code: Code::PermissionDenied, .. }) => None,
                 result => result.map(|_| Some(key))?,
             };
         self.read_position().await
@@ -174,7 +170,7 @@ impl Target {
             Some(key) => key.read_revision(&mut self.client).await? == key.revision(),
             None if !self.is_readable => true,
             None => match self.client.get(from_key(self.names.copy_of(b"")).0).await {
-                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => {
+                Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
                     self.is_readable = false;
                     true
                 }
@@ -209,7 +205,7 @@ impl Target {
                     self.page_limit.keys = 1;
                     continue;
                 }
-                Err(CallError::Status { code: PERMISSION_DENIED, .. }) => {
+                Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
                     self.is_readable = false;
                     break;
                 }
@@ -291,13 +287,16 @@ impl Target {
         self.check_position().await?;
         match self.client.unary(put).await {
             Ok(reply) => Ok(reply.header.map_or(0, |header| header.revision)),
-            Err(error @ CallError::Status { code: INVALID_ARGUMENT | RESOURCE_EXHAUSTED, .. }) => {
-                Err(Failure::Refused(format!(
-                    "cannot write {:?} with {} bytes to the destination: {error}",
-                    String::from_utf8_lossy(&put.key),
-                    put.value.len()
-                )))
-            }
+            Err(
+                error @ CallError::Status {
+                    code: Code::InvalidArgument | Code::ResourceExhausted,
+                    ..
+                },
+            ) => Err(Failure::Refused(format!(
+                "cannot write {:?} with {} bytes to the destination: {error}",
+                String::from_utf8_lossy(&put.key),
+                put.value.len()
+            ))),
             Err(error) => Err(write_failure(error)),
         }
     }
@@ -338,7 +337,7 @@ pub(super) fn is_position(key: &[u8]) -> bool {
 
 fn write_failure(error: CallError) -> Failure {
     match error {
-        CallError::Status { code: NOT_FOUND, .. } => Failure::LeaseLost,
+        CallError::Status { code: Code::NotFound, .. } => Failure::LeaseLost,
         error => error.into(),
     }
 }
@@ -347,8 +346,8 @@ fn write_failure(error: CallError) -> Failure {
 fn is_too_large(error: &Failure, operations: &[RequestOp]) -> bool {
     let Failure::Target(CallError::Status { code, .. }) = error else { return false };
     let bytes: usize = operations.iter().map(RequestOp::encoded_len).sum();
-    (*code == INVALID_ARGUMENT && bytes > 0)
-        || (*code == RESOURCE_EXHAUSTED && bytes > GRPC_OVERHEAD_BYTES)
+    (*code == Code::InvalidArgument && bytes > 0)
+        || (*code == Code::ResourceExhausted && bytes > GRPC_OVERHEAD_BYTES)
 }
 
 /// Divides operations into transactions with a limited number and size of operations.

@@ -11,6 +11,7 @@ use net::{ClientTls, TlsInfo, Url};
 use node::rejoin::{MemberList, Quorum};
 use node::{Member, MemberId};
 use peer::Dialer;
+use proto::Code;
 use proto::Rpc;
 use proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthStatusRequest, AuthUserListRequest, MemberAddRequest,
@@ -22,9 +23,6 @@ use tokio::task::JoinSet;
 use super::questions::member_list;
 use super::same_process::Peers;
 
-/// The gRPC status code of a user without the needed role.
-const PERMISSION_DENIED: u32 = 7;
-pub(super) const UNIMPLEMENTED: u32 = 12;
 /// The time for which a member looks for its old id at a client URL of its own.
 const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -288,7 +286,7 @@ async fn confirm(
 async fn ask_cluster_id(client: &mut Client) -> Result<Option<u64>, String> {
     match client.unary(&AuthStatusRequest {}).await {
         Ok(reply) => Ok(Some(reply.header.unwrap_or_default().cluster_id)),
-        Err(Error::Status { code: UNIMPLEMENTED, .. }) => Ok(None),
+        Err(Error::Status { code: Code::Unimplemented, .. }) => Ok(None),
         Err(error) if error.needs_new_token() => Ok(None),
         Err(error) => Err(explain(error)),
     }
@@ -305,7 +303,7 @@ fn explain(error: Error) -> String {
     let is_denied = error.needs_new_token()
         || matches!(
             error,
-            Error::Authentication(_) | Error::Status { code: PERMISSION_DENIED, .. }
+            Error::Authentication(_) | Error::Status { code: Code::PermissionDenied, .. }
         );
     match &error {
         _ if is_denied => {

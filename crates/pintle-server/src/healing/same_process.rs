@@ -8,9 +8,8 @@ use std::time::Duration;
 use client::{Client, Error};
 use node::Member;
 use peer::{Dialer, member_status};
+use proto::Code;
 use proto::pintlepb::ProcessRequest;
-
-use super::admin::UNIMPLEMENTED;
 
 /// The members of a cluster, and the way to their peer URLs.
 #[derive(Clone)]
@@ -31,7 +30,7 @@ impl Peers {
         let (member_id, process_id) = match client.unary(&ProcessRequest {}).await {
             // A balancer may have chosen another member for this call.
             Ok(reply) => (reply.header.unwrap_or_default().member_id, Some(reply.process_id)),
-            Err(Error::Status { code: UNIMPLEMENTED, .. }) => (member_id, None),
+            Err(Error::Status { code: Code::Unimplemented, .. }) => (member_id, None),
             Err(error) => return Err(error.to_string()),
         };
         let member = self.members.iter().find(|member| member.id.0 == member_id);

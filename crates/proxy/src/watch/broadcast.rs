@@ -8,6 +8,7 @@ use bytes::Bytes;
 use client::{Call, Channel, Error, Metadata};
 use http::HeaderValue;
 use prometheus::{IntCounter, IntGauge};
+use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
@@ -442,7 +443,7 @@ impl BroadcastTask {
             let over = match self.watch_once(&mut create, &metadata).await {
                 Ok(BroadcastState::Ended) => return,
                 Ok(BroadcastState::Active) => None,
-                Err(Error::Status { code, message }) if code != 14 => Some(message),
+                Err(Error::Status { code, message }) if code != Code::Unavailable => Some(message),
                 Err(_) => None,
             };
             if let Some(cancel_reason) = over {

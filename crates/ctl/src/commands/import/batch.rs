@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use client::{ClusterClient, Error as CallError};
 use print::text::quote;
+use proto::Code;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
@@ -16,9 +17,6 @@ use proto::mvccpb::KeyValue;
 use crate::Error;
 use crate::commands::undelete::{REFUSALS, is_missing};
 
-/// The gRPC status code of a lease that has ended.
-const NOT_FOUND: u32 = 5;
-const UNAVAILABLE: u32 = 14;
 /// The number of further attempts after the loss of a member or of the leader.
 const MAX_RETRIES: u32 = 2;
 
@@ -98,11 +96,11 @@ impl Importer {
         let (mut outcomes, mut parts) = (Vec::new(), vec![&puts[..]]);
         let mut retries = 0;
         while let Some(part) = parts.pop() {
-            let is_refusal = |code| code == NOT_FOUND || REFUSALS.contains(&code);
+            let is_refusal = |code| code == Code::NotFound || REFUSALS.contains(&code);
             match (self.try_import(part).await, part) {
                 (Ok(Some(found)), _) => outcomes.extend(found),
                 (Ok(None), _) => parts.push(part),
-                (Err(CallError::Status { code: NOT_FOUND, .. }), [put]) if put.lease != 0 => {
+                (Err(CallError::Status { code: Code::NotFound, .. }), [put]) if put.lease != 0 => {
                     self.leases.borrow_mut().insert(put.lease, false);
                     outcomes.push(Outcome::Skipped);
                 }
@@ -115,7 +113,7 @@ impl Importer {
                     Err(
                         CallError::Lost(_)
                         | CallError::Timeout
-                        | CallError::Status { code: UNAVAILABLE, .. },
+                        | CallError::Status { code: Code::Unavailable, .. },
                     ),
                     _,
                 ) if retries < MAX_RETRIES => {

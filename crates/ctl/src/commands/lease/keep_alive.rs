@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use client::{ClusterClient, Error as CallError, Stream};
+use proto::Code;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -9,10 +10,6 @@ use crate::Context;
 
 /// The delay before a new attempt after a broken connection.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// The gRPC status codes after which a new attempt may succeed.
-const INTERNAL: u32 = 13;
-const UNAVAILABLE: u32 = 14;
-const NOT_FOUND: u32 = 5;
 
 /// Renews a lease each time a third of its time is over.
 #[derive(Debug)]
@@ -72,9 +69,12 @@ pub(super) async fn once(
         match exchange(client, &mut None, id).await {
             Ok(reply) if reply.ttl <= 0 => {
                 let message = "etcdserver: requested lease not found".to_owned();
-                return Err(CallError::Status { code: NOT_FOUND, message });
+                return Err(CallError::Status { code: Code::NotFound, message });
             }
-            Err(CallError::Lost(_) | CallError::Status { code: INTERNAL | UNAVAILABLE, .. }) => {
+            Err(
+                CallError::Lost(_)
+                | CallError::Status { code: Code::Internal | Code::Unavailable, .. },
+            ) => {
                 sleep(RETRY_DELAY).await;
             }
             result => return result,
