@@ -7,15 +7,12 @@ use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
 use http::HeaderMap;
 use proto::Code;
-use proto::Message;
 
-use crate::Error;
 use crate::channel::LearnerRetry;
+use crate::{ChannelOptions, ConnectionProblems, Error};
 
 /// The length of the prefix of each message: a compression flag (0: not compressed) and the length.
 const PREFIX_LEN: usize = 5;
-/// The message size limit if none is set. No valid message is larger.
-const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// A call in progress. Dropping it cancels the call.
 #[derive(Debug)]
@@ -23,8 +20,9 @@ pub struct Call {
     body: SendStream<Bytes>,
     response: ResponseState,
     received: BytesMut,
-    /// The size limit for received messages, if one is set.
-    max_receive_bytes: Option<usize>,
+    /// The size limit for received messages.
+    max_receive_bytes: usize,
+    problems: ConnectionProblems,
     /// Set until the first response, if there are other endpoints.
     retry: Option<Box<LearnerRetry>>,
     /// Held to count the calls of the connection.
@@ -44,20 +42,17 @@ impl Call {
         response: ResponseFuture,
         body: SendStream<Bytes>,
         call_count: Arc<()>,
+        options: &ChannelOptions,
     ) -> Call {
         Call {
             body,
             response: ResponseState::Pending(response),
             received: BytesMut::new(),
-            max_receive_bytes: None,
+            max_receive_bytes: options.max_receive_bytes,
+            problems: options.problems.clone(),
             retry: None,
             _call_count: call_count,
         }
-    }
-
-    /// Sets the size limit for received messages.
-    pub(crate) fn set_receive_limit(&mut self, max_receive_bytes: usize) {
-        self.max_receive_bytes = Some(max_receive_bytes);
     }
 
     /// Lets the call start again if a learner refuses it.
@@ -89,26 +84,6 @@ impl Call {
         self.send_frame(Bytes::new(), true)
     }
 
-    /// Sends a message. `last` ends the request.
-    pub(crate) fn send(&mut self, message: &impl Message, last: bool) -> Result<(), Error> {
-        let length = message.encoded_len();
-        let mut frame = BytesMut::with_capacity(PREFIX_LEN + length);
-        frame.put_u8(0);
-        frame.put_u32(u32::try_from(length).map_err(Error::lost)?);
-        message.encode(&mut frame).map_err(Error::lost)?;
-        self.send_frame(frame.freeze(), last)
-    }
-
-    /// Receives the message of a unary call.
-    pub(crate) async fn single_message<M: Message + Default>(&mut self) -> Result<M, Error> {
-        let message = self.next().await?;
-        let message = message.ok_or_else(|| Error::lost("status OK without a message"))?;
-        match self.next::<M>().await? {
-            None => Ok(message),
-            Some(_) => Err(Error::lost("more than one message in a unary response")),
-        }
-    }
-
     /// Sends the message of a unary call, and receives the one of the response.
     pub(crate) async fn exchange_bytes(&mut self, message: &[u8]) -> Result<Bytes, Error> {
         self.send_bytes(message, true)?;
@@ -125,20 +100,12 @@ impl Call {
         }
     }
 
-    /// Receives the next message. Returns `None` when the call has ended with status OK.
-    pub(crate) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Error> {
-        match self.next_bytes().await? {
-            Some(message) => M::decode(message).map(Some).map_err(Error::lost),
-            None => Ok(None),
-        }
-    }
-
     /// Receives the next message without decoding it. Returns `None` when the call has ended with
     /// status OK. Dropping the future loses no message.
     pub async fn next_bytes(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             self.restart_if_refused().await?;
-            let result = self.receive().await;
+            let result = self.receive().await.inspect_err(|error| self.problems.note(error));
             let is_refused = result.as_ref().is_err_and(Error::is_from_learner);
             if !(is_refused && self.retry.as_mut().is_some_and(|retry| retry.count_refusal())) {
                 self.retry = None;
@@ -204,11 +171,11 @@ impl Call {
             return Ok(None);
         };
         let length = u32::from_be_bytes(length) as usize;
-        if flag != 0 || (self.max_receive_bytes.is_none() && length > MAX_MESSAGE_BYTES) {
-            return Err(Error::lost("a compressed or too large message"));
+        if flag != 0 {
+            return Err(Error::lost("a compressed message"));
         }
-        if let Some(limit) = self.max_receive_bytes.filter(|limit| length > *limit) {
-            return Err(Error::too_large("received", length, limit));
+        if length > self.max_receive_bytes {
+            return Err(Error::too_large("received", length, self.max_receive_bytes));
         }
         if self.received.len() < PREFIX_LEN + length {
             return Ok(None);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::call::Call;
 use crate::connection::{Connection, Metadata};
 use crate::endpoint::Endpoint;
-use crate::{Error, Tls};
+use crate::{ConnectionProblems, Error, Tls};
 
 /// The first and the longest delay before reconnecting to an endpoint that failed.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
@@ -43,6 +43,8 @@ pub struct ChannelOptions {
     pub max_send_bytes: usize,
     /// The maximum size of a response message, in bytes.
     pub max_receive_bytes: usize,
+    /// The list to which the channel adds its problems with connections.
+    pub problems: ConnectionProblems,
 }
 
 /// Determines whether a failed call is retried (etcd's client has the same two policies).
@@ -68,12 +70,20 @@ struct Inner {
     options: ChannelOptions,
     /// Makes the connections, if the server runs in this process.
     dialer: Option<LocalDialer>,
-    /// The runtime on which connections run, independent of the callers' runtimes.
-    runtime: Handle,
+    policy: Policy,
     subchannels: Mutex<Vec<Arc<Subchannel>>>,
     next_subchannel: AtomicUsize,
     /// Notified when a connection attempt has succeeded or failed.
     state_changed: Notify,
+}
+
+/// The choice of an endpoint for a call, with the names that gRPC has for it.
+#[derive(Debug, Clone)]
+pub(crate) enum Policy {
+    /// Connections run on this runtime, independent of the callers' runtimes.
+    RoundRobin(Handle),
+    /// See [`crate::ClusterClient::pick_first`].
+    PickFirst,
 }
 
 #[derive(Debug)]
@@ -116,19 +126,26 @@ impl Channel {
 
     /// Like [`Channel::new`]. With a dialer, the endpoints only name the server.
     pub fn with_dialer(
+        options: ChannelOptions,
+        dialer: Option<LocalDialer>,
+    ) -> Result<Channel, Error> {
+        Channel::with_policy(options, dialer, Policy::RoundRobin(Handle::current()))
+    }
+
+    pub(crate) fn with_policy(
         mut options: ChannelOptions,
         dialer: Option<LocalDialer>,
+        policy: Policy,
     ) -> Result<Channel, Error> {
         let subchannels = subchannels(&options.endpoints)?;
         options.tls = options.tls.with_first_endpoint(subchannels.first().map(|it| &it.endpoint));
         let subchannels = Mutex::new(subchannels);
-        let runtime = Handle::current();
         let (next_subchannel, state_changed) = (AtomicUsize::new(0), Notify::new());
         Ok(Channel {
             inner: Arc::new(Inner {
                 options,
                 dialer,
-                runtime,
+                policy,
                 subchannels,
                 next_subchannel,
                 state_changed,
@@ -177,7 +194,7 @@ impl Channel {
             attempt += 1;
             let endpoint_count = self.inner.subchannels().len();
             let max_attempts = match &error {
-                _ if retry_policy == RetryPolicy::NonRepeatable => 0,
+                _ if retry_policy == RetryPolicy::NonRepeatable || self.picks_first() => 0,
                 // The call has used its attempts for learners already.
                 _ if error.is_from_learner() => 0,
                 Error::Lost(_) => MAX_ATTEMPTS,
@@ -196,6 +213,23 @@ impl Channel {
             if attempt % endpoint_count.max(1) == 0 {
                 sleep(RETRY_INTERVAL).await;
             }
+        }
+    }
+
+    fn picks_first(&self) -> bool {
+        matches!(self.inner.policy, Policy::PickFirst)
+    }
+
+    /// Connects now, if the channel stays with one endpoint.
+    pub(crate) async fn connect_first(&self) -> Result<(), Error> {
+        if self.picks_first() { self.inner.pick_first().await.map(drop) } else { Ok(()) }
+    }
+
+    /// Lets the next call go to the next endpoint, if the channel stays with one.
+    pub(crate) fn leave_endpoint(&self) {
+        if self.picks_first() {
+            *self.inner.current().state() = SubchannelState::Idle { failures: 0 };
+            self.inner.next_subchannel.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -227,15 +261,16 @@ impl Channel {
     async fn start_call(&self, path: &str, metadata: &Metadata) -> Result<Call, Error> {
         let mut attempts = self.inner.subchannels().len() + 1;
         loop {
-            let (subchannel, connection) = Inner::pick(&self.inner).await;
+            let (subchannel, connection) = match &self.inner.policy {
+                Policy::RoundRobin(runtime) => Inner::pick(&self.inner, runtime).await,
+                Policy::PickFirst => Box::pin(self.inner.pick_first()).await?,
+            };
             attempts -= 1;
-            match connection.call_with_metadata(path, metadata).await {
-                Ok(mut call) => {
-                    call.set_receive_limit(self.inner.options.max_receive_bytes);
-                    return Ok(call);
-                }
+            match connection.call(path, metadata, &self.inner.options).await {
+                Ok(call) => return Ok(call),
                 // Nothing was sent, so another endpoint can be tried.
                 Err(error) => {
+                    self.inner.options.problems.note(&error);
                     subchannel.reset_connection(&connection);
                     if attempts == 0 {
                         return Err(error);
@@ -263,6 +298,7 @@ impl LearnerRetry {
     /// enough: the voters may not be connected yet, and concurrent calls share the rotation.
     pub(crate) fn count_refusal(&mut self) -> bool {
         self.refusals += 1;
+        self.channel.leave_endpoint();
         let ends_round = self.refusals.is_multiple_of(self.channel.inner.subchannels().len());
         self.delayed_until = ends_round.then(|| Instant::now() + RETRY_INTERVAL);
         self.refusals < MAX_ATTEMPTS
@@ -298,13 +334,41 @@ impl Inner {
         self.subchannels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn current(&self) -> Arc<Subchannel> {
+        let all = self.subchannels();
+        Arc::clone(&all[self.next_subchannel.load(Ordering::Relaxed) % all.len()])
+    }
+
+    /// Returns the connection to the current endpoint, or to the first reachable one after it.
+    async fn pick_first(&self) -> Result<Picked, Error> {
+        let mut last_error = Error::no_endpoints();
+        let endpoint_count = self.subchannels().len();
+        for _ in 0..endpoint_count {
+            let subchannel = self.current();
+            if let SubchannelState::Ready(connection) = &*subchannel.state()
+                && !connection.is_closed()
+            {
+                return Ok((Arc::clone(&subchannel), Arc::clone(connection)));
+            }
+            match self.dial(&subchannel.endpoint, false).await {
+                Ok(connection) => {
+                    *subchannel.state() = SubchannelState::Ready(Arc::clone(&connection));
+                    return Ok((subchannel, connection));
+                }
+                Err(error) => last_error = error,
+            }
+            self.next_subchannel.fetch_add(1, Ordering::Relaxed);
+        }
+        Err(last_error)
+    }
+
     /// Returns a connection to the next reachable endpoint. Waits while there is none.
-    async fn pick(inner: &Arc<Self>) -> Picked {
+    async fn pick(inner: &Arc<Self>, runtime: &Handle) -> Picked {
         loop {
             let state_changed = inner.state_changed.notified();
             let mut state_changed = std::pin::pin!(state_changed);
             state_changed.as_mut().enable();
-            match Self::try_pick(inner) {
+            match Self::try_pick(inner, runtime) {
                 PickResult::Picked(picked) => return picked,
                 PickResult::AllFailed(retry_at) => sleep_until(retry_at).await,
                 PickResult::Connecting => state_changed.await,
@@ -314,7 +378,7 @@ impl Inner {
 
     /// Picks a ready connection, if there is one. Starts connecting to all endpoints that are idle
     /// or whose backoff has expired.
-    fn try_pick(inner: &Arc<Self>) -> PickResult {
+    fn try_pick(inner: &Arc<Self>, runtime: &Handle) -> PickResult {
         let subchannels = inner.subchannels().clone();
         let first = inner.next_subchannel.fetch_add(1, Ordering::Relaxed);
         let (mut picked, mut connecting, mut next_retry) = (None, false, None);
@@ -346,7 +410,7 @@ impl Inner {
             *state = SubchannelState::Connecting { failures };
             drop(state);
             connecting = true;
-            inner.runtime.spawn(Self::connect(Arc::clone(inner), Arc::clone(subchannel)));
+            runtime.spawn(Self::connect(Arc::clone(inner), Arc::clone(subchannel)));
         }
         match (picked, next_retry) {
             (Some(picked), _) => PickResult::Picked(picked),
@@ -364,35 +428,38 @@ impl Inner {
         all.len() > 1 && (is_first || all.iter().any(is_ready))
     }
 
+    async fn dial(
+        &self,
+        endpoint: &Endpoint,
+        needs_settings: bool,
+    ) -> Result<Arc<Connection>, Error> {
+        let Self { options, dialer, .. } = self;
+        let connecting =
+            Connection::connect(endpoint, &options.tls, dialer.as_ref(), needs_settings);
+        let mut connection = timeout(options.dial_timeout, connecting).await.map_err(|_| {
+            Error::Unreachable { endpoint: endpoint.to_string(), reason: "i/o timeout".to_owned() }
+        })??;
+        let ChannelOptions { keepalive_time, keepalive_timeout, .. } = *options;
+        connection.start_keepalive(
+            keepalive_time,
+            keepalive_timeout,
+            options.permit_without_stream,
+        );
+        Ok(Arc::new(connection))
+    }
+
     async fn connect(inner: Arc<Self>, subchannel: Arc<Subchannel>) {
-        let Self { options, .. } = &*inner;
-        let needs_settings = inner.needs_settings(&subchannel);
-        let (endpoint, dialer) = (&subchannel.endpoint, inner.dialer.as_ref());
-        let connecting = Connection::connect_with(endpoint, &options.tls, dialer, needs_settings);
-        let connected = timeout(options.dial_timeout, connecting).await;
-        let connected = connected.unwrap_or_else(|_| {
-            let endpoint = subchannel.endpoint.to_string();
-            Err(Error::Unreachable { endpoint, reason: "i/o timeout".to_owned() })
-        });
+        let connected = inner.dial(&subchannel.endpoint, inner.needs_settings(&subchannel)).await;
         let mut state = subchannel.state();
         *state = match connected {
-            Ok(mut connection) => {
-                let ChannelOptions {
-                    keepalive_time, keepalive_timeout, permit_without_stream, ..
-                } = *options;
-                connection.start_keepalive(
-                    keepalive_time,
-                    keepalive_timeout,
-                    permit_without_stream,
-                );
-                SubchannelState::Ready(Arc::new(connection))
-            }
+            Ok(connection) => SubchannelState::Ready(connection),
             Err(error) => {
                 let failures = match *state {
                     SubchannelState::Connecting { failures } => failures.saturating_add(1),
                     _ => 1,
                 };
                 if failures == 1 {
+                    inner.options.problems.note(&error);
                     tracing::warn!(%error, "cannot reach a member; trying again");
                 }
                 let backoff = INITIAL_BACKOFF.saturating_mul(1 << failures.min(6)).min(MAX_BACKOFF);

@@ -1,14 +1,17 @@
 use std::marker::PhantomData;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use bytes::Bytes;
+use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse};
 use proto::rpc::Method;
 use proto::{Message, Rpc};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{Call, Channel, Error, Metadata, RetryPolicy, User};
+use crate::channel::Policy;
+use crate::{Call, Channel, Error, Metadata, Options, RetryPolicy, User};
 
 /// Users or roles were changed after the request was checked, or after the token was issued.
 const OLD_AUTH_REVISION: &str = "etcdserver: revision of auth store is old";
@@ -76,6 +79,15 @@ impl ClusterClient {
         })
     }
 
+    /// Creates a client for a caller that makes one call at a time, and has its own retries. It
+    /// stays with one endpoint until a call fails there, and fails at once if none is reachable. It
+    /// repeats only calls that were not executed.
+    pub fn pick_first(options: Options) -> Result<ClusterClient, Error> {
+        let channel = Channel::with_policy(options.for_channel(), None, Policy::PickFirst)?;
+        let client = ClusterClient::new(channel, options.user, None)?;
+        Ok(client.with_call_timeout(Some(options.request_timeout)))
+    }
+
     /// Authenticates if there is a user.
     pub async fn log_in(&self, time_limit: Duration) -> Result<(), Error> {
         let result = timeout(time_limit, self.metadata()).await.unwrap_or(Err(Error::Timeout));
@@ -102,14 +114,21 @@ impl ClusterClient {
         Ok(ClusterClient { channel: self.channel.with_own_connections()?, ..self.clone() })
     }
 
+    /// Reads one key with a linearizable read.
+    pub async fn get(&self, key: impl Into<Bytes>) -> Result<RangeResponse, Error> {
+        self.read(&RangeRequest { key: key.into(), ..RangeRequest::default() }).await
+    }
+
     /// Makes a call that changes nothing, and repeats it if a connection breaks.
     pub async fn read<R: Rpc>(&self, request: &R) -> Result<R::Reply, Error> {
-        self.call(request, RetryPolicy::Repeatable).await
+        let reply = self.call(R::PATH, request.encode_to_vec(), RetryPolicy::Repeatable).await?;
+        R::Reply::decode(reply).map_err(Error::lost)
     }
 
     /// Makes a call that may change something. It is not repeated once it was sent.
     pub async fn write<R: Rpc>(&self, request: &R) -> Result<R::Reply, Error> {
-        self.call(request, RetryPolicy::NonRepeatable).await
+        let reply = self.call(R::PATH, request.encode_to_vec(), RetryPolicy::NonRepeatable).await?;
+        R::Reply::decode(reply).map_err(Error::lost)
     }
 
     /// Starts a call with several messages. Only its start is limited by the deadline.
@@ -117,7 +136,7 @@ impl ClusterClient {
         &self,
         method: Method<Request, Reply>,
     ) -> Result<Stream<Request, Reply>, Error> {
-        self.limit(async {
+        self.connect_and_run(async {
             // The token of an earlier call may have expired, and a stream cannot be repeated.
             self.login.forget_token().await;
             let require_leader = self.requires_leader;
@@ -128,34 +147,45 @@ impl ClusterClient {
         .await
     }
 
-    async fn call<R: Rpc>(
+    /// Works on bytes and returns a box, so that it is compiled once and not for each caller.
+    fn call(
         &self,
-        request: &R,
+        path: &'static str,
+        request: Vec<u8>,
         retry_policy: RetryPolicy,
-    ) -> Result<R::Reply, Error> {
-        let request = request.encode_to_vec();
-        self.limit(async {
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + '_>> {
+        Box::pin(self.connect_and_run(async move {
             let mut retries = 0;
-            let reply = loop {
+            loop {
                 let require_leader = self.requires_leader;
                 let metadata = Metadata { require_leader, ..self.metadata().await? };
-                match self.channel.unary(R::PATH, &metadata, &request, retry_policy).await {
+                match self.channel.unary(path, &metadata, &request, retry_policy).await {
                     Err(error) if retries < MAX_LOGIN_RETRIES && self.login.can_resolve(&error) => {
                         retries += 1;
                         self.login.forget_token().await;
                         sleep(LOGIN_RETRY_INTERVAL).await;
                     }
-                    reply => break reply?,
+                    reply => return reply,
                 }
-            };
-            R::Reply::decode(reply).map_err(Error::lost)
-        })
-        .await
+            }
+        }))
+    }
+
+    async fn connect_and_run<T>(
+        &self,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        self.channel.connect_first().await?;
+        let result = self.limit(call).await;
+        if result.as_ref().is_err_and(Error::needs_new_connection) {
+            self.channel.leave_endpoint();
+        }
+        result
     }
 
     /// Runs a future within the time limit of a call.
     pub async fn limit<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        match self.deadline.or_else(|| Some(Instant::now() + self.call_timeout?)) {
+        match self.deadline.or_else(|| Instant::now().checked_add(self.call_timeout?)) {
             Some(deadline) => timeout_at(deadline, call).await.unwrap_or(Err(Error::Timeout)),
             None => call.await,
         }
@@ -187,6 +217,10 @@ impl ClusterClient {
             }
             Err(Error::Status { message, .. }) if message == Error::AUTH_NOT_ENABLED => {
                 Ok(String::new())
+            }
+            // Callers must not take this for a refusal of their request.
+            Err(error @ Error::Status { .. }) if !error.needs_new_connection() => {
+                Err(Error::Authentication(Box::new(error)))
             }
             Err(error) => Err(error),
         }

@@ -15,10 +15,10 @@ use net::{LocalDialer, Stream};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 
-use crate::Error;
 use crate::call::Call;
-use crate::client::Tls;
 use crate::endpoint::Endpoint;
+use crate::options::Tls;
+use crate::{ChannelOptions, Error};
 
 /// Servers close connections that send pings more often.
 const MIN_PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -49,12 +49,8 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    pub(crate) async fn connect(endpoint: &Endpoint, tls: &Tls) -> Result<Connection, Error> {
-        Connection::connect_with(endpoint, tls, None, false).await
-    }
-
     /// Connects. With `needs_settings`, waits for the server's settings even without TLS.
-    pub(crate) async fn connect_with(
+    pub(crate) async fn connect(
         endpoint: &Endpoint,
         tls: &Tls,
         dialer: Option<&LocalDialer>,
@@ -74,22 +70,17 @@ impl Connection {
         Ok(Connection { sender, scheme, authority, driver, pings, call_count: Arc::new(()) })
     }
 
-    /// Starts a call.
-    pub(crate) async fn call(&self, path: &str, token: Option<&str>) -> Result<Call, Error> {
-        let token = token.map(HeaderValue::from_str).transpose().map_err(Error::lost)?;
-        self.call_with_metadata(path, &Metadata { token, ..Metadata::default() }).await
-    }
-
     /// Returns true if the connection is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.driver.is_finished()
     }
 
-    /// Starts a call with metadata.
-    pub(crate) async fn call_with_metadata(
+    /// Starts a call.
+    pub(crate) async fn call(
         &self,
         path: &str,
         metadata: &Metadata,
+        options: &ChannelOptions,
     ) -> Result<Call, Error> {
         let mut request = Request::post(format!("{}://{}{path}", self.scheme, self.authority))
             .header("content-type", "application/grpc")
@@ -110,7 +101,7 @@ impl Connection {
         let request = request.body(()).map_err(Error::lost)?;
         let mut sender = self.sender.clone().ready().await.map_err(Error::lost)?;
         let (reply, body) = sender.send_request(request, false).map_err(Error::lost)?;
-        Ok(Call::new(reply, body, Arc::clone(&self.call_count)))
+        Ok(Call::new(reply, body, Arc::clone(&self.call_count), options))
     }
 
     /// Sends keepalive pings until the connection ends. Unless `permit_without_stream` is true, it
@@ -126,24 +117,6 @@ impl Connection {
         let call_count =
             if permit_without_stream { Weak::new() } else { Arc::downgrade(&self.call_count) };
         tokio::spawn(send_pings(pings, interval, ping_timeout, driver, call_count));
-    }
-
-    /// Sends keepalive pings until the returned guard is dropped. Closes the connection if a ping
-    /// is not answered. Works only once per connection.
-    pub(crate) fn start_keepalive_until_drop(
-        &mut self,
-        interval: Duration,
-        ping_timeout: Duration,
-    ) -> KeepaliveGuard {
-        let pings = self.pings.take().filter(|_| !interval.is_zero());
-        let driver = self.driver.abort_handle();
-        let task = pings.map(|pings| {
-            let interval = interval.max(MIN_PING_INTERVAL);
-            let unused_call_count = Weak::new();
-            tokio::spawn(send_pings(pings, interval, ping_timeout, driver, unused_call_count))
-                .abort_handle()
-        });
-        KeepaliveGuard { task }
     }
 }
 
@@ -173,20 +146,6 @@ pub struct Metadata {
     pub require_leader: bool,
     /// The `client-api-version` header.
     pub api_version: Option<HeaderValue>,
-}
-
-/// Stops the keepalive pings when dropped.
-#[derive(Debug)]
-pub(crate) struct KeepaliveGuard {
-    task: Option<AbortHandle>,
-}
-
-impl Drop for KeepaliveGuard {
-    fn drop(&mut self) {
-        if let Some(task) = &self.task {
-            task.abort();
-        }
-    }
 }
 
 /// Sends pings, and closes the connection if one is not answered. If `call_count` refers to a
@@ -262,7 +221,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::{CLOSED, connect, http2_handshake};
-    use crate::client::Tls;
+    use crate::options::Tls;
 
     #[tokio::test]
     async fn waits_for_the_settings_of_a_tls_server() {

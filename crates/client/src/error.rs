@@ -52,8 +52,6 @@ fn format_status(code: Code, message: &str) -> String {
 }
 
 impl Error {
-    /// The name of the `tracing` event for a lost connection, whose call may still be repeated.
-    pub const LOST_EVENT: &str = "connection lost";
     /// The error message of a cluster on which authentication is disabled.
     pub(crate) const AUTH_NOT_ENABLED: &'static str = "etcdserver: authentication is not enabled";
 
@@ -101,7 +99,6 @@ impl Error {
     }
 
     pub(crate) fn lost(cause: impl std::fmt::Display) -> Self {
-        tracing::trace!(name: Error::LOST_EVENT, "a call has lost its connection");
         Error::Lost(cause.to_string())
     }
 

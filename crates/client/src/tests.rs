@@ -9,13 +9,16 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use proto::Code;
 use proto::Message;
 use proto::etcdserverpb::{
-    AuthenticateResponse, PutResponse, RangeRequest, RangeResponse, ResponseHeader, WatchResponse,
+    AuthenticateResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
+    WatchResponse,
 };
 use proto::mvccpb::{Event, KeyValue};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::{Channel, ChannelOptions, Client, Error, Metadata, Options, RetryPolicy, User};
+use crate::{
+    Channel, ChannelOptions, ClusterClient, Error, Metadata, Options, RetryPolicy, User, Watcher,
+};
 
 const AUTH_NOT_ENABLED: &str = Error::AUTH_NOT_ENABLED;
 
@@ -142,11 +145,10 @@ async fn puts_and_gets_keys() {
             other => panic!("{other}"),
         }
     });
-    let mut client =
-        Client::new(options(&[format!("http://{address}")])).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options(&[format!("http://{address}")]))
+        .expect("the endpoints are valid");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "one");
-    assert_eq!(client.get_prefix("k").await.expect("the server responds").kvs[0].value, "all");
-    let put = client.put("k", "v").await.expect("the server responds");
+    let put = client.write(&PutRequest::default()).await.expect("the server responds");
     assert_eq!(put.header.map(|header| header.revision), Some(7));
     drop(client);
     server.abort();
@@ -160,9 +162,10 @@ async fn returns_status_errors_and_keeps_the_connection() {
         // An error status can also follow a message.
         _ => TestResponse { status: Some(("8", "no space")), ..ok_response(&range_response("x")) },
     });
-    let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options(&[address])).expect("the endpoints are valid");
     let status = |code, message: &str| Error::Status { code, message: message.to_owned() };
-    let error = client.put("", "").await.expect_err("the server returns an error");
+    let error =
+        client.write(&PutRequest::default()).await.expect_err("the server returns an error");
     assert_eq!(error, status(Code::InvalidArgument, "etcdserver: key is not provided ä"));
     assert_eq!(
         client.get("k").await.expect_err("the server returns an error"),
@@ -181,17 +184,17 @@ async fn tries_the_next_endpoint_after_a_failure() {
         serve(failing, |_, _, _| error_response("14", "etcdserver: no leader")),
         serve(good, |_, _, _| ok_response(&range_response("second"))),
     ];
-    let mut client =
-        Client::new(options(&[nowhere.clone(), first, second])).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options(&[nowhere.clone(), first, second]))
+        .expect("the endpoints are valid");
     let failed = client.get("k").await.expect_err("the first reachable endpoint returns an error");
     assert!(matches!(failed, Error::Status { code: Code::Unavailable, .. }), "{failed}");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "second");
     drop(client);
-    let mut client = Client::new(options(&[nowhere])).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options(&[nowhere])).expect("the endpoints are valid");
     let failed = client.get("k").await.expect_err("no endpoint is reachable");
     assert!(matches!(failed, Error::Unreachable { .. }), "{failed}");
     servers.iter().for_each(JoinHandle::abort);
-    assert!(matches!(Client::new(options(&[])), Err(Error::Endpoint { .. })));
+    assert!(matches!(ClusterClient::pick_first(options(&[])), Err(Error::Endpoint { .. })));
 }
 
 #[tokio::test]
@@ -208,7 +211,7 @@ async fn sends_the_token_after_authentication() {
     let user = User { name: "root".to_owned(), password: "secret".to_owned() };
     assert!(!format!("{user:?}").contains("secret"));
     let options = Options { user: Some(user), ..options(&[address]) };
-    let mut client = Client::new(options).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options).expect("the endpoints are valid");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "for you");
     drop(client);
     server.abort();
@@ -228,7 +231,8 @@ async fn repeats_a_call_with_a_new_token() {
         _ => ok_response(&range_response("for you")),
     });
     let user = Some(User { name: "root".to_owned(), password: "secret".to_owned() });
-    let mut client = Client::new(Options { user, ..options(&[address]) }).expect("it is valid");
+    let client =
+        ClusterClient::pick_first(Options { user, ..options(&[address]) }).expect("it is valid");
     assert_eq!(client.get("k").await.expect("the server responds").kvs[0].value, "for you");
     server.abort();
 }
@@ -250,8 +254,8 @@ async fn reports_failed_authentication_and_continues_if_auth_is_disabled() {
             }
         });
         let user = Some(User { name: "root".to_owned(), password: "wrong".to_owned() });
-        let mut client =
-            Client::new(Options { user, ..options(&[address]) }).expect("the endpoints are valid");
+        let client = ClusterClient::pick_first(Options { user, ..options(&[address]) })
+            .expect("the endpoints are valid");
         match client.get("k").await {
             Ok(answer) => assert_eq!((&*answer.kvs[0].value, code), (&b"for all"[..], "9")),
             Err(Error::Authentication(error)) => assert!(error.to_string().ends_with(message)),
@@ -280,16 +284,16 @@ async fn a_watch_returns_events_until_it_is_cancelled() {
             cancel_reason: "enough".to_owned(),
             ..WatchResponse::default()
         };
-        let all =
-            [created, watch_response(&["a", "b"]), watch_response(&[]), watch_response(&["c"])];
+        let all = [created, watch_response(&["a", "b"]), watch_response(&["c"])];
         let messages = all.iter().chain([&ended]).map(frame).collect();
         TestResponse { messages, status: None }
     });
-    let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
-    let mut watch = client.watch_prefix("k", 5).await.expect("the watch is created");
-    assert_eq!(watch.next().await.expect("the watch returns events").len(), 2);
-    assert_eq!(watch.next().await.expect("the watch returns events").len(), 1);
-    assert_eq!(watch.next().await, Err(Error::Canceled("enough".to_owned())));
+    let client = ClusterClient::pick_first(options(&[address])).expect("the endpoints are valid");
+    let mut watch = Watcher::of_prefix(client, "k".into(), 5);
+    watch.next_events().await.expect("the watch is created");
+    assert_eq!(watch.next_events().await.expect("the watch returns events").len(), 2);
+    assert_eq!(watch.next_events().await.expect("the watch returns events").len(), 1);
+    assert_eq!(watch.next_events().await, Err(Error::Canceled("enough".to_owned())));
     drop(watch);
     server.abort();
 }
@@ -317,13 +321,14 @@ async fn a_watch_fails_when_the_server_stops_answering_pings() {
         std::future::pending::<()>().await;
         drop((connection, stream));
     });
-    let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
+    let client = ClusterClient::pick_first(options(&[address])).expect("the endpoints are valid");
     let before_connecting = tokio::time::Instant::now();
-    let mut watch = client.watch_prefix("k", 5).await.expect("the watch is created");
+    let mut watch = Watcher::of_prefix(client, "k".into(), 5);
+    watch.next_events().await.expect("the watch is created");
     fell_silent.send(()).expect("the server is running");
     tokio::time::pause();
     let paused = tokio::time::Instant::now();
-    let lost = watch.next().await.expect_err("the server does not respond");
+    let lost = watch.next_events().await.expect_err("the server does not respond");
     assert!(matches!(lost, Error::Lost(_)), "{lost}");
     // The minimum ping interval is ten seconds. It starts between the two instants.
     let (at_least, at_most) = (paused.elapsed(), before_connecting.elapsed());
@@ -334,13 +339,14 @@ async fn a_watch_fails_when_the_server_stops_answering_pings() {
 
 #[tokio::test]
 async fn rejects_invalid_grpc_messages() {
-    for bytes in [&b"\x01\0\0\0\x01x"[..], b"\0\xff\xff\xff\xff", b"\0\0\0\0\x02\xff\xff", b""] {
+    for bytes in [&b"\x01\0\0\0\x01x"[..], b"\0\0\0\0\x02\xff\xff", b""] {
         let (listener, address) = bind().await;
         let server = serve(listener, move |_, _, _| TestResponse {
             messages: vec![Bytes::from_static(bytes)],
             status: Some(("0", "")),
         });
-        let mut client = Client::new(options(&[address])).expect("the endpoints are valid");
+        let client =
+            ClusterClient::pick_first(options(&[address])).expect("the endpoints are valid");
         let lost = client.get("k").await.expect_err("the response is invalid");
         assert!(matches!(lost, Error::Lost(_)), "{lost}");
         drop(client);
@@ -356,14 +362,9 @@ fn channel(endpoints: &[String]) -> Channel {
 
 fn channel_with_limit(endpoints: &[String], max_send_bytes: usize) -> Channel {
     let options = ChannelOptions {
-        endpoints: endpoints.to_vec(),
-        dial_timeout: Duration::from_secs(20),
-        keepalive_time: Duration::ZERO,
-        keepalive_timeout: Duration::from_secs(20),
-        permit_without_stream: false,
-        tls: crate::Tls::default(),
         max_send_bytes,
         max_receive_bytes: 1000,
+        ..options(endpoints).for_channel()
     };
     Channel::new(options).expect("the endpoints are valid")
 }
@@ -506,16 +507,19 @@ async fn channel_that_fails_first(
 async fn a_stream_that_a_learner_refuses_is_repeated_with_its_request() {
     let (channel, calls) = channel_that_fails_first(3, ("9", LEARNER)).await;
     let mut call = channel.stream(PUT, &Metadata::default()).await.expect("it is reachable");
-    call.send(&range_response("v"), false).expect("the call is open");
+    call.send_bytes(&range_response("v").encode_to_vec(), false).expect("the call is open");
     // Each attempt to receive is dropped at its first wait.
     let response = loop {
         tokio::select! {
             biased;
-            response = call.next() => break response,
+            response = call.next_bytes() => break response,
             () = tokio::task::yield_now() => {}
         }
     };
-    assert_eq!((response, calls.load(Ordering::SeqCst)), (Ok(Some(range_response("v"))), 4));
+    assert_eq!(
+        (response, calls.load(Ordering::SeqCst)),
+        (Ok(Some(range_response("v").encode_to_vec().into())), 4)
+    );
 }
 
 #[tokio::test]
@@ -544,6 +548,7 @@ async fn a_watch_skips_a_learner() {
     let ((learner, first), (voter, second)) = (bind().await, bind().await);
     serve(learner, |_, _, _| error_response("9", LEARNER));
     serve(voter, |_, _, _| ok_response(&WatchResponse { created: true, ..Default::default() }));
-    let mut client = Client::new(options(&[first, second])).expect("the endpoints are valid");
-    client.watch_prefix("k", 0).await.expect("the voter responds");
+    let client =
+        ClusterClient::pick_first(options(&[first, second])).expect("the endpoints are valid");
+    Watcher::of_prefix(client, "k".into(), 0).next_events().await.expect("the voter responds");
 }

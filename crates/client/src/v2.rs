@@ -18,8 +18,8 @@ use proto::json::encode_base64;
 
 pub use response::{V2Error, V2Event, V2Node, V2Response};
 
-use crate::client::{Tls, User};
 use crate::endpoint::Endpoint;
+use crate::options::{Tls, User};
 use connection::{Connection, SendError};
 
 /// Upper limit of idle connections.

@@ -3,6 +3,7 @@ use std::time::Duration;
 use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use proto::mvccpb::Event;
 use proto::rpc;
 use tokio::time::sleep;
 
@@ -26,6 +27,13 @@ impl Watcher {
     /// Creates a watch, which starts with the first call of [`Watcher::next`].
     pub fn new(client: ClusterClient, request: WatchCreateRequest) -> Watcher {
         Watcher { client, request, stream: None, tries_other_members: false }
+    }
+
+    /// Creates a watch of all keys with a prefix.
+    pub fn of_prefix(client: ClusterClient, prefix: String, start_revision: i64) -> Watcher {
+        let (key, range_end) = proto::key_range::with_prefix(prefix.into());
+        let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        Watcher::new(client, request)
     }
 
     /// Returns a watch that also continues if its member is a learner or has no leader.
@@ -56,6 +64,16 @@ impl Watcher {
                     return WatchResponse { canceled: true, cancel_reason, ..Default::default() };
                 }
             }
+        }
+    }
+
+    /// Returns the events of the next response, which may have none. Unlike [`Watcher::next`], it
+    /// fails if the connection breaks.
+    pub async fn next_events(&mut self) -> Result<Vec<Event>, Error> {
+        let response = self.try_next().await?;
+        match response.canceled {
+            true => Err(Error::Canceled(cancel_reason(&response))),
+            false => Ok(response.events),
         }
     }
 

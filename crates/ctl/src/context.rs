@@ -33,6 +33,7 @@ pub(crate) struct Context {
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
     line_number: usize,
+    pub(crate) connection_problems: client::ConnectionProblems,
 }
 
 impl Context {
@@ -49,6 +50,7 @@ impl Context {
             stored_context: None,
             partial_line: Vec::new(),
             line_number: 0,
+            connection_problems: client::ConnectionProblems::default(),
         }
     }
 

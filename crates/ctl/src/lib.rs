@@ -17,11 +17,10 @@
 //!
 //! Files in reading order: `program`, `commands`, `commands/get`, `context`, `error`,
 //! `global_flags`, `environment`, `contexts`, `context_check`, `settings`, `srv_endpoints`,
-//! `connection_problems`, `streams`, `go_number`, `input`, `quoted`, `event_process`,
+//! `streams`, `go_number`, `input`, `quoted`, `event_process`,
 //! `waiting_members`, `v2_migration`.
 
 mod commands;
-mod connection_problems;
 mod context;
 mod context_check;
 mod contexts;

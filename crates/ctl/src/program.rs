@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use cli::program::{Request, Topic};
 
 use crate::commands::{PROGRAM, Run};
-use crate::connection_problems::ConnectionProblems;
 use crate::{Context, Error, Streams, v2, waiting_members};
 
 /// Runs the program with the arguments after its name.
@@ -40,17 +39,16 @@ pub fn run_with(
         }
     };
     let mut context = Context::new(arguments, variables, streams);
-    let problems = ConnectionProblems::default();
-    let _guard = tracing::subscriber::set_default(problems.clone());
     let Err(error) = run_command(run, &mut context) else { return 0 };
-    report(&mut context, &error, &problems);
+    report(&mut context, &error);
     error.code
 }
 
 /// Prints an error after the problems with connections. Port and TLS are not blamed if a member
 /// says that it waits for its cluster.
-fn report(context: &mut Context, error: &Error, problems: &ConnectionProblems) {
-    let waiting = if error.is_lost || problems.has_any() {
+fn report(context: &mut Context, error: &Error) {
+    let mut problems = context.connection_problems.list();
+    let waiting = if error.is_lost || !problems.is_empty() {
         waiting_members::ask(context)
     } else {
         Vec::new()
@@ -58,8 +56,8 @@ fn report(context: &mut Context, error: &Error, problems: &ConnectionProblems) {
     let advice =
         |text: &str| if waiting.is_empty() { format!("; check {text}") } else { String::new() };
     let source = advice(context.address_source());
-    let mut lines: Vec<_> =
-        problems.take().iter().map(|problem| format!("{problem}{source}")).collect();
+    problems.retain(|problem| matches!(problem, client::Error::Unreachable { .. }));
+    let mut lines: Vec<_> = problems.iter().map(|problem| format!("{problem}{source}")).collect();
     if error.is_lost {
         lines
             .push(format!("Error: {error}{}", advice("the port, and whether the server uses TLS")));

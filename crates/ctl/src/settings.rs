@@ -50,6 +50,7 @@ impl Settings {
             tls: tls(&tls_info, by_default, &["h2"])?,
             max_send_bytes: limit("max-request-bytes", MAX_REQUEST_BYTES),
             max_receive_bytes: limit("max-recv-bytes", MAX_RESPONSE_BYTES),
+            problems: context.connection_problems.clone(),
         };
         let token = Some(flags.text("auth-jwt-token").to_owned()).filter(|it| !it.is_empty());
         let user = match token {

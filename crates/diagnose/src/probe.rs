@@ -305,8 +305,11 @@ impl Prober {
         let status = match read_status(client).await {
             Ok(status) => status,
             Err(error) => {
-                state.rejects_login =
-                    matches!(error, CallError::Status { code: Code::InvalidArgument, .. });
+                state.rejects_login = matches!(
+                    error,
+                    CallError::Authentication(_)
+                        | CallError::Status { code: Code::InvalidArgument, .. }
+                );
                 state.error = reason(error);
                 return state;
             }

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
-use client::{Client, Error};
+use client::{ClusterClient, Error};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -46,21 +46,21 @@ impl PositionKey {
     }
 
     /// Reads the position.
-    pub(crate) async fn read(&mut self, client: &mut Client) -> Result<Option<Bytes>, Error> {
+    pub(crate) async fn read(&mut self, client: &ClusterClient) -> Result<Option<Bytes>, Error> {
         let stored = client.get(self.key.clone()).await?.kvs.into_iter().next();
         self.revision = stored.as_ref().map_or(0, |kv| kv.mod_revision);
         Ok(stored.map(|kv| kv.value))
     }
 
     /// Reads the revision that the position has now; 0 if there is none.
-    pub(crate) async fn read_revision(&self, client: &mut Client) -> Result<i64, Error> {
+    pub(crate) async fn read_revision(&self, client: &ClusterClient) -> Result<i64, Error> {
         Ok(client.get(self.key.clone()).await?.kvs.first().map_or(0, |kv| kv.mod_revision))
     }
 
     /// Executes operations, together with a write of the new position if there is one.
     pub(crate) async fn commit(
         &mut self,
-        client: &mut Client,
+        client: &ClusterClient,
         mut compare: Vec<Compare>,
         mut success: Vec<RequestOp>,
         position: Option<Bytes>,
@@ -71,7 +71,7 @@ impl PositionKey {
         let range = RangeRequest { key: self.key.clone(), ..Default::default() };
         let failure = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
         let request = TxnRequest { compare, success, failure };
-        let response = client.unary(&request).await?;
+        let response = client.write(&request).await?;
         if response.succeeded {
             let revision = response.header.map_or(0, |header| header.revision);
             if writes_position {

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use client::{Client, Options, V2Client, V2Error};
+use client::{ClusterClient, Options, V2Client, V2Error};
 
 use copier::Copier;
 pub use copier::{Comparison, Preview};
@@ -133,7 +133,7 @@ impl Migration {
         let mut options = self.target.clone();
         let first = self.attempts.fetch_add(1, Ordering::Relaxed) % options.endpoints.len().max(1);
         options.endpoints.rotate_left(first);
-        Ok(Target::new(Client::new(options)?, &self.target_prefix))
+        Ok(Target::new(ClusterClient::pick_first(options)?, &self.target_prefix))
     }
 
     async fn open(&self, resync: bool) -> Result<Copier, Failure> {

@@ -84,6 +84,7 @@ pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
         tls: tls(true, &["h2"])?,
         max_send_bytes: usize::MAX,
         max_receive_bytes: usize::MAX,
+        problems: client::ConnectionProblems::default(),
     };
     let (http_tls, unverified_tls) = (tls(true, &[])?, tls(false, &[])?);
     Ok(Connector { options, http_tls, unverified_tls, user: None, token: None })

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use api::{Services, Tracer};
-use client::Client;
+use client::ClusterClient;
 use config::{MemberConfig, TracingConfig};
 use proto::opentelemetry::any_value::Value;
 use proto::opentelemetry::span::SpanKind;
@@ -79,7 +79,7 @@ pub(crate) fn start(
     Ok(Some(SpanExporter { stop: Some(stop), thread: Some(thread) }))
 }
 
-fn collector_client(address: &str) -> anyhow::Result<Client> {
+fn collector_client(address: &str) -> anyhow::Result<ClusterClient> {
     let options = client::Options {
         endpoints: vec![address.to_owned()],
         dial_timeout: REQUEST_TIMEOUT,
@@ -89,7 +89,7 @@ fn collector_client(address: &str) -> anyhow::Result<Client> {
         user: None,
         tls: client::Tls { proxies: net::Proxies::for_grpc(), ..client::Tls::default() },
     };
-    Client::new(options).with_context(|| format!("collector of spans {address:?}"))
+    ClusterClient::pick_first(options).with_context(|| format!("collector of spans {address:?}"))
 }
 
 /// Returns the attributes that identify this member.
@@ -108,7 +108,7 @@ fn resource(tracing: &TracingConfig) -> Resource {
 struct ExportLoop {
     spans: mpsc::Receiver<Span>,
     tracer: Arc<Tracer>,
-    client: Client,
+    client: ClusterClient,
     resource: Resource,
     batch: Vec<Span>,
     /// Dropped spans since the last log line about them.
@@ -191,7 +191,7 @@ impl ExportLoop {
     /// Returns whether the batch is finished: accepted or rejected by the collector.
     async fn try_export(&mut self) -> bool {
         let request = request(&self.resource, &self.batch);
-        let sent = self.client.unary(&request).await;
+        let sent = self.client.write(&request).await;
         self.lost += self.tracer.take_dropped();
         match sent {
             Ok(response) => {

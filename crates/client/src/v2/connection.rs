@@ -13,8 +13,8 @@ use net::{Dialer, LocalDialer, Url};
 use tokio::time::timeout;
 
 use super::{Request, V2Response};
-use crate::client::Tls;
 use crate::endpoint::Endpoint;
+use crate::options::Tls;
 
 /// Upper limit of response bodies. The largest are those of whole trees.
 const MAX_BODY_BYTES: usize = 1 << 30;

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::Client;
+use client::ClusterClient;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
@@ -35,7 +35,7 @@ const RECORDS_PER_DELETION: usize = 10_000;
 /// The keys of a cluster below a prefix.
 #[derive(Debug)]
 pub(super) struct Target {
-    client: Client,
+    client: ClusterClient,
     prefix: String,
     /// The common prefix of all records, with a slash at the end.
     records: String,
@@ -148,7 +148,7 @@ pub(super) enum Action<'a> {
 
 impl Target {
     /// Slashes at the end of the prefix are ignored, because paths begin with one.
-    pub(super) fn new(client: Client, prefix: &str) -> Target {
+    pub(super) fn new(client: ClusterClient, prefix: &str) -> Target {
         let prefix = prefix.trim_end_matches('/');
         let name = prefix.replace('%', "%25").replace('/', "%2F");
         let records = format!("pintle-v2-migration/{name}/");
@@ -171,7 +171,7 @@ impl Target {
 
     /// Reads the stored position.
     pub(super) async fn read_position(&mut self) -> Result<Option<Position>, Failure> {
-        let Some(value) = self.position.read(&mut self.client).await? else { return Ok(None) };
+        let Some(value) = self.position.read(&self.client).await? else { return Ok(None) };
         let invalid = |error: String| {
             Failure::Refused(format!("the key {}position is not valid: {error}", self.records))
         };
@@ -185,7 +185,7 @@ impl Target {
 
     /// Returns an error if the last write of this process is lost.
     pub(super) async fn check_position(&mut self) -> Result<(), Failure> {
-        let revision = self.position.read_revision(&mut self.client).await?;
+        let revision = self.position.read_revision(&self.client).await?;
         if revision < self.position.revision() { Err(Failure::PositionLost) } else { Ok(()) }
     }
 
@@ -230,7 +230,7 @@ impl Target {
             let range_end = range_end.clone();
             let limit = KEYS_PER_PAGE;
             let request = RangeRequest { key, range_end, limit, keys_only, ..Default::default() };
-            let page = self.client.unary(&request).await?;
+            let page = self.client.read(&request).await?;
             page.kvs.iter().for_each(&mut visit);
             match page.kvs.last() {
                 Some(last) if page.more => key = key_after(&last.key),
@@ -252,7 +252,7 @@ impl Target {
             Some(path) => key_after(&[self.prefix.as_bytes(), path].concat()),
         };
         let request = RangeRequest { key, range_end, limit, ..Default::default() };
-        let page = self.client.unary(&request).await?;
+        let page = self.client.read(&request).await?;
         let prefix_len = self.prefix.len();
         Ok(page.kvs.into_iter().map(|kv| (kv.key.slice(prefix_len..), kv.value)).collect())
     }
@@ -266,7 +266,7 @@ impl Target {
             RequestOp { request: Some(Request::RequestRange(range)) }
         });
         let request = TxnRequest { success: success.collect(), ..Default::default() };
-        let response = self.client.unary(&request).await?;
+        let response = self.client.write(&request).await?;
         let mut kvs = response.responses.into_iter().map(|response| match response.response {
             Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
             _ => None,
@@ -303,7 +303,7 @@ impl Target {
             }
         }
         let value = serde_json::to_vec(position).expect("the position is valid JSON");
-        match self.position.commit(&mut self.client, compare, success, Some(value.into())).await? {
+        match self.position.commit(&self.client, compare, success, Some(value.into())).await? {
             Commit::Done(_) => Ok(true),
             Commit::Refused => Ok(false),
             Commit::Lost => Err(Failure::PositionLost),
@@ -314,7 +314,7 @@ impl Target {
     /// Creates a lease of this many seconds.
     pub(super) async fn grant_lease(&mut self, ttl: i64) -> Result<i64, Failure> {
         let request = LeaseGrantRequest { ttl, ..Default::default() };
-        let response = self.client.unary(&request).await?;
+        let response = self.client.write(&request).await?;
         Ok(response.id)
     }
 
@@ -329,7 +329,7 @@ impl Target {
         let ends = starts.iter().skip(1).cloned().chain([end]).collect::<Vec<_>>();
         for (key, range_end) in starts.into_iter().zip(ends) {
             let request = DeleteRangeRequest { key, range_end, ..Default::default() };
-            self.client.unary(&request).await?;
+            self.client.write(&request).await?;
         }
         Ok(())
     }

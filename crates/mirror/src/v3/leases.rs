@@ -63,14 +63,9 @@ impl Leases {
     pub(super) fn new(source: ClusterClient, target: Options) -> Result<Leases, Failure> {
         let request_timeout = target.request_timeout;
         let channel = Channel::new(ChannelOptions {
-            endpoints: target.endpoints,
-            dial_timeout: target.dial_timeout,
             keepalive_time: KEEPALIVE,
             keepalive_timeout: KEEPALIVE,
-            permit_without_stream: false,
-            tls: target.tls,
-            max_send_bytes: usize::MAX,
-            max_receive_bytes: usize::MAX,
+            ..target.for_channel()
         })?;
         let target = ClusterClient::new(channel, target.user, None)?;
         let (followed, has_lost_one) = Default::default();

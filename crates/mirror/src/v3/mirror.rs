@@ -221,7 +221,7 @@ impl<'a> Mirror<'a> {
             Some(_) if self.is_open && self.target.position_revision() > known_revision => {
                 return Err(Failure::Running);
             }
-            Some(stored) => wait_for_end(&mut self.target.client, &stored.lease).await?,
+            Some(stored) => wait_for_end(&self.target.client, &stored.lease).await?,
             None => {}
         }
         let has_copies = stored.is_some();

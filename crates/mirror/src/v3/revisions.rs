@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use client::{Client, Error, Options};
+use client::{ClusterClient, Error, Options, Watcher};
 use proto::mvccpb::event::EventType;
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::sync::mpsc;
@@ -90,9 +90,9 @@ impl GapWatch {
     pub(super) fn start(options: Options, prefix: String, mut next: i64) -> GapWatch {
         let (sender, gaps) = mpsc::channel(MAX_RANGES);
         let task = tokio::spawn(async move {
-            let mut watch = Client::new(options)?.watch_prefix(prefix, next).await?;
+            let mut watch = Watcher::of_prefix(ClusterClient::pick_first(options)?, prefix, next);
             loop {
-                for event in watch.next().await? {
+                for event in watch.next_events().await? {
                     let Some(kv) = &event.kv else { continue };
                     if next < kv.mod_revision {
                         // A gap that stays open is safe.

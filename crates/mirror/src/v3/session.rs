@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Client, Error as CallError, Options};
+use client::{ClusterClient, Error as CallError, Options};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -31,15 +31,15 @@ pub struct Session {
 impl Session {
     /// Creates the lease in the target.
     pub async fn start(options: Options) -> Result<Session, Failure> {
-        let mut client = Client::new(options.clone())?;
-        let id = grant(&mut client, 0, TTL).await?.id;
+        let client = ClusterClient::pick_first(options.clone())?;
+        let id = grant(&client, 0, TTL).await?.id;
         let renewal = tokio::spawn(async move {
             loop {
                 sleep(RENEWAL_INTERVAL).await;
-                if let Ok(0) = renew(&mut client, id).await {
+                if let Ok(0) = renew(&client, id).await {
                     // The target could not be reached for a while. Whether another mirror has
                     // started since then is checked by each write.
-                    let _ = grant(&mut client, id, TTL).await;
+                    let _ = grant(&client, id, TTL).await;
                 }
             }
         });
@@ -54,16 +54,16 @@ impl Session {
     /// Lets the next mirror start at once.
     pub async fn end(self) {
         self.renewal.abort();
-        let Ok(mut client) = Client::new(self.options) else { return };
+        let Ok(client) = ClusterClient::pick_first(self.options) else { return };
         let request = LeaseRevokeRequest { id: self.id };
-        let reply = client.unary(&request);
+        let reply = client.write(&request);
         // Otherwise the lease expires.
         let _ = timeout(END_TIMEOUT, reply).await;
     }
 }
 
 /// Waits until the session of an earlier mirror has ended. It is an error if it is renewed.
-pub(super) async fn wait_for_end(client: &mut Client, name: &str) -> Result<(), Failure> {
+pub(super) async fn wait_for_end(client: &ClusterClient, name: &str) -> Result<(), Failure> {
     let Ok(id) = i64::from_str_radix(name, 16) else { return Ok(()) };
     let mut first = None;
     loop {
@@ -82,19 +82,22 @@ pub(super) async fn wait_for_end(client: &mut Client, name: &str) -> Result<(), 
 }
 
 /// Creates a lease. With the ID 0, the server chooses one.
-async fn grant(client: &mut Client, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
-    client.unary(&LeaseGrantRequest { ttl, id }).await
+async fn grant(client: &ClusterClient, id: i64, ttl: i64) -> Result<LeaseGrantResponse, CallError> {
+    client.write(&LeaseGrantRequest { ttl, id }).await
 }
 
 /// Renews a lease, and returns its time in seconds; 0 if it has ended.
-async fn renew(client: &mut Client, id: i64) -> Result<i64, CallError> {
+async fn renew(client: &ClusterClient, id: i64) -> Result<i64, CallError> {
     let request = LeaseKeepAliveRequest { id };
-    let reply = client.unary(&request).await?;
+    let reply = client.write(&request).await?;
     Ok(reply.ttl)
 }
 
 /// Returns the state of a lease; its `ttl` is negative if it has ended.
-async fn time_to_live(client: &mut Client, id: i64) -> Result<LeaseTimeToLiveResponse, CallError> {
+async fn time_to_live(
+    client: &ClusterClient,
+    id: i64,
+) -> Result<LeaseTimeToLiveResponse, CallError> {
     let request = LeaseTimeToLiveRequest { id, keys: false };
-    client.unary(&request).await
+    client.read(&request).await
 }

@@ -1,7 +1,7 @@
 //! The cluster with the copies.
 
 use bytes::Bytes;
-use client::{Client, Error as CallError, Options};
+use client::{ClusterClient, Error as CallError, Options};
 use proto::Code;
 use proto::Message;
 use proto::etcdserverpb::request_op::Request;
@@ -27,7 +27,7 @@ const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 /// The copies, and the key with the position.
 #[derive(Debug)]
 pub struct Target {
-    pub(super) client: Client,
+    pub(super) client: ClusterClient,
     pub(super) options: Options,
     pub(super) names: Names,
     /// `None` if the user may not write it.
@@ -75,7 +75,7 @@ impl Target {
         target_prefix: &str,
         max_operations: usize,
     ) -> Result<Target, Failure> {
-        let client = Client::new(options.clone())?;
+        let client = ClusterClient::pick_first(options.clone())?;
         let names = Names { source: source_prefix.to_owned(), target: target_prefix.to_owned() };
         Ok(Target {
             client,
@@ -108,7 +108,7 @@ impl Target {
         if let Some(stored) = self.use_position_key(&name).await?
             && stored.cluster_id != cluster_id
         {
-            match wait_for_end(&mut self.client, &stored.lease).await {
+            match wait_for_end(&self.client, &stored.lease).await {
                 Err(Failure::Running) => drop(self.use_position_key(&name_with_id).await?),
                 result => result?,
             }
@@ -127,7 +127,7 @@ impl Target {
         // Permissions are also checked for a write whose condition is never met.
         let never = vec![has_revision(name.to_owned().into(), -1)];
         self.position_key =
-            match key.commit(&mut self.client, never, Vec::new(), Some(Bytes::new())).await {
+            match key.commit(&self.client, never, Vec::new(), Some(Bytes::new())).await {
                 Err(CallError::Status { code: Code::PermissionDenied, .. }) => None,
                 result => result.map(|_| Some(key))?,
             };
@@ -154,7 +154,7 @@ impl Target {
             }
             return Ok(self.position_in_memory.clone());
         };
-        let Some(value) = key.read(&mut self.client).await? else { return Ok(None) };
+        let Some(value) = key.read(&self.client).await? else { return Ok(None) };
         let mut position = Position::parse(&value).map_err(|error| {
             Failure::Refused(format!(
                 "the value of the key {key} is no position: {error}; delete it to copy all keys"
@@ -167,7 +167,7 @@ impl Target {
     /// Returns an error if the last write of this mirror is lost, or another one has taken over.
     pub(super) async fn check_position(&mut self) -> Result<(), Failure> {
         let is_current = match &self.position_key {
-            Some(key) => key.read_revision(&mut self.client).await? == key.revision(),
+            Some(key) => key.read_revision(&self.client).await? == key.revision(),
             None if !self.is_readable => true,
             None => match self.client.get(from_key(self.names.copy_of(b"")).0).await {
                 Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
@@ -198,7 +198,7 @@ impl Target {
         let mut request = RangeRequest { key, range_end, ..Default::default() };
         while self.is_readable {
             request.limit = self.page_limit.keys;
-            let page = self.client.unary(&request).await;
+            let page = self.client.read(&request).await;
             let page = match page {
                 // The response may have been too large.
                 Err(CallError::Lost(_) | CallError::Timeout) if request.limit > 1 => {
@@ -285,7 +285,7 @@ impl Target {
     async fn put_alone(&mut self, operation: &RequestOp, error: Failure) -> Result<i64, Failure> {
         let Some(Request::RequestPut(put)) = &operation.request else { return Err(error) };
         self.check_position().await?;
-        match self.client.unary(put).await {
+        match self.client.write(put).await {
             Ok(reply) => Ok(reply.header.map_or(0, |header| header.revision)),
             Err(
                 error @ CallError::Status {
@@ -309,10 +309,10 @@ impl Target {
     ) -> Result<i64, Failure> {
         let Some(key) = &mut self.position_key else {
             let request = TxnRequest { success, ..Default::default() };
-            let reply = self.client.unary(&request).await;
+            let reply = self.client.write(&request).await;
             return Ok(reply.map_err(write_failure)?.header.map_or(0, |header| header.revision));
         };
-        let result = key.commit(&mut self.client, Vec::new(), success, position).await;
+        let result = key.commit(&self.client, Vec::new(), success, position).await;
         match result.map_err(write_failure)? {
             Commit::Done(revision) => Ok(revision),
             Commit::Refused | Commit::TakenOver | Commit::Lost => Err(Failure::PositionLost),

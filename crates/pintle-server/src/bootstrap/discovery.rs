@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use client::{Client, Error, User};
+use client::{ClusterClient, Error, User, Watcher};
 use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
-use proto::etcdserverpb::RangeResponse;
+use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
 use proto::mvccpb::{Event, KeyValue, event::EventType};
 
 use super::registry::{
@@ -92,7 +92,7 @@ pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> 
 /// A client of the discovery service.
 pub(super) struct DiscoveryClient<'a> {
     config: &'a config::DiscoveryConfig,
-    client: Client,
+    client: ClusterClient,
     backoff: Backoff,
 }
 
@@ -112,7 +112,7 @@ impl<'a> DiscoveryClient<'a> {
             user: user(&config.user, &config.password),
             tls: tls(&config.tls)?,
         };
-        let client = Client::new(options).map_err(|error| error.to_string())?;
+        let client = ClusterClient::pick_first(options).map_err(|error| error.to_string())?;
         Ok(DiscoveryClient { config, client, backoff: Backoff::default() })
     }
 
@@ -182,7 +182,9 @@ impl<'a> DiscoveryClient<'a> {
         };
         let size = parse_size(&String::from_utf8_lossy(&size.value))?;
         let prefix = members_prefix(&self.config.token);
-        let response = self.client.get_prefix(prefix.clone()).await;
+        let (key, range_end) = proto::key_range::with_prefix(prefix.clone().into());
+        let response =
+            self.client.read(&RangeRequest { key, range_end, ..Default::default() }).await;
         let message = "failed to get cluster members from discovery service";
         let RangeResponse { header, kvs, .. } =
             response.map_err(|error| self.log_failure(message, Key::Members(&prefix), error))?;
@@ -196,8 +198,10 @@ impl<'a> DiscoveryClient<'a> {
     }
 
     async fn register(&mut self, key: &str, urls: &str) -> Result<(), String> {
+        let value = urls.to_owned().into();
+        let put = PutRequest { key: key.to_owned().into(), value, ..Default::default() };
         loop {
-            match self.client.put(key.to_owned(), urls.to_owned()).await {
+            match self.client.write(&put).await {
                 Ok(_) => break,
                 Err(error) => {
                     let message = "failed to register members itself to the discovery service";
@@ -216,12 +220,9 @@ impl<'a> DiscoveryClient<'a> {
         let prefix = members_prefix(&self.config.token);
         self.log_found_members("waiting for peers from discovery service", state);
         let message = "failed to watch cluster members in discovery service";
-        let watch = self.client.watch_prefix(prefix.clone(), state.revision + 1).await;
-        let mut watch =
-            watch.map_err(|error| self.log_failure(message, Key::Members(&prefix), error))?;
-        self.backoff.reset();
+        let mut watch = Watcher::of_prefix(self.client.clone(), prefix.clone(), state.revision + 1);
         while state.registered.len() < state.size {
-            let events = watch.next().await;
+            let events = watch.next_events().await;
             let events =
                 events.map_err(|error| self.log_failure(message, Key::Members(&prefix), error))?;
             for Event { r#type, kv, .. } in events {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::{Client, Error, User};
+use client::{ClusterClient, Error, User};
 use config::MemberConfig;
 use net::{ClientTls, TlsInfo, Url};
 use node::rejoin::{MemberList, Quorum};
@@ -40,7 +40,7 @@ pub(super) struct Admin {
 }
 
 struct Session {
-    client: Client,
+    client: ClusterClient,
     is_root: bool,
 }
 
@@ -80,13 +80,13 @@ impl Admin {
         &self,
         (url, remote_address): (String, Option<IpAddr>),
         user: Option<User>,
-    ) -> Result<Client, String> {
+    ) -> Result<ClusterClient, String> {
         if Url::parse(&url).is_ok_and(|url| url.scheme().is_secure()) {
             self.check_tls()?;
         }
         let (endpoints, mut options) = (vec![url], self.options.clone());
         options.tls.remote_address = remote_address;
-        Client::new(client::Options { endpoints, user, ..options }).map_err(explain)
+        ClusterClient::pick_first(client::Options { endpoints, user, ..options }).map_err(explain)
     }
 
     /// Returns the user with which this member may log in at a URL.
@@ -113,10 +113,10 @@ impl Admin {
         let timeout = self.options.dial_timeout;
         async move {
             let mut client = anonymous?;
-            let mut listed = list(&mut client, false).await;
+            let mut listed = list(&client, false).await;
             if listed.as_ref().is_err_and(Error::needs_new_token) {
                 let named = match cluster_id {
-                    Some(_) => ask_cluster_id(&mut client).await?,
+                    Some(_) => ask_cluster_id(&client).await?,
                     None => None,
                 };
                 match (named, stand_in) {
@@ -126,11 +126,11 @@ impl Admin {
                     (None, Some(list)) => return Ok(list),
                     _ => client = logged_in?,
                 }
-                listed = list(&mut client, false).await;
+                listed = list(&client, false).await;
             }
             let (list, sender) = listed.map_err(explain)?;
             let peers = Peers { members: list.members.clone(), dialer, timeout };
-            peers.check_same_process(&mut client, sender).await.map(|()| list)
+            peers.check_same_process(&client, sender).await.map(|()| list)
         }
     }
 
@@ -142,7 +142,7 @@ impl Admin {
         own_peer_urls: &[String],
     ) -> Result<Quorum, String> {
         if let Some(session) = &mut self.session
-            && let Ok(list) = confirm(&mut session.client, cluster_id, &peers, own_peer_urls).await
+            && let Ok(list) = confirm(&session.client, cluster_id, &peers, own_peer_urls).await
         {
             return Ok(list);
         }
@@ -157,11 +157,11 @@ impl Admin {
             .flat_map(|member| client_urls(member, self.user.is_some()));
         let mut asking = JoinSet::new();
         for url in urls.collect::<BTreeSet<_>>() {
-            let mut client = self.client_of((url.clone(), None), self.user_at(&url)?)?;
+            let client = self.client_of((url.clone(), None), self.user_at(&url)?)?;
             let own_urls = own_peer_urls.to_vec();
             let peers = peers.clone();
             asking.spawn(async move {
-                (confirm(&mut client, cluster_id, &peers, &own_urls).await, client, url)
+                (confirm(&client, cluster_id, &peers, &own_urls).await, client, url)
             });
         }
         let mut errors = BTreeSet::new();
@@ -205,10 +205,10 @@ impl Admin {
     /// the only sign of a copy whose other members run etcd, and so report no process id.
     pub(super) async fn check_no_twin(&self, id: MemberId, urls: &[Url]) -> Result<(), String> {
         for url in urls.iter().map(Url::to_string) {
-            let Ok(mut client) = self.client_of((url.clone(), None), self.user_at(&url)?) else {
+            let Ok(client) = self.client_of((url.clone(), None), self.user_at(&url)?) else {
                 continue;
             };
-            let status = tokio::time::timeout(TWIN_TIMEOUT, client.unary(&StatusRequest {})).await;
+            let status = tokio::time::timeout(TWIN_TIMEOUT, client.read(&StatusRequest {})).await;
             let header = status.ok().and_then(|status| status.ok()?.header);
             if header.is_some_and(|header| header.member_id == id.0) {
                 return Err(format!(
@@ -241,7 +241,7 @@ impl Admin {
 
     async fn call<R: Rpc>(&mut self, what: &str, request: &R) -> Result<R::Reply, String> {
         let session = self.session.as_mut().ok_or("no member has confirmed the list")?;
-        let reply = session.client.unary(request).await;
+        let reply = session.client.write(request).await;
         reply.map_err(|error| format!("the cluster did not {what}: {}", explain(error)))
     }
 }
@@ -264,13 +264,13 @@ fn client_urls(member: &Member, has_password: bool) -> Vec<String> {
 
 /// Returns the member list after a linearizable read, which etcd 3.4 does not offer for the list.
 async fn confirm(
-    client: &mut Client,
+    client: &ClusterClient,
     cluster_id: u64,
     peers: &Peers,
     own_peer_urls: &[String],
 ) -> Result<Quorum, String> {
     let read = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
-    let header = client.unary(&read).await.map_err(explain)?.header.unwrap_or_default();
+    let header = client.read(&read).await.map_err(explain)?.header.unwrap_or_default();
     let (list, sender) = list(client, true).await.map_err(explain)?;
     if list.cluster_id != cluster_id {
         return Err(format!("it belongs to another cluster, {:x}", list.cluster_id));
@@ -283,8 +283,8 @@ async fn confirm(
 }
 
 /// Returns the id of a server's cluster without a login. etcd 3.6 and older do not tell it.
-async fn ask_cluster_id(client: &mut Client) -> Result<Option<u64>, String> {
-    match client.unary(&AuthStatusRequest {}).await {
+async fn ask_cluster_id(client: &ClusterClient) -> Result<Option<u64>, String> {
+    match client.read(&AuthStatusRequest {}).await {
         Ok(reply) => Ok(Some(reply.header.unwrap_or_default().cluster_id)),
         Err(Error::Status { code: Code::Unimplemented, .. }) => Ok(None),
         Err(error) if error.needs_new_token() => Ok(None),
@@ -293,8 +293,8 @@ async fn ask_cluster_id(client: &mut Client) -> Result<Option<u64>, String> {
 }
 
 /// Returns the member list, and the id of the member that has sent it.
-async fn list(client: &mut Client, linearizable: bool) -> Result<(MemberList, u64), Error> {
-    let reply = client.unary(&MemberListRequest { linearizable }).await?;
+async fn list(client: &ClusterClient, linearizable: bool) -> Result<(MemberList, u64), Error> {
+    let reply = client.read(&MemberListRequest { linearizable }).await?;
     let header = reply.header.unwrap_or_default();
     Ok((member_list(header.cluster_id, reply.members), header.member_id))
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use client::{Client, Error};
+use client::{ClusterClient, Error};
 use node::Member;
 use peer::{Dialer, member_status};
 use proto::Code;
@@ -24,10 +24,10 @@ impl Peers {
     /// `member_id` is from the server's last reply. Two processes of etcd cannot be told apart.
     pub(super) async fn check_same_process(
         &self,
-        client: &mut Client,
+        client: &ClusterClient,
         member_id: u64,
     ) -> Result<(), String> {
-        let (member_id, process_id) = match client.unary(&ProcessRequest {}).await {
+        let (member_id, process_id) = match client.read(&ProcessRequest {}).await {
             // A balancer may have chosen another member for this call.
             Ok(reply) => (reply.header.unwrap_or_default().member_id, Some(reply.process_id)),
             Err(Error::Status { code: Code::Unimplemented, .. }) => (member_id, None),

@@ -35,6 +35,7 @@ pub(super) async fn channel_options<L: DnsLookup>(
         tls: tls(flags)?,
         max_send_bytes: bytes("max-send-bytes", SEND_BYTES),
         max_receive_bytes: bytes("max-recv-bytes", RECEIVE_BYTES),
+        problems: client::ConnectionProblems::default(),
     })
 }
 

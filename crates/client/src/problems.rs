@@ -1,0 +1,28 @@
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::Error;
+
+/// The reasons why the connections of some channels have failed or were lost. A channel tries
+/// again, so a call that fails at last only knows that its time is over. Clones share the list.
+#[derive(Debug, Clone, Default)]
+pub struct ConnectionProblems(Arc<Mutex<Vec<Error>>>);
+
+/// The number of different reasons that are kept.
+const MAX_PROBLEMS: usize = 100;
+
+impl ConnectionProblems {
+    /// Returns the problems so far, each once.
+    pub fn list(&self) -> Vec<Error> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Keeps an error if it is about a connection.
+    pub(crate) fn note(&self, error: &Error) {
+        if matches!(error, Error::Lost(_) | Error::Unreachable { .. }) {
+            let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if known.len() < MAX_PROBLEMS && !known.contains(error) {
+                known.push(error.clone());
+            }
+        }
+    }
+}
