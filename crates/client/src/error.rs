@@ -70,6 +70,14 @@ impl Error {
         matches!(self, Error::Status { code, .. } if !RETRYABLE.contains(code))
     }
 
+    /// Returns the text of the error, without the code of a status.
+    pub fn message(self) -> String {
+        match self {
+            Error::Status { message, .. } => message,
+            other => other.to_string(),
+        }
+    }
+
     /// Returns true if a learner has refused the call without executing it.
     pub fn is_from_learner(&self) -> bool {
         const MESSAGE: &str = "etcdserver: rpc not supported for learner";

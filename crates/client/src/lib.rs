@@ -21,7 +21,8 @@
 //! This crate does not depend on the files of a member or on who is the leader.
 //!
 //! Files in reading order: `options`, `channel`, `problems`, `cluster_client`, `watcher`,
-//! `past_events`, `connector`, `endpoint`, `connection`, `call`, `error`; `v2`.
+//! `past_events`, `page_reader`, `key_writer`, `connector`, `endpoint`, `connection`, `call`,
+//! `error`; `v2`.
 
 mod call;
 mod channel;
@@ -30,7 +31,9 @@ mod connection;
 mod connector;
 mod endpoint;
 mod error;
+mod key_writer;
 mod options;
+mod page_reader;
 mod past_events;
 mod problems;
 #[cfg(test)]
@@ -45,7 +48,9 @@ pub use connection::{Metadata, connect};
 pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;
+pub use key_writer::{ConditionalPut, KeyWriter, PutOutcome, has_revision};
 pub use options::{Options, Tls, User};
+pub use page_reader::PageReader;
 pub use past_events::read_past_events;
 pub use problems::ConnectionProblems;
 pub use v2::{V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};

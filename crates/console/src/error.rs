@@ -84,10 +84,7 @@ impl From<CallError> for Error {
             }
             _ => Kind::Unavailable,
         };
-        match error {
-            CallError::Status { message, .. } => Self::new(kind, message),
-            error => Self::new(kind, error.to_string()),
-        }
+        Self::new(kind, error.message())
     }
 }
 

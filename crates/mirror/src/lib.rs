@@ -12,9 +12,8 @@
 //! This crate does not depend on flags, exit codes, signals or a terminal. The caller passes
 //! clients, receives messages and progress through a `Report`, and adds remedies to a `Failure`.
 //!
-//! Files in reading order: `position_key`, `source_processes`, `retry`, `limits`, `v3`, `v2`.
+//! Files in reading order: `position_key`, `source_processes`, `retry`, `v3`, `v2`.
 
-mod limits;
 mod position_key;
 mod retry;
 mod source_processes;

@@ -5,13 +5,15 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error};
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use client::{ClusterClient, Error, has_revision};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+
+/// Upper limit of the data in a transaction, if it has several keys. etcd's limit is 1.5 MiB.
+pub(crate) const TRANSACTION_BYTES: usize = 1 << 20;
 
 /// The key with the position. All copies are written by transactions that have its revision as a
 /// condition. So they fail as soon as another process has written the position.
@@ -96,17 +98,6 @@ impl PositionKey {
 impl fmt::Display for PositionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&String::from_utf8_lossy(&self.key))
-    }
-}
-
-/// Returns the condition that a key was last written at this revision; 0 if it must not exist.
-pub(crate) fn has_revision(key: Bytes, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        key,
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Default::default()
     }
 }
 

@@ -54,6 +54,8 @@ pub struct Undeleted {
     pub existing: u64,
     /// The number of those that were left out because their lease has ended.
     pub without_lease: u64,
+    /// The number of those that were left out because they are named like locks.
+    pub locks: u64,
     /// Whether nothing was written.
     pub is_dry_run: bool,
 }
@@ -128,7 +130,8 @@ impl Printable for Deletions {
 
 impl Printable for Undeleted {
     fn simple(&self, hex: bool) -> String {
-        let Self { restored, deleted_later, failed, existing, without_lease, is_dry_run } = self;
+        let Self { restored, deleted_later, failed, existing, without_lease, is_dry_run, .. } =
+            self;
         let verb = if *is_dry_run { "would restore" } else { "restored" };
         let mut text = format!(
             "{verb} {} keys; skipped {existing} that exist and {without_lease} whose lease has \

@@ -1,23 +1,20 @@
 //! Export, import and Undo, for v3 keys. `web/key-file.js` has the file format.
 //!
-//! The guarantee: no write of another client is replaced. Each key is put in a transaction of its
-//! own, and only if it is missing or still has the revision that the page was told.
+//! The guarantee: no write of another client is replaced. A key is put only if it is missing, or
+//! still has the revision that the page was told.
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError};
+use client::{ClusterClient, ConditionalPut, KeyWriter, PutOutcome};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::Code;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{PutRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Arguments;
 use super::spans::Span;
-use super::v3::{Readable, Scan, is_unchanged};
-use crate::error::{Error, Kind};
+use super::v3::{Readable, Scan};
+use crate::error::Error;
 use crate::json::{Base64, Revision, base64, lease_id};
 use crate::session::Session;
 
@@ -26,8 +23,6 @@ const PAGE_KEYS: usize = 1000;
 const PAGE_BYTES: usize = 1 << 20;
 /// The number of requests in flight.
 const PARALLEL: usize = 32;
-const REFUSALS: [Code; 3] =
-    [Code::InvalidArgument, Code::PermissionDenied, Code::ResourceExhausted];
 
 /// Some keys of a file.
 #[derive(Debug, Deserialize)]
@@ -91,7 +86,8 @@ pub(crate) async fn compare(session: &Session<'_>, batch: Batch) -> Result<Value
 /// The call `import`.
 pub(crate) async fn import(session: &Session<'_>, batch: Batch) -> Result<Value, Error> {
     let puts = batch.keys.into_iter().map(|Imported { key, value, revision }| {
-        (PutRequest { key: key.0, value: value.0, ..Default::default() }, revision.0)
+        let put = PutRequest { key: key.0, value: value.0, ..Default::default() };
+        ConditionalPut { put, replaces: Some(revision.0) }
     });
     put_all(&session.client, puts.collect()).await
 }
@@ -107,9 +103,7 @@ pub(crate) async fn undelete(session: &Session<'_>, arguments: Arguments) -> Res
     } else {
         (client.read(&RangeRequest { revision, ..read_request(key) }).await?.kvs, None)
     };
-    let puts = keys.into_iter().map(|KeyValue { key, value, lease, .. }| {
-        (PutRequest { key, value, lease, ..Default::default() }, 0)
-    });
+    let puts = keys.into_iter().map(ConditionalPut::if_missing);
     let mut reply = put_all(client, puts.collect()).await?;
     reply["next"] = next.into();
     Ok(reply)
@@ -119,52 +113,22 @@ fn read_request(key: Bytes) -> RangeRequest {
     RangeRequest { key, ..Default::default() }
 }
 
-/// Returns the number of keys that were put, and the others with the reason.
-async fn put_all(client: &ClusterClient, puts: Vec<(PutRequest, i64)>) -> Result<Value, Error> {
-    let count = puts.len();
-    let outcomes = stream::iter(puts).map(|(put, revision)| async move {
-        let reason = put_if_unchanged(client, &put, revision).await?;
-        Ok::<_, Error>(reason.map(|reason| json!({ "key": base64(&put.key), "reason": reason })))
-    });
-    let outcomes: Vec<_> = outcomes.buffered(PARALLEL).try_collect().await?;
-    let skipped: Vec<_> = outcomes.into_iter().flatten().collect();
-    Ok(json!({ "written": count - skipped.len(), "skipped": skipped }))
-}
-
-/// Returns the reason if the key was not put. A key that already has the value counts as put, so
-/// that an interrupted call can be repeated.
-async fn put_if_unchanged(
-    client: &ClusterClient,
-    put: &PutRequest,
-    revision: i64,
-) -> Result<Option<String>, Error> {
-    // The owner of a lock may have unlocked meanwhile, and a waiter may have become the holder.
-    if put.lease != 0 && put.key.ends_with(format!("/{:x}", put.lease).as_bytes()) {
-        return Ok(Some("it is named like a lock, which only its owner may take".to_owned()));
-    }
-    let branch = |request| vec![RequestOp { request: Some(request) }];
-    let txn = TxnRequest {
-        compare: vec![is_unchanged(put.key.clone(), revision)],
-        success: branch(Request::RequestPut(put.clone())),
-        failure: branch(Request::RequestRange(read_request(put.key.clone()))),
-    };
-    let is_equal = |kv: &KeyValue| kv.value == put.value && kv.lease == put.lease;
-    match client.write(&txn).await {
-        Ok(reply) if reply.succeeded => Ok(None),
-        Ok(reply) => match reply.responses.into_iter().find_map(|op| op.response) {
-            Some(Response::ResponseRange(range)) if range.kvs.iter().any(is_equal) => Ok(None),
-            _ => Ok(Some("somebody else has changed it meanwhile".to_owned())),
-        },
-        Err(CallError::Status { code: Code::NotFound, .. }) => {
-            Ok(Some("its lease has ended".to_owned()))
+/// Returns the number of keys that were put, and the others with the reason. A key that already has
+/// the value counts as put, so that an interrupted call can be repeated.
+async fn put_all(client: &ClusterClient, puts: Vec<ConditionalPut>) -> Result<Value, Error> {
+    let writer = KeyWriter::new(client.clone(), false);
+    let mut skipped = Vec::new();
+    for batch in KeyWriter::batches(&puts) {
+        for (ConditionalPut { put, .. }, outcome) in batch.iter().zip(writer.write(batch).await?) {
+            let reason = match outcome {
+                PutOutcome::Created | PutOutcome::Overwritten | PutOutcome::Unchanged => continue,
+                PutOutcome::Differs => "somebody else has changed it meanwhile",
+                PutOutcome::LeaseEnded => "its lease has ended",
+                PutOutcome::Lock => "it is named like a lock, which only its owner may take",
+                PutOutcome::Refused(error) => &error.message(),
+            };
+            skipped.push(json!({ "key": base64(&put.key), "reason": reason }));
         }
-        // After other errors, the key may have been put.
-        Err(error @ CallError::Status { code, .. }) if REFUSALS.contains(&code) => {
-            match Error::from(error) {
-                error if error.kind == Kind::Login => Err(error),
-                error => Ok(Some(error.message)),
-            }
-        }
-        Err(error) => Err(error.into()),
     }
+    Ok(json!({ "written": puts.len() - skipped.len(), "skipped": skipped }))
 }

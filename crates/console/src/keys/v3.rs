@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, Watcher};
+use client::{ClusterClient, Error as CallError, PageReader, Watcher, has_revision};
 use futures_util::future::select_all;
 use proto::Code;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -28,11 +28,7 @@ use crate::users;
 
 /// The time after which a page ends, even if it is not full.
 const PAGE_TIME: Duration = Duration::from_millis(200);
-/// A scan reads at first this many keys at once, and then about this many bytes.
-const FIRST_SCAN_KEYS: i64 = 16;
 const SCAN_BYTES: usize = 512 << 10;
-/// The most values in a read, which may be far larger than those before them.
-const MAX_SCAN_VALUES: i64 = 2000;
 
 /// The keys with a prefix that the user may read.
 pub(super) struct Readable {
@@ -46,7 +42,7 @@ pub(super) struct Scan<'a> {
     readable: &'a Readable,
     /// The first span that is not read yet.
     pub(super) next: Option<Span>,
-    limit: i64,
+    pages: PageReader,
     keys_only: bool,
     /// 0 for the current one.
     revision: i64,
@@ -55,29 +51,18 @@ pub(super) struct Scan<'a> {
 impl<'a> Scan<'a> {
     pub(super) fn new(readable: &'a Readable, from: &Bytes, revision: i64) -> Self {
         let next = readable.starting_at(from);
-        Self { readable, next, limit: FIRST_SCAN_KEYS, keys_only: false, revision }
+        Self { readable, next, pages: PageReader::new(SCAN_BYTES), keys_only: false, revision }
     }
 
     /// Returns the next keys. There may be none although the scan has not ended.
     pub(super) async fn read(&mut self, client: &ClusterClient) -> Result<Vec<KeyValue>, Error> {
-        let Self { limit, keys_only, revision, .. } = *self;
+        let Self { keys_only, revision, .. } = *self;
         let Some(span) = &self.next else { return Ok(Vec::new()) };
         // A member that is behind may not have the revision yet.
         let serializable = revision == 0;
-        let range = RangeRequest { keys_only, limit, revision, serializable, ..request(span) };
-        let reply = match client.read(&range).await {
-            // The reply is too large.
-            Err(CallError::Status { code: Code::ResourceExhausted, .. }) if limit > 1 => {
-                self.limit = 1;
-                return Ok(Vec::new());
-            }
-            reply => reply?,
-        };
+        let range = RangeRequest { keys_only, revision, serializable, ..request(span) };
+        let reply = self.pages.read(client, &range).await?;
         self.next = self.readable.after_reply(span, &reply);
-        let bytes: usize = reply.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-        let fitting = (SCAN_BYTES * reply.kvs.len() / bytes.max(1)) as i64;
-        let most = if keys_only { i64::MAX } else { MAX_SCAN_VALUES };
-        self.limit = fitting.clamp(1, 8 * limit).min(most);
         Ok(reply.kvs)
     }
 }
@@ -242,7 +227,7 @@ pub(super) async fn put(
     revision: i64,
 ) -> Result<(), Error> {
     let put = PutRequest { key, value, ignore_lease: revision > 0, ..Default::default() };
-    let guard = is_unchanged(put.key.clone(), revision);
+    let guard = has_revision(put.key.clone(), revision);
     write_if(session, guard, Request::RequestPut(put)).await.map(drop)
 }
 
@@ -289,11 +274,6 @@ pub(super) async fn delete(
     let response = reply.responses.into_iter().find_map(|op| op.response);
     let has_deleted = matches!(response, Some(Response::ResponseDeleteRange(it)) if it.deleted > 0);
     Ok(has_deleted.then(|| reply.header.unwrap_or_default().revision - 1))
-}
-
-/// Returns the condition that a key still has a revision; 0 is for a key that does not exist.
-pub(super) fn is_unchanged(key: Bytes, revision: i64) -> Compare {
-    compare(key, Bytes::new(), CompareResult::Equal, revision)
 }
 
 fn compare(key: Bytes, range_end: Bytes, result: CompareResult, revision: i64) -> Compare {

@@ -4,7 +4,7 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
 use cli::{FlagKind, flag};
-use client::{ClusterClient, Error as CallError};
+use client::{Error as CallError, PageReader};
 use print::progress::{Progress, Unit};
 use proto::Code;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
@@ -16,10 +16,8 @@ use super::{Command, KEY_VALUE};
 use crate::key_file::Line;
 use crate::{Context, Error};
 
-/// The size of a page follows from that of the last one, up to these limits.
-const PAGE_BYTES: usize = 4 << 20;
-const MAX_PAGE_KEYS: usize = 2000;
-const FIRST_PAGE_KEYS: i64 = 8;
+/// The output is written in parts of this size.
+const OUTPUT_BYTES: usize = 4 << 20;
 
 /// `export`.
 pub(super) const COMMAND: Command = Command {
@@ -66,47 +64,36 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     if flags.is_given("run") && !has_backup {
         return Err(Error::bad_arguments("--run needs --from-backup"));
     }
+    let mut pages = PageReader::default();
     if has_backup {
         let state =
             with_backup(context, move |it, run| it.read_state(revision, &time, run)).await?;
         state.meaning.iter().try_for_each(|meaning| context.write_error_line(meaning))?;
-        let read = async |page: &RangeRequest| {
-            state.range(page).map_err(|error| Error::failed(error.to_string()))
+        let read = async |range: &RangeRequest| {
+            let page = state.range(&pages.request(range)).inspect(|page| pages.adapt(range, page));
+            page.map_err(|error| Error::failed(error.to_string()))
         };
         return write_pages(context, prefix, revision, read).await;
     }
     let (client, _) = context.client_for_bulk().await?;
-    write_pages(context, prefix, revision, async |page| read_page(&client, page.clone()).await)
-        .await
-}
-
-/// Reads a page, or a smaller one if its values are much larger than those before.
-async fn read_page(client: &ClusterClient, mut page: RangeRequest) -> Result<RangeResponse, Error> {
-    loop {
-        match client.read(&page).await {
-            Err(CallError::Status { code: Code::ResourceExhausted, .. } | CallError::Timeout)
-                if page.limit > 1 =>
-            {
-                page.limit = if page.limit > FIRST_PAGE_KEYS { FIRST_PAGE_KEYS } else { 1 };
-            }
-            Err(CallError::Status { code: Code::OutOfRange, message }) => {
-                let remedy = "export the newest revision, or use --from-backup URL";
-                return Err(Error::failed(format!("{message}: {remedy}")));
-            }
-            reply => return Ok(reply?),
+    let read = async |range: &RangeRequest| match pages.read(&client, range).await {
+        Err(CallError::Status { code: Code::OutOfRange, message }) => {
+            let remedy = "export the newest revision, or use --from-backup URL";
+            Err(Error::failed(format!("{message}: {remedy}")))
         }
-    }
+        page => Ok(page?),
+    };
+    write_pages(context, prefix, revision, read).await
 }
 
 async fn write_pages(
     context: &mut Context,
     prefix: Bytes,
     revision: i64,
-    read: impl AsyncFn(&RangeRequest) -> Result<RangeResponse, Error>,
+    mut read: impl AsyncFnMut(&RangeRequest) -> Result<RangeResponse, Error>,
 ) -> Result<(), Error> {
     let (key, range_end) = key_range::with_prefix(prefix.clone());
-    let mut page =
-        RangeRequest { key, range_end, revision, limit: FIRST_PAGE_KEYS, ..Default::default() };
+    let mut page = RangeRequest { key, range_end, revision, ..Default::default() };
     let mut reply = read(&page).await?;
     if revision == 0 {
         page.revision = reply.header.unwrap_or_default().revision;
@@ -119,7 +106,7 @@ async fn write_pages(
         for kv in &reply.kvs {
             leased += u64::from(kv.lease != 0);
             text.extend(Line::of_key(kv).encode());
-            if text.len() >= PAGE_BYTES {
+            if text.len() >= OUTPUT_BYTES {
                 progress.hide_during(|| context.write(&std::mem::take(&mut text)))?;
             }
         }
@@ -131,10 +118,8 @@ async fn write_pages(
             ));
         }
         progress.set(written);
-        let Some(last) = reply.kvs.last().filter(|_| reply.more) else { break };
-        let largest = reply.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).max().unwrap_or(0);
-        let keys = (PAGE_BYTES / largest.max(1)).min(2 * reply.kvs.len()).clamp(1, MAX_PAGE_KEYS);
-        (page.key, page.limit) = (key_range::key_after(&last.key), keys as i64);
+        let Some(next) = PageReader::next_key(&reply) else { break };
+        page.key = next;
         reply = read(&page).await?;
     }
     drop(progress);

@@ -77,7 +77,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         ));
     }
     file.notes(leases).into_iter().try_for_each(|note| context.write_error_line(note))?;
-    let importer = Importer::new(client, leases, overwrites, is_dry_run);
+    let writer = client::KeyWriter::new(client, is_dry_run);
+    let importer = Importer { writer, lease_rule: leases, overwrites, is_dry_run };
     let counts = import_all(context, &importer, &mut file, !is_json).await?;
     context.write(summary(counts, is_dry_run, is_json).as_bytes())?;
     match counts[Outcome::Differs as usize] {

@@ -5,23 +5,17 @@
 
 mod namespace;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use cli::{FlagKind, flag};
-use client::ClusterClient;
+use client::{ClusterClient, ConditionalPut, KeyWriter, PageReader, PutOutcome};
 use print::key_history::{Deletion, Deletions, Undeleted};
 use print::kubernetes::is_marked_for_deletion;
 use print::progress::{Progress, Unit};
 use proto::Code;
-use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_create_request::FilterType;
-use proto::etcdserverpb::{
-    Compare, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-    WatchCreateRequest,
-};
+use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use proto::key_range;
 use proto::mvccpb::{Event, KeyValue};
 use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
@@ -31,13 +25,6 @@ use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
 
 const LISTED_DELETIONS: usize = 20;
-const PAGE_KEYS: i64 = 500;
-/// The limits of a transaction, well below those of a server: 128 operations and 1.5 MiB.
-const BATCH_KEYS: usize = 32;
-const BATCH_BYTES: usize = 512 << 10;
-/// The codes with which a server refuses a key that is too large, or that the user may not write.
-pub(super) const REFUSALS: [Code; 3] =
-    [Code::InvalidArgument, Code::PermissionDenied, Code::ResourceExhausted];
 
 /// `undelete`.
 pub(super) const COMMAND: Command = Command {
@@ -90,6 +77,10 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     restore_all(&client, &whole, &mut result).await?;
     restore_marked(context, &client, &marked, &mut result).await?;
     context.print(&result).await?;
+    if result.locks > 0 {
+        let reason = "are named like locks, which only their owners may take";
+        context.write_error_line(format_args!("skipped {} keys that {reason}", result.locks))?;
+    }
     match result.failed.len() {
         0 => Ok(()),
         count => Err(Error::failed(format!("{count} keys could not be restored"))),
@@ -224,30 +215,12 @@ async fn read_keys(
     if range.limit > 0 {
         return Ok(client.read(&range).await?.kvs);
     }
-    let (mut page, mut keys) = (RangeRequest { limit: PAGE_KEYS, ..range }, Vec::new());
-    loop {
-        let reply = client.read(&page).await?;
-        keys.extend(reply.kvs);
-        let Some(KeyValue { key, .. }) = keys.last().filter(|_| reply.more) else {
-            return Ok(keys);
-        };
-        page.key = [&key[..], &[0]].concat().into();
-    }
+    let mut keys = Vec::new();
+    PageReader::default().for_each(client, range, |kv| keys.push(kv)).await?;
+    Ok(keys)
 }
 
-/// Splits keys into the parts that fit into a transaction.
-fn batches(mut keys: &[KeyValue]) -> impl Iterator<Item = &[KeyValue]> {
-    std::iter::from_fn(move || {
-        let mut bytes = 0;
-        let fitting = keys.iter().take(BATCH_KEYS).take_while(|kv| {
-            bytes += 2 * kv.key.len() + kv.value.len();
-            bytes <= BATCH_BYTES
-        });
-        keys.split_off(..fitting.count().max(1))
-    })
-}
-
-/// Restores keys in batches. A batch that the server refuses is tried again key by key.
+/// Puts those keys that do not exist and whose lease does.
 async fn restore_all(
     client: &ClusterClient,
     keys: &[KeyValue],
@@ -255,77 +228,20 @@ async fn restore_all(
 ) -> Result<(), Error> {
     let label = if result.is_dry_run { "Looking for keys" } else { "Restoring keys" };
     let progress = Progress::new(label, Unit::Items, Some(keys.len() as u64));
-    let (mut batches, mut leases) = (VecDeque::from_iter(batches(keys)), HashMap::new());
-    while let Some(batch) = batches.pop_front() {
-        match (restore(client, batch, &mut leases, result).await, batch) {
-            (Err(client::Error::Status { code, message }), [kv]) if REFUSALS.contains(&code) => {
-                result.failed.push((kv.key.to_vec(), message));
+    let writer = KeyWriter::new(client.clone(), result.is_dry_run);
+    let puts: Vec<_> = keys.iter().cloned().map(ConditionalPut::if_missing).collect();
+    for batch in KeyWriter::batches(&puts) {
+        for (ConditionalPut { put, .. }, outcome) in batch.iter().zip(writer.write(batch).await?) {
+            let key = put.key.to_vec();
+            match outcome {
+                PutOutcome::Created | PutOutcome::Overwritten => result.restored.push(key),
+                PutOutcome::Unchanged | PutOutcome::Differs => result.existing += 1,
+                PutOutcome::LeaseEnded => result.without_lease += 1,
+                PutOutcome::Lock => result.locks += 1,
+                PutOutcome::Refused(error) => result.failed.push((key, error.message())),
             }
-            (Err(client::Error::Status { code, .. }), _) if REFUSALS.contains(&code) => {
-                batch.chunks(1).rev().for_each(|single| batches.push_front(single));
-                continue;
-            }
-            (restored, _) => restored?,
         }
         progress.add(batch.len() as u64);
     }
     Ok(())
-}
-
-/// Puts those keys that do not exist and whose lease does. `leases` has what is known of these.
-async fn restore(
-    client: &ClusterClient,
-    batch: &[KeyValue],
-    leases: &mut HashMap<i64, bool>,
-    result: &mut Undeleted,
-) -> Result<(), client::Error> {
-    let mut failure: Option<(usize, client::Error)> = None;
-    loop {
-        for id in batch.iter().map(|kv| kv.lease).filter(|id| *id != 0) {
-            if failure.is_some() || !leases.contains_key(&id) {
-                let reply = client.read(&LeaseTimeToLiveRequest { id, keys: false }).await?;
-                leases.insert(id, reply.ttl >= 0);
-            }
-        }
-        let wanted: Vec<_> = batch.iter().filter(|kv| kv.lease == 0 || leases[&kv.lease]).collect();
-        let success: Vec<_> =
-            wanted.iter().map(|kv| put_if_missing(kv, result.is_dry_run)).collect();
-        let count = success.len();
-        // An attempt is repeated only if a lease has ended meanwhile.
-        if let Some((_, error)) = failure.take().filter(|(before, _)| *before == count) {
-            return Err(error);
-        }
-        match client.write(&TxnRequest { success, ..TxnRequest::default() }).await {
-            Ok(reply) => {
-                for (kv, op) in wanted.iter().zip(reply.responses) {
-                    match op.response {
-                        Some(Response::ResponseTxn(txn)) if txn.succeeded => {
-                            result.restored.push(kv.key.to_vec());
-                        }
-                        _ => result.existing += 1,
-                    }
-                }
-                result.without_lease += (batch.len() - count) as u64;
-                return Ok(());
-            }
-            Err(error) => failure = Some((count, error)),
-        }
-    }
-}
-
-fn put_if_missing(kv: &KeyValue, is_dry_run: bool) -> RequestOp {
-    let KeyValue { key, value, lease, .. } = kv.clone();
-    let put = Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() });
-    let success = Vec::from_iter((!is_dry_run).then_some(RequestOp { request: Some(put) }));
-    let txn = TxnRequest { compare: vec![is_missing(&kv.key)], success, failure: Vec::new() };
-    RequestOp { request: Some(Request::RequestTxn(txn)) }
-}
-
-pub(super) fn is_missing(key: &Bytes) -> Compare {
-    Compare {
-        key: key.clone(),
-        target: CompareTarget::Create.into(),
-        target_union: Some(TargetUnion::CreateRevision(0)),
-        ..Compare::default()
-    }
 }

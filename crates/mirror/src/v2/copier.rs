@@ -20,12 +20,10 @@ use super::source::{
 };
 use super::target::{Action, Copies, KeyCopy, Position, Target, Write};
 use super::{Failure, Report};
-use crate::limits::{PageLimit, TRANSACTION_BYTES};
+use crate::position_key::TRANSACTION_BYTES;
 
 /// Upper limit of keys in a transaction. Each needs two operations, and etcd allows 128.
 const MAX_WRITES: usize = 50;
-/// Keys per request when values are compared: at first, and at most.
-const COMPARED_KEYS: PageLimit = PageLimit { keys: 16, max_keys: 1000 };
 /// The interval at which the position is read while there are no changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const DROPPED_EVENTS: &str = "the source has dropped old events; comparing all keys";
@@ -412,31 +410,17 @@ impl Copier {
     async fn compare(&mut self, tree: &SourceTree) -> Result<Comparison, Failure> {
         let mut comparison = Comparison::default();
         let mut missing: BTreeSet<&String> = tree.files.keys().collect();
-        let mut limit = COMPARED_KEYS;
-        let mut after = None;
-        loop {
-            let page = match self.target.read_values(after.as_ref(), limit.keys).await {
-                // The response may have been too large.
-                Err(Failure::Target(client::Error::Lost(_))) if limit.keys > COMPARED_KEYS.keys => {
-                    limit = COMPARED_KEYS;
-                    continue;
-                }
-                page => page?,
-            };
-            let Some((last, _)) = page.last() else { break };
-            after = Some(last.clone());
-            limit.adapt(page.iter().map(|(_, value)| value.len()).sum());
-            for (path, value) in page {
-                let path = String::from_utf8_lossy(&path).into_owned();
-                missing.remove(&path);
-                match tree.files.get(&path) {
-                    Some(file) if file.value.as_bytes() == value => comparison.equal += 1,
-                    Some(_) => comparison.different.push(path),
-                    None if is_hidden(&path) => {}
-                    None => comparison.others.push(path),
-                }
+        let compare = |path: &[u8], value: &[u8]| {
+            let path = String::from_utf8_lossy(path).into_owned();
+            missing.remove(&path);
+            match tree.files.get(&path) {
+                Some(file) if file.value.as_bytes() == value => comparison.equal += 1,
+                Some(_) => comparison.different.push(path),
+                None if is_hidden(&path) => {}
+                None => comparison.others.push(path),
             }
-        }
+        };
+        self.target.for_each_value(compare).await?;
         comparison.missing = missing.into_iter().cloned().collect();
         Ok(comparison)
     }

@@ -12,23 +12,20 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::ClusterClient;
+use client::{ClusterClient, PageReader, has_revision};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::key_range::key_after;
 use proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
-use crate::position_key::{Commit, PositionKey, delete, has_revision, put};
+use crate::position_key::{Commit, PositionKey, delete, put};
 
 /// The version of the position. Version 0 lacks `version`, `diverged` and `processes`.
 const VERSION: u32 = 1;
-/// Keys per request if only names are read.
-const KEYS_PER_PAGE: i64 = 10_000;
 /// Records that are deleted by one request.
 const RECORDS_PER_DELETION: usize = 10_000;
 
@@ -225,36 +222,17 @@ impl Target {
         mut visit: impl FnMut(&KeyValue),
     ) -> Result<(), Failure> {
         let range_end = proto::prefix_end(&start);
-        let mut key = start;
-        loop {
-            let range_end = range_end.clone();
-            let limit = KEYS_PER_PAGE;
-            let request = RangeRequest { key, range_end, limit, keys_only, ..Default::default() };
-            let page = self.client.read(&request).await?;
-            page.kvs.iter().for_each(&mut visit);
-            match page.kvs.last() {
-                Some(last) if page.more => key = key_after(&last.key),
-                _ => return Ok(()),
-            }
-        }
+        let range = RangeRequest { key: start, range_end, keys_only, ..Default::default() };
+        Ok(PageReader::default().for_each(&self.client, range, |kv| visit(&kv)).await?)
     }
 
-    /// Reads a page of relative paths and values. `after` is the last path of the previous page.
-    pub(super) async fn read_values(
+    /// Calls a function with the relative path and the value of each key.
+    pub(super) async fn for_each_value(
         &mut self,
-        after: Option<&Bytes>,
-        limit: i64,
-    ) -> Result<Vec<(Bytes, Bytes)>, Failure> {
-        let start = self.key("/");
-        let range_end = proto::prefix_end(&start);
-        let key = match after {
-            None => start,
-            Some(path) => key_after(&[self.prefix.as_bytes(), path].concat()),
-        };
-        let request = RangeRequest { key, range_end, limit, ..Default::default() };
-        let page = self.client.read(&request).await?;
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<(), Failure> {
         let prefix_len = self.prefix.len();
-        Ok(page.kvs.into_iter().map(|kv| (kv.key.slice(prefix_len..), kv.value)).collect())
+        self.for_each_key(self.key("/"), false, |kv| visit(&kv.key[prefix_len..], &kv.value)).await
     }
 
     /// Reads single keys with their records.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, Stream, V2Client, Watcher};
+use client::{ClusterClient, Error as CallError, PageReader, Stream, V2Client, Watcher};
 use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -94,10 +94,14 @@ impl Source {
         &self,
         key: Bytes,
         revision: i64,
-        limit: i64,
+        pages: &mut PageReader,
     ) -> Result<RangeResponse, Failure> {
         let range_end = self.range_end.clone();
-        self.read(RangeRequest { key, range_end, revision, limit, ..Default::default() }).await
+        let range = RangeRequest { key, range_end, revision, ..Default::default() };
+        pages.read(&self.client, &range).await.map_err(|error| match error {
+            CallError::Status { code: Code::OutOfRange, .. } => Failure::Compacted,
+            error => Failure::Source(error),
+        })
     }
 
     /// Returns the status of a member; `None` if the user may not read it.
@@ -128,14 +132,6 @@ impl Source {
             sleep(STATUS_INTERVAL).await;
         }
         Ok(true)
-    }
-
-    async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
-        let reply = self.client.read(&request).await;
-        reply.map_err(|error| match error {
-            CallError::Status { code: Code::OutOfRange, .. } => Failure::Compacted,
-            error => Failure::Source(error),
-        })
     }
 
     /// Watches the keys, beginning with this revision.

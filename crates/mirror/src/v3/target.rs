@@ -1,12 +1,13 @@
 //! The cluster with the copies.
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, Options};
+use client::has_revision;
+use client::{ClusterClient, Error as CallError, Options, PageReader};
 use proto::Code;
 use proto::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
-use proto::key_range::{NO_END, from_key, key_after};
+use proto::key_range::{NO_END, from_key};
 use proto::mvccpb::KeyValue;
 use proto::prefix_end;
 
@@ -14,13 +15,10 @@ use super::failure::Failure;
 use super::position::Position;
 use super::revisions::{GapWatch, Revisions};
 use super::session::wait_for_end;
-use crate::limits::PageLimit;
-use crate::position_key::{Commit, PositionKey, has_revision};
+use crate::position_key::{Commit, PositionKey};
 
 /// The start of the names of all position keys. They are not copied.
 const POSITIONS: &str = "pintle-mirror/";
-/// Keys per request with values: at first, and at most.
-pub(super) const KEYS_PER_PAGE: PageLimit = PageLimit { keys: 32, max_keys: 4096 };
 /// The size up to which gRPC accepts a request, whatever `--max-request-bytes` is.
 const GRPC_OVERHEAD_BYTES: usize = 512 << 10;
 
@@ -38,7 +36,7 @@ pub struct Target {
     pub(super) is_readable: bool,
     /// Upper limit of operations in a transaction.
     pub(super) max_operations: usize,
-    page_limit: PageLimit,
+    pages: PageReader,
     /// Runs once others have written to the cluster.
     gap_watch: Option<GapWatch>,
 }
@@ -85,7 +83,7 @@ impl Target {
             position_in_memory: None,
             is_readable: true,
             max_operations,
-            page_limit: KEYS_PER_PAGE,
+            pages: PageReader::default(),
             gap_watch: None,
         })
     }
@@ -195,35 +193,23 @@ impl Target {
         let mut found = Vec::new();
         let (key, _) = from_key(self.names.copy_of(first));
         let range_end = next.map_or_else(|| self.names.range_end(), |key| self.names.copy_of(key));
-        let mut request = RangeRequest { key, range_end, ..Default::default() };
-        while self.is_readable {
-            request.limit = self.page_limit.keys;
-            let page = self.client.read(&request).await;
-            let page = match page {
-                // The response may have been too large.
-                Err(CallError::Lost(_) | CallError::Timeout) if request.limit > 1 => {
-                    self.page_limit.keys = 1;
-                    continue;
-                }
-                Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
-                    self.is_readable = false;
-                    break;
-                }
-                page => page?,
-            };
-            self.page_limit.adapt(page.kvs.iter().map(Message::encoded_len).sum());
-            let next = page.kvs.last().filter(|_| page.more).map(|kv| key_after(&kv.key));
-            for kv in page.kvs {
-                if needs_value(&kv.key) {
-                    found.push(kv);
-                } else if !is_position(&kv.key) {
-                    // A slice would keep the whole response in memory.
-                    let key = Bytes::copy_from_slice(&kv.key);
-                    found.push(KeyValue { key, value: Bytes::new(), ..kv });
-                }
+        let range = RangeRequest { key, range_end, ..Default::default() };
+        let keep = |kv: KeyValue| {
+            if needs_value(&kv.key) {
+                found.push(kv);
+            } else if !is_position(&kv.key) {
+                // A slice would keep the whole response in memory.
+                let key = Bytes::copy_from_slice(&kv.key);
+                found.push(KeyValue { key, value: Bytes::new(), ..kv });
             }
-            let Some(next) = next else { break };
-            request.key = next;
+        };
+        if self.is_readable {
+            match self.pages.for_each(&self.client, range, keep).await {
+                Err(CallError::Status { code: Code::PermissionDenied, .. }) => {
+                    self.is_readable = false
+                }
+                read => read?,
+            }
         }
         Ok(found)
     }

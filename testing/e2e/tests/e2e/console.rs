@@ -337,12 +337,21 @@ fn a_shared_login_is_valid_at_another_console() {
 }
 
 #[test]
-fn undo_brings_back_no_lock() {
+fn neither_undo_nor_undelete_brings_back_a_released_lock() {
     let dir = TempDir::new("console");
     let member = Member::start(&Server::pintle(), &dir.join("member"), &WRITABLE).unwrap();
-    let mut lock = Command::new(Server::pintle().path);
-    lock.args(["lock", "a", "true", "--endpoints", &member.endpoint()]);
-    assert_eq!(e2e::run(&mut lock, "", dir.path()).unwrap().code, 0);
+    let ctl = |words: &[&str]| {
+        let mut command = Command::new(Server::pintle().path);
+        command.args(words).args(["--endpoints", &member.endpoint()]);
+        e2e::run(&mut command, "", dir.path()).unwrap()
+    };
+    let granted = ctl(&["lease", "grant", "600"]).stdout;
+    let lease = granted.split(' ').nth(1).unwrap().trim_start_matches('0');
+    ctl(&["put", &format!("a/{lease}"), "", "--lease", lease]);
+    ctl(&["del", "a", "--prefix"]);
+    let undeleted = ctl(&["undelete", "a", "--prefix", "--rev=2"]);
+    assert!(undeleted.stderr.contains("like locks"), "{undeleted:?}");
+    assert_eq!((undeleted.code, ctl(&["get", "a", "--prefix"]).stdout.as_str()), (0, ""));
     let url = format!("http://{}/console/", member.endpoint());
     let undo = json!({ "key": "YQ==", "is_prefix": true, "revision": "2" });
     let (_, text) = call(&dir, &url, "undelete", &undo, &[]);

@@ -1,24 +1,11 @@
-//! Compares some keys with those of the cluster, and writes them in one transaction.
-
-use std::cell::RefCell;
-use std::collections::HashMap;
+//! Imports some keys by the rules of the flags.
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError};
+use client::{ConditionalPut, Error as CallError, KeyWriter, PutOutcome};
 use print::text::quote;
-use proto::Code;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
-    LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-};
-use proto::mvccpb::KeyValue;
+use proto::etcdserverpb::PutRequest;
 
 use crate::Error;
-use crate::commands::undelete::{REFUSALS, is_missing};
-
-/// The number of further attempts after the loss of a member or of the leader.
-const MAX_RETRIES: u32 = 2;
 
 /// `--leases`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,26 +53,13 @@ pub(super) enum Outcome {
 }
 
 pub(super) struct Importer {
-    client: ClusterClient,
-    lease_rule: LeaseRule,
-    overwrites: bool,
+    pub(super) writer: KeyWriter,
+    pub(super) lease_rule: LeaseRule,
+    pub(super) overwrites: bool,
     pub(super) is_dry_run: bool,
-    /// Whether a lease exists, by its id.
-    leases: RefCell<HashMap<i64, bool>>,
 }
 
 impl Importer {
-    pub(super) fn new(
-        client: ClusterClient,
-        lease_rule: LeaseRule,
-        overwrites: bool,
-        is_dry_run: bool,
-    ) -> Self {
-        Self { client, lease_rule, overwrites, is_dry_run, leases: RefCell::default() }
-    }
-
-    /// Imports keys. A transaction that fails without an effect is halved, until it is within the
-    /// limits of the server or the key with the problem is found.
     pub(super) async fn import(
         &self,
         mut puts: Vec<PutRequest>,
@@ -93,37 +67,25 @@ impl Importer {
         if self.lease_rule == LeaseRule::Drop {
             puts.iter_mut().for_each(|put| put.lease = 0);
         }
-        let (mut outcomes, mut parts) = (Vec::new(), vec![&puts[..]]);
-        let mut retries = 0;
-        while let Some(part) = parts.pop() {
-            let is_refusal = |code| code == Code::NotFound || REFUSALS.contains(&code);
-            match (self.try_import(part).await, part) {
-                (Ok(Some(found)), _) => outcomes.extend(found),
-                (Ok(None), _) => parts.push(part),
-                (Err(CallError::Status { code: Code::NotFound, .. }), [put]) if put.lease != 0 => {
-                    self.leases.borrow_mut().insert(put.lease, false);
-                    outcomes.push(Outcome::Skipped);
-                }
-                (Err(CallError::Status { code, .. }), [_, _, ..]) if is_refusal(code) => {
-                    let (first, second) = part.split_at(part.len() / 2);
-                    parts.extend([second, first]);
-                }
-                // The next attempt reads the keys again, so it finds what this one has written.
-                (
-                    Err(
-                        CallError::Lost(_)
-                        | CallError::Timeout
-                        | CallError::Status { code: Code::Unavailable, .. },
-                    ),
-                    _,
-                ) if retries < MAX_RETRIES => {
-                    retries += 1;
-                    parts.push(part);
-                }
-                (Err(error), _) => return Err(self.failure(&part[0], error)),
-            }
+        let is_wanted = |put: &PutRequest| put.lease == 0 || self.lease_rule == LeaseRule::Keep;
+        let replaces = (!self.overwrites).then_some(0);
+        let wanted = puts.iter().cloned().filter(is_wanted);
+        let batch: Vec<_> = wanted.map(|put| ConditionalPut { put, replaces }).collect();
+        let written = self.writer.write(&batch).await;
+        let mut written = written.map_err(|error| self.failure(&puts[0], error))?.into_iter();
+        let mut outcomes = Vec::new();
+        for put in puts {
+            let outcome = match is_wanted(&put).then(|| written.next()).flatten() {
+                Some(PutOutcome::Created) => Outcome::Created,
+                Some(PutOutcome::Overwritten) => Outcome::Overwritten,
+                Some(PutOutcome::Unchanged) => Outcome::Unchanged,
+                Some(PutOutcome::Differs) => Outcome::Differs,
+                Some(PutOutcome::LeaseEnded | PutOutcome::Lock) | None => Outcome::Skipped,
+                Some(PutOutcome::Refused(error)) => return Err(self.failure(&put, error)),
+            };
+            outcomes.push((put.key, outcome));
         }
-        Ok(puts.into_iter().map(|put| put.key).zip(outcomes).collect())
+        Ok(outcomes)
     }
 
     fn failure(&self, put: &PutRequest, error: CallError) -> Error {
@@ -132,52 +94,5 @@ impl Importer {
             false => ". Other keys may have been written. Remove the cause, then import again",
         };
         Error::failed(format!("at the key {}: {}{state}", quote(&put.key), Error::from(error).text))
-    }
-
-    /// Returns `None` if another client has created one of the keys since they were read.
-    async fn try_import(&self, puts: &[PutRequest]) -> Result<Option<Vec<Outcome>>, CallError> {
-        let (mut outcomes, mut txn) = (Vec::new(), TxnRequest::default());
-        for (put, current) in puts.iter().zip(self.read_current(puts).await?) {
-            let outcome = match current {
-                _ if !self.accepts_lease(put.lease).await? => Outcome::Skipped,
-                None => Outcome::Created,
-                Some(kv) if kv.value == put.value && kv.lease == put.lease => Outcome::Unchanged,
-                Some(_) if self.overwrites => Outcome::Overwritten,
-                Some(_) => Outcome::Differs,
-            };
-            if matches!(outcome, Outcome::Created | Outcome::Overwritten) {
-                txn.compare.extend((!self.overwrites).then(|| is_missing(&put.key)));
-                txn.success.push(RequestOp { request: Some(Request::RequestPut(put.clone())) });
-            }
-            outcomes.push(outcome);
-        }
-        let is_done =
-            self.is_dry_run || txn.success.is_empty() || self.client.write(&txn).await?.succeeded;
-        Ok(is_done.then_some(outcomes))
-    }
-
-    async fn read_current(&self, puts: &[PutRequest]) -> Result<Vec<Option<KeyValue>>, CallError> {
-        let ranges =
-            puts.iter().map(|put| RangeRequest { key: put.key.clone(), ..Default::default() });
-        let success =
-            ranges.map(|it| RequestOp { request: Some(Request::RequestRange(it)) }).collect();
-        let reply = self.client.read(&TxnRequest { success, ..TxnRequest::default() }).await?;
-        let found = reply.responses.into_iter().map(|op| match op.response {
-            Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
-            _ => None,
-        });
-        Ok(found.collect())
-    }
-
-    async fn accepts_lease(&self, id: i64) -> Result<bool, CallError> {
-        if id == 0 || self.lease_rule == LeaseRule::Skip {
-            return Ok(id == 0);
-        }
-        if let Some(exists) = self.leases.borrow().get(&id) {
-            return Ok(*exists);
-        }
-        let exists = self.client.read(&LeaseTimeToLiveRequest { id, keys: false }).await?.ttl >= 0;
-        self.leases.borrow_mut().insert(id, exists);
-        Ok(exists)
     }
 }

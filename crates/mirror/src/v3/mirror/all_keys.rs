@@ -3,37 +3,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use proto::Message;
+use client::PageReader;
 use proto::etcdserverpb::{RequestOp, ResponseHeader};
-use proto::key_range::key_after;
 
 use super::super::comparison::{Comparison, Pair};
 use super::super::failure::Failure;
-use super::super::target::{KEYS_PER_PAGE, is_position, split};
+use super::super::target::{is_position, split};
 use super::Mirror;
-use crate::limits::{PageLimit, TRANSACTION_BYTES};
-use crate::position_key::{delete, put};
+use crate::position_key::{TRANSACTION_BYTES, delete, put};
 
 /// The state of a pass over the keys of one revision.
 struct Cursor {
     next: Option<Bytes>,
     revision: i64,
-    limit: PageLimit,
+    pages: PageReader,
     reads_copies: bool,
 }
 
 impl Mirror<'_> {
     fn cursor(&self, revision: i64) -> Cursor {
         let next = Some(self.source.first_key.clone());
-        Cursor { next, revision, limit: KEYS_PER_PAGE, reads_copies: true }
+        Cursor { next, revision, pages: PageReader::default(), reads_copies: true }
     }
 
     /// Reads the next keys with their copies, and follows their leases.
     async fn read_pairs(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Pair>>, Failure> {
         let Some(first) = cursor.next.take() else { return Ok(None) };
-        let page = self.source.read_page(first.clone(), cursor.revision, cursor.limit.keys).await?;
-        cursor.limit.adapt(page.kvs.iter().map(Message::encoded_len).sum());
-        cursor.next = page.kvs.last().filter(|_| page.more).map(|last| key_after(&last.key));
+        let page = self.source.read_page(first.clone(), cursor.revision, &mut cursor.pages).await?;
+        cursor.next = PageReader::next_key(&page);
         // Leases come first, so that no copy expires after it was read.
         let copied = page.kvs.iter().filter(|kv| kv.mod_revision >= self.position.start);
         let ended_leases = self.follow_leases(copied).await?;

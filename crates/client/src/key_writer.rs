@@ -1,0 +1,192 @@
+//! Puts many keys, for imports and for undoing deletions.
+//!
+//! The guarantee: it replaces no version of a key that the caller has not allowed, and takes no
+//! lock in the name of its former owner. After any interruption, the same keys can be put again.
+
+use std::collections::HashMap;
+
+use proto::Code;
+use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{
+    Compare, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use proto::mvccpb::KeyValue;
+use tokio::sync::Mutex;
+
+use crate::{ClusterClient, Error};
+
+/// The limits of a batch, well below those of a server: 128 operations and 1.5 MiB.
+const BATCH_KEYS: usize = 32;
+const BATCH_BYTES: usize = 512 << 10;
+/// The number of further attempts after the loss of a member or of the leader.
+const MAX_RETRIES: u32 = 2;
+/// The codes for a request that is too large, that the user may not make, or whose lease has ended.
+const REFUSALS: [Code; 4] =
+    [Code::InvalidArgument, Code::PermissionDenied, Code::ResourceExhausted, Code::NotFound];
+
+/// A key to put.
+#[derive(Debug, Clone)]
+pub struct ConditionalPut {
+    /// The key, its value and its lease.
+    pub put: PutRequest,
+    /// The revision of the version that it replaces: 0 for a missing key, and `None` for any.
+    pub replaces: Option<i64>,
+}
+
+impl ConditionalPut {
+    /// Returns the put that brings a deleted key back.
+    pub fn if_missing(KeyValue { key, value, lease, .. }: KeyValue) -> Self {
+        Self { put: PutRequest { key, value, lease, ..PutRequest::default() }, replaces: Some(0) }
+    }
+}
+
+/// The result for one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PutOutcome {
+    /// It was missing, and was put.
+    Created,
+    /// It has replaced another version.
+    Overwritten,
+    /// It already has this value and lease.
+    Unchanged,
+    /// It is not at the version to replace, and stays.
+    Differs,
+    /// It is left out, because its lease has ended.
+    LeaseEnded,
+    /// It is left out, because it is named like a lock. Its owner may have released it.
+    Lock,
+    /// The server does not accept it.
+    Refused(Error),
+}
+
+/// Compares keys with those of a cluster, and puts them.
+#[derive(Debug)]
+pub struct KeyWriter {
+    client: ClusterClient,
+    is_dry_run: bool,
+    /// Whether a lease exists, by its id.
+    leases: Mutex<HashMap<i64, bool>>,
+}
+
+impl KeyWriter {
+    /// Creates a writer. In a dry run, it only compares.
+    pub fn new(client: ClusterClient, is_dry_run: bool) -> Self {
+        Self { client, is_dry_run, leases: Mutex::default() }
+    }
+
+    /// Splits keys into parts that usually fit into a transaction.
+    pub fn batches(mut puts: &[ConditionalPut]) -> impl Iterator<Item = &[ConditionalPut]> {
+        std::iter::from_fn(move || {
+            let mut bytes = 0;
+            let fitting =
+                puts.iter().take(BATCH_KEYS).take_while(|ConditionalPut { put, .. }| {
+                    bytes += 2 * put.key.len() + put.value.len();
+                    bytes <= BATCH_BYTES
+                });
+            puts.split_off(..fitting.count().max(1))
+        })
+    }
+
+    /// Puts a batch, and returns the outcome of each key. A transaction that fails without an
+    /// effect is halved, until it is within the limits or the key with the problem is found.
+    pub async fn write(&self, batch: &[ConditionalPut]) -> Result<Vec<PutOutcome>, Error> {
+        let mut outcomes = Vec::new();
+        let mut parts = vec![batch];
+        let mut retries = 0;
+        while let Some(part) = parts.pop() {
+            match (self.try_write(part).await, part) {
+                (Ok(Some(found)), _) => outcomes.extend(found),
+                (Ok(None), _) => parts.push(part),
+                (Err(Error::Status { code: Code::NotFound, .. }), [only])
+                    if only.put.lease != 0 =>
+                {
+                    self.leases.lock().await.insert(only.put.lease, false);
+                    outcomes.push(PutOutcome::LeaseEnded);
+                }
+                (Err(error), [_]) if is_refusal(&error) => {
+                    outcomes.push(PutOutcome::Refused(error))
+                }
+                (Err(error), [_, _, ..]) if is_refusal(&error) => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                // The next attempt reads the keys again, so it finds what this one has written.
+                (Err(error), _) if error.needs_new_connection() && retries < MAX_RETRIES => {
+                    retries += 1;
+                    parts.push(part);
+                }
+                (Err(error), _) => return Err(error),
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Returns `None` if another client has changed one of the keys since they were read.
+    async fn try_write(&self, puts: &[ConditionalPut]) -> Result<Option<Vec<PutOutcome>>, Error> {
+        let (mut outcomes, mut txn) = (Vec::new(), TxnRequest::default());
+        let current = self.read_current(puts).await?;
+        for (ConditionalPut { put, replaces }, current) in puts.iter().zip(current) {
+            let revision = current.as_ref().map_or(0, |kv| kv.mod_revision);
+            let outcome = match current {
+                _ if self.has_ended(put.lease).await? => PutOutcome::LeaseEnded,
+                Some(kv) if kv.value == put.value && kv.lease == put.lease => PutOutcome::Unchanged,
+                _ if replaces.is_some_and(|wanted| wanted != revision) => PutOutcome::Differs,
+                _ if is_lock(put) => PutOutcome::Lock,
+                Some(_) => PutOutcome::Overwritten,
+                None => PutOutcome::Created,
+            };
+            if matches!(outcome, PutOutcome::Created | PutOutcome::Overwritten) {
+                txn.compare.extend(replaces.map(|_| has_revision(put.key.clone(), revision)));
+                txn.success.push(RequestOp { request: Some(Request::RequestPut(put.clone())) });
+            }
+            outcomes.push(outcome);
+        }
+        let is_done =
+            self.is_dry_run || txn.success.is_empty() || self.client.write(&txn).await?.succeeded;
+        Ok(is_done.then_some(outcomes))
+    }
+
+    async fn read_current(&self, puts: &[ConditionalPut]) -> Result<Vec<Option<KeyValue>>, Error> {
+        let mut txn = TxnRequest::default();
+        for ConditionalPut { put, .. } in puts {
+            let range = RangeRequest { key: put.key.clone(), ..RangeRequest::default() };
+            txn.success.push(RequestOp { request: Some(Request::RequestRange(range)) });
+        }
+        let reply = self.client.read(&txn).await?;
+        let found = reply.responses.into_iter().map(|op| match op.response {
+            Some(Response::ResponseRange(mut range)) => range.kvs.pop(),
+            _ => None,
+        });
+        Ok(found.collect())
+    }
+
+    async fn has_ended(&self, id: i64) -> Result<bool, Error> {
+        if id == 0 {
+            return Ok(false);
+        }
+        if let Some(exists) = self.leases.lock().await.get(&id) {
+            return Ok(!exists);
+        }
+        let exists = self.client.read(&LeaseTimeToLiveRequest { id, keys: false }).await?.ttl >= 0;
+        self.leases.lock().await.insert(id, exists);
+        Ok(!exists)
+    }
+}
+
+/// Returns the condition that a key was last changed at a revision, or is missing for 0.
+pub fn has_revision(key: bytes::Bytes, revision: i64) -> Compare {
+    let target_union = Some(TargetUnion::ModRevision(revision));
+    Compare { key, target: CompareTarget::Mod.into(), target_union, ..Compare::default() }
+}
+
+/// etcd's locks and elections name their keys after their leases.
+fn is_lock(put: &PutRequest) -> bool {
+    put.lease != 0 && put.key.ends_with(format!("/{:x}", put.lease).as_bytes())
+}
+
+fn is_refusal(error: &Error) -> bool {
+    let has_code = matches!(error, Error::Status { code, .. } if REFUSALS.contains(code));
+    has_code && !error.needs_new_token()
+}
