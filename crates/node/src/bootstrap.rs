@@ -442,7 +442,7 @@ impl Bootstrapper<'_> {
         replayed.replay_all(
             recovered.entries.up_to(applied).read().map(|entry| entry.map_err(Fatal::from)),
             &stored,
-            self.options.max_learners,
+            Some(self.options.max_learners),
             now,
         )?;
         Ok(replayed)

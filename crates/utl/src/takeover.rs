@@ -73,13 +73,14 @@ fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver
     };
     let Ok(mut replayed) = replayed else { return Ok(None) };
     let (applied, stored) = (state.applied().index, state.views().members.membership());
+    // Acknowledged entries may follow the stored commit index.
+    let entries = log.entries.read().map(|entry| entry.map_err(Error::from));
+    replayed.replay_all(entries, &stored, None, UnixTime(0))?;
     // The db file may have these changes or not.
     let mut recently_changed = Vec::new();
-    // Acknowledged entries may follow the stored commit index.
-    for entry in log.entries.read() {
+    for entry in log.entries.after(applied).read() {
         let entry = entry?;
-        replayed.replay(&entry, &stored, UnixTime(0))?;
-        if entry.index() > applied && entry.r#type() == EntryType::EntryConfChange {
+        if entry.r#type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.clone().unwrap_or_default());
             recently_changed.extend(change.map(|change| MemberId(change.node_id())));
         }

@@ -72,18 +72,23 @@ impl ReplayedState {
         Self { membership, ..Self::empty(history_len) }
     }
 
-    /// Replays entries like [`Self::replay`], on a member whose `--max-learners` is known.
+    /// Replays the entries that follow the start. `stored` is the membership in the db file, and
+    /// `now` is the wall clock, which only determines the `ttl` in events.
+    ///
+    /// Tools do not know the member's `--max-learners`. Without it, a learner that has asked twice
+    /// counts as refused at first only if another learner was there, as with the default of 1. If
+    /// that is wrong, members and keys are the same, and only the indexes of v2 keys can differ.
     pub fn replay_all<E: From<Error>>(
         &mut self,
         mut entries: impl Iterator<Item = Result<Entry, E>> + Clone,
         stored: &Membership,
-        max_learners: usize,
+        max_learners: Option<usize>,
         now: UnixTime,
     ) -> Result<(), E> {
         while let Some(entry) = entries.next().transpose()? {
             // A learner that is refused has the same id if it asks again within a second. The db
             // file does not tell which attempt has succeeded, but v2 indexes depend on that.
-            let was_refused = self.membership.learners().count() >= max_learners
+            let was_refused = self.membership.learners().count() >= max_learners.unwrap_or(1)
                 && is_repeated_addition(&entry, &entries)?;
             if !was_refused {
                 self.replay(&entry, stored, now)?;
@@ -92,14 +97,7 @@ impl ReplayedState {
         Ok(())
     }
 
-    /// Replays an entry that was already applied to the db file. `stored` is the membership in that
-    /// file. `now` is the wall clock of this member, which only determines the `ttl` in events.
-    pub fn replay(
-        &mut self,
-        entry: &Entry,
-        stored: &Membership,
-        now: UnixTime,
-    ) -> Result<(), Error> {
+    fn replay(&mut self, entry: &Entry, stored: &Membership, now: UnixTime) -> Result<(), Error> {
         let malformed = |reason: String| Error::Entry { index: entry.index(), reason };
         let data = entry.data.clone().unwrap_or_default();
         match entry.r#type() {
@@ -410,10 +408,10 @@ mod tests {
             replayed.v2_store.snapshot().encode()
         };
         let log = [add(2), add(3), promote(2), add(3), add(2)];
-        assert_eq!(replay(&log, 1), replay(&[add(2), promote(2), add(3)], 1));
-        assert_eq!(replay(&log, 2), replay(&log[..3], 2));
+        assert_eq!(replay(&log, None), replay(&[add(2), promote(2), add(3)], Some(1)));
+        assert_eq!(replay(&log, Some(2)), replay(&log[..3], Some(2)));
         // A limit that was lowered since then loses no member and no promotion.
-        replay(&log, 0);
+        replay(&log, Some(0));
     }
 
     #[test]

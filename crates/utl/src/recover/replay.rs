@@ -78,18 +78,17 @@ fn load(backend: Backend, log: &StoredLog) -> Result<State, Error> {
         ..state::Options::default()
     };
     let mut state = State::open(backend, options)?;
-    let replayed = match &log.snapshot {
+    let mut replayed = match &log.snapshot {
         Some(file) => ReplayedState::at_snapshot(file, log.cluster_id, V2_HISTORY_LEN)?,
         None if log.start.index == 0 && log.entries.last().is_some() => {
             ReplayedState::empty(V2_HISTORY_LEN)
         }
         None => return Ok(state),
     };
-    let (mut replayed, applied) = (replayed, state.applied().index);
     let stored = state.views().members.membership();
-    for entry in log.entries.up_to(applied).read() {
-        replayed.replay(&entry?, &stored, UnixTime(0))?;
-    }
+    let applied = log.entries.up_to(state.applied().index);
+    let entries = applied.read().map(|entry| entry.map_err(Error::from));
+    replayed.replay_all(entries, &stored, None, UnixTime(0))?;
     state.complete(replayed);
     Ok(state)
 }
