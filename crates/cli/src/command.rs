@@ -1,14 +1,12 @@
-//! Commands: their usage texts, and the parser of their flags.
+//! Commands that start a service, with their usage texts. [`crate::program`] parses their flags.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use goformat::quoted;
-
-use crate::flag::{Flag, FlagKind, FlagValue, Flags, flag};
+use crate::flag::{Flag, Flags, UsageError};
 use crate::os_text::split_flag;
-use crate::similar::most_similar;
+use crate::program::{HELP, Topic, flag_lines};
 
 /// A command in a group of commands, such as `start` in `etcd gateway start`.
 #[derive(Debug)]
@@ -22,20 +20,6 @@ pub struct Command {
     /// The flags, sorted by name.
     pub flags: &'static [Flag],
 }
-
-/// The result of parsing a command's arguments.
-#[derive(Debug)]
-pub enum Parsed {
-    /// The values of all flags.
-    Flags(Flags),
-    /// `--help` was given.
-    Help,
-    /// The error text for an invalid flag.
-    Invalid(String),
-}
-
-/// A flag that every command has.
-static HELP: Flag = flag("help", FlagKind::Bool, "", "explain this command");
 
 /// Returns the name that the program was called by, without its path: `etcd` or `pintle`.
 pub fn program_name() -> String {
@@ -54,12 +38,12 @@ impl Command {
             return Err(ExitCode::SUCCESS);
         };
         match self.parse(&arguments) {
-            Parsed::Flags(flags) => Ok(flags),
-            Parsed::Help => {
+            Ok(Some(flags)) => Ok(flags),
+            Ok(None) => {
                 print(&format!("{}\n\n{}", self.short, self.usage(&program)));
                 Err(ExitCode::SUCCESS)
             }
-            Parsed::Invalid(error) => {
+            Err(error) => {
                 eprint!("Error: {error}\n{}", self.usage(&program));
                 Err(ExitCode::FAILURE)
             }
@@ -80,72 +64,14 @@ impl Command {
     /// Returns the usage text of the command.
     fn usage(&self, program: &str) -> String {
         let Self { group, name, .. } = self;
-        let mut rows: Vec<_> =
-            self.flags.iter().map(|flag| (flag.name, flag.usage_columns())).collect();
-        rows.push((HELP.name, ("  -h, --help".to_owned(), HELP.usage.to_owned())));
-        rows.sort_by_key(|(name, _)| *name);
-        let width = rows.iter().map(|(_, (left, _))| left.len()).max().unwrap_or_default();
-        let mut text = format!("Usage:\n  {program} {group} {name} [flags]\n\nFlags:\n");
-        for (_, (left, right)) in rows {
-            text.push_str(&format!("{left:width$}   {right}\n"));
-        }
-        text
+        let flags = flag_lines(self.flags.iter().chain([&HELP]));
+        format!("Usage:\n  {program} {group} {name} [flags]\n\nFlags:\n{flags}")
     }
 
-    /// Parses the command's flags. Other arguments are ignored.
-    pub fn parse(&self, arguments: &[OsString]) -> Parsed {
-        match self.parse_flags(arguments) {
-            Ok(Some(flags)) => Parsed::Flags(flags),
-            Ok(None) => Parsed::Help,
-            Err(error) => Parsed::Invalid(error),
-        }
-    }
-
-    /// Returns `None` for a request for help.
-    fn parse_flags(&self, arguments: &[OsString]) -> Result<Option<Flags>, String> {
-        let mut flags = Flags::defaults(self.flags);
-        let mut given: Vec<&str> = Vec::new();
-        let mut rest = arguments.iter();
-        while let Some(argument) = rest.next() {
-            let (word, value) = split_flag(argument);
-            let Some(name) = word.strip_prefix("--") else {
-                match word.strip_prefix('-').and_then(|letters| letters.chars().next()) {
-                    Some('h') => return Ok(None),
-                    Some(letter) => {
-                        let argument = argument.display();
-                        return Err(format!("unknown shorthand flag: {letter:?} in {argument}"));
-                    }
-                    None => continue,
-                }
-            };
-            if argument == "--" {
-                break;
-            }
-            let flag = self.find(name)?;
-            let text = match value {
-                Some(value) => value,
-                None if flag.kind == FlagKind::Bool => "true".as_ref(),
-                None => rest.next().ok_or_else(|| format!("flag needs an argument: --{name}"))?,
-            };
-            let value = flag.kind.parse(text).map_err(|reason| {
-                format!("invalid argument {} for \"--{name}\" flag: {reason}", quoted(text))
-            })?;
-            if flag.name == HELP.name && value == FlagValue::Bool(true) {
-                return Ok(None);
-            }
-            flags.set(flag.name, value, given.contains(&flag.name));
-            given.push(flag.name);
-        }
-        Ok(Some(flags))
-    }
-
-    fn find(&self, name: &str) -> Result<&'static Flag, String> {
-        let known = self.flags.iter().chain([&HELP]).find(|flag| flag.name == name);
-        known.ok_or_else(|| {
-            let similar = most_similar(name, self.flags.iter().map(|flag| (flag.name, flag.name)));
-            let similar = similar.map(|name| format!("; did you mean --{name}?"));
-            format!("unknown flag: --{name}{}", similar.unwrap_or_default())
-        })
+    /// Parses the command's flags, and ignores other arguments. Returns `None` for `--help`.
+    pub fn parse(&self, arguments: &[OsString]) -> Result<Option<Flags>, UsageError> {
+        let topic = Topic { flags: self.flags, ..Topic::default() };
+        Ok(topic.parse_flags(self.group, arguments)?.map(|arguments| arguments.flags))
     }
 
     /// Returns the arguments without the command's name, or `None` if they name another command or
@@ -180,9 +106,8 @@ fn print(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+    use crate::{FlagKind, flag};
 
     static COMMAND: Command = Command {
         group: "gateway",
@@ -198,30 +123,6 @@ mod tests {
 
     fn words(text: &str) -> Vec<OsString> {
         text.split_whitespace().map(OsString::from).collect()
-    }
-
-    fn parse(text: &str) -> Parsed {
-        COMMAND.parse(&words(text))
-    }
-
-    #[test]
-    fn parses_flags_in_all_forms() {
-        let Parsed::Flags(flags) = parse(
-            "--listen-addr a:1 word --endpoints=b:2,c:3 --endpoints d:4 --insecure-discovery \
-             --retry-delay 5s -- --nonsense",
-        ) else {
-            panic!("the flags are valid");
-        };
-        assert_eq!(flags.text("listen-addr"), "a:1");
-        assert_eq!(flags.list("endpoints"), ["b:2", "c:3", "d:4"]);
-        assert!(flags.bool("insecure-discovery"));
-        assert_eq!(flags.duration("retry-delay").to_std(), Duration::from_secs(5));
-        for help in ["--listen-addr x -h", "--help", "--help=true"] {
-            assert!(matches!(parse(help), Parsed::Help), "{help}");
-        }
-        let Parsed::Flags(defaults) = parse("--help=false") else { panic!("the flag is valid") };
-        assert_eq!(defaults.list("endpoints"), ["127.0.0.1:2379"]);
-        assert_eq!(defaults.duration("retry-delay").to_std(), Duration::from_secs(60));
     }
 
     #[test]
@@ -240,29 +141,6 @@ mod tests {
         }
         for text in ["", "stop", "--endpoints start", "-- start", "-x start", "help start"] {
             assert_eq!(own_arguments(text), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn refuses_invalid_flags_with_etcds_texts() {
-        for (text, expected) in [
-            ("--x", "unknown flag: --x"),
-            ("--x=1", "unknown flag: --x"),
-            ("--endpoint=a:1", "unknown flag: --endpoint; did you mean --endpoints?"),
-            ("-x", "unknown shorthand flag: 'x' in -x"),
-            ("--listen-addr", "flag needs an argument: --listen-addr"),
-            (
-                "--retry-delay x",
-                "invalid argument \"x\" for \"--retry-delay\" flag: time: invalid duration \"x\"",
-            ),
-            (
-                "--insecure-discovery=x",
-                "invalid argument \"x\" for \"--insecure-discovery\" flag: strconv.ParseBool: \
-                 parsing \"x\": invalid syntax",
-            ),
-        ] {
-            let Parsed::Invalid(error) = parse(text) else { panic!("{text} is invalid") };
-            assert_eq!(error, expected);
         }
     }
 

@@ -205,10 +205,6 @@ pub struct Flags {
 }
 
 impl Flags {
-    pub(crate) fn defaults(table: &'static [Flag]) -> Flags {
-        Flags::defaults_of(table.iter())
-    }
-
     /// Returns the defaults of flags from several tables.
     pub fn defaults_of(flags: impl Iterator<Item = &'static Flag>) -> Flags {
         let values = flags.map(|flag| (flag, flag.default_value())).collect();

@@ -24,7 +24,7 @@ mod os_text;
 pub mod program;
 mod similar;
 
-pub use command::{Command, Parsed, program_name};
+pub use command::{Command, program_name};
 pub use flag::{Flag, FlagKind, Flags, UsageError, flag};
 pub use os_text::{NOT_UTF8, split_flag, split_list};
 pub use similar::{did_you_mean, most_similar};

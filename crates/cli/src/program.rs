@@ -96,7 +96,7 @@ pub enum Request<R: 'static> {
 type Path<R> = [&'static Command<R>];
 
 /// A flag that every command has.
-static HELP: Flag = flag("help", FlagKind::Bool, "", "explain this command").letter('h');
+pub(crate) static HELP: Flag = flag("help", FlagKind::Bool, "", "explain this command").letter('h');
 /// The name of the command that prints help.
 const HELP_COMMAND: &str = "help";
 

@@ -40,14 +40,12 @@ impl CommandError {
 
 #[cfg(test)]
 mod tests {
-    use cli::Parsed;
-
     use crate::{gateway, grpc_proxy};
 
     #[test]
     fn flags_are_sorted_and_have_valid_defaults() {
         for command in [&gateway::COMMAND, &grpc_proxy::COMMAND] {
-            assert!(matches!(command.parse(&[]), Parsed::Flags(_)), "{}", command.group);
+            assert!(matches!(command.parse(&[]), Ok(Some(_))), "{}", command.group);
             assert!(command.flags.is_sorted_by_key(|flag| flag.name), "{}", command.group);
         }
     }

@@ -158,13 +158,11 @@ fn user(text: &str, variable: &str) -> Option<User> {
 
 #[cfg(test)]
 mod tests {
-    use cli::Parsed;
-
     use super::COMMAND;
 
     #[test]
     fn flags_are_sorted_and_have_valid_defaults() {
-        assert!(matches!(COMMAND.parse(&[]), Parsed::Flags(_)));
+        assert!(matches!(COMMAND.parse(&[]), Ok(Some(_))));
         assert!(COMMAND.flags.is_sorted_by_key(|flag| flag.name));
     }
 }

@@ -69,7 +69,7 @@ impl Importer {
         }
         let is_wanted = |put: &PutRequest| put.lease == 0 || self.lease_rule == LeaseRule::Keep;
         let replaces = (!self.overwrites).then_some(0);
-        let wanted = puts.iter().cloned().filter(is_wanted);
+        let wanted = puts.iter().filter(|put| is_wanted(put)).cloned();
         let batch: Vec<_> = wanted.map(|put| ConditionalPut { put, replaces }).collect();
         let written = self.writer.write(&batch).await;
         let mut written = written.map_err(|error| self.failure(&puts[0], error))?.into_iter();
