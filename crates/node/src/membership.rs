@@ -158,12 +158,6 @@ impl<'a> Membership<'a> {
         self.propose_conf_change(|change| member_change::promote(change, MemberId(id))).await
     }
 
-    /// Returns all members, by a linearizable read.
-    pub async fn list_linearizable(self) -> Result<Vec<MemberPb>, Error> {
-        self.driver.read_barrier().await?;
-        Ok(self.list())
-    }
-
     /// Proposes a conf change. Returns all members when it is applied. As in etcd, the only time
     /// limit is the deadline of the caller.
     async fn propose_conf_change(

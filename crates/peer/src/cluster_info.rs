@@ -100,22 +100,6 @@ pub(crate) async fn fetch(
     tokio::time::timeout(timeout, response).await.unwrap_or(Err(RequestError::Timeout))
 }
 
-/// Returns the cluster id and the members of a cluster, from the first URL that responds.
-pub async fn fetch_members(
-    dialer: &Dialer,
-    urls: &[String],
-    timeout: Duration,
-) -> Result<(u64, Vec<Member>), RequestError> {
-    let mut last_error = RequestError::Connection("there is nobody to ask".to_owned());
-    for url in urls {
-        match fetch_members_at(dialer, url, timeout).await {
-            Ok(response) => return Ok(response),
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
-}
-
 /// Returns the cluster id and the members of a cluster, from one URL.
 pub async fn fetch_members_at(
     dialer: &Dialer,
