@@ -19,19 +19,19 @@ use std::time::Duration;
 
 use logging::Rotation;
 use net::{InitialCluster, SocketOptions, Url};
+use node::{CompactionOptions, RaftOptions, StorageOptions};
 
 use crate::log_options::parse_rotation;
 use crate::options::feature_gates::FeatureGates;
 use crate::options::{Finding, Settings, Source};
 
-pub use auto_compaction::AutoCompaction;
 pub use backups::Backups;
 pub use healing::Healing;
 pub use memory::MemoryBudget;
 pub use tls::{DiscoveryTls, Tls};
 
 /// Default of `--quota-backend-bytes`.
-pub const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+pub const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 /// Minimum of `--raft-read-timeout` and `--raft-write-timeout`.
 pub(crate) const RAFT_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Minimum of `--watch-progress-notify-interval`.
@@ -53,11 +53,13 @@ pub struct MemberConfig {
     pub bootstrap: BootstrapConfig,
     pub healing: Healing,
     pub backups: Backups,
-    pub raft: Raft,
-    pub storage: Storage,
+    pub raft: RaftOptions,
+    pub timeouts: PeerTimeouts,
+    pub storage: StorageOptions,
+    pub bootstrap_defrag_threshold_megabytes: u64,
     pub limits: Limits,
     pub keepalive: api::Keepalive,
-    pub compaction: Compaction,
+    pub compaction: CompactionOptions,
     pub checks: PeriodicChecks,
     pub http: Http,
     pub auth: auth::Auth,
@@ -67,10 +69,19 @@ pub struct MemberConfig {
     pub warning_apply_duration: Duration,
     /// A unary request that takes longer is logged.
     pub warning_unary_request_duration: Duration,
+    /// Zero disables the log.
+    pub slow_request_log_duration: Duration,
     /// `None` if distributed tracing is off.
     pub tracing: Option<TracingConfig>,
     pub feature_gates: FeatureGates,
-    pub extensions: Extensions,
+    pub audit_log: Option<AuditLogConfig>,
+    pub quota_file: Option<PathBuf>,
+    /// Number of events of the v2 API that are kept for watchers.
+    pub v2_history: u64,
+    /// Whether the member keeps the CPU between requests on a busy machine.
+    pub hold_cpu: bool,
+    /// Lock the process's memory so that it is not swapped out.
+    pub memory_mlock: bool,
     pub protections: node::Protections,
     pub client_limits: api::ClientLimits,
     pub memory: MemoryBudget,
@@ -95,27 +106,6 @@ pub struct AuditLogConfig {
     pub methods: Vec<String>,
     pub prefixes: Vec<String>,
     pub rotation: Rotation,
-}
-
-/// Options that etcd does not have.
-#[derive(Debug, Clone)]
-pub struct Extensions {
-    pub audit_log: Option<AuditLogConfig>,
-    pub quota_file: Option<PathBuf>,
-    /// Disarms this member's NOSPACE alarm automatically when space is free again.
-    pub alarm_auto_disarm: bool,
-    /// Exposes substitutes for the metrics of the Go runtime.
-    pub go_metrics: bool,
-    /// Zero disables the log.
-    pub slow_request_log_duration: Duration,
-    /// `None` if it follows from the size of the data.
-    pub catch_up_log_bytes: Option<u64>,
-    /// `None` for `auto`.
-    pub compaction_scan: Option<bool>,
-    /// Number of events of the v2 API that are kept for watchers.
-    pub v2_history: u64,
-    /// Whether the member keeps the CPU between requests on a busy machine.
-    pub hold_cpu: bool,
 }
 
 /// URLs to listen on.
@@ -246,43 +236,12 @@ impl ClusterState {
     }
 }
 
-/// Options of raft and the WAL.
+/// Time limits between members.
 #[derive(Debug, Clone)]
-pub struct Raft {
-    pub heartbeat_interval_ms: u64,
-    pub election_timeout_ms: u64,
-    pub initial_election_tick_advance: bool,
-    pub pre_vote: bool,
-    pub leader_priority: i64,
-    pub strict_reconfig_check: bool,
-    pub snapshot_count: u64,
-    pub snapshot_catchup_entries: u64,
-    /// Number of snapshot files to keep; 0 keeps all.
-    pub max_snapshots: u64,
-    /// Number of WAL files to keep; 0 keeps all.
-    pub max_wals: u64,
-    pub read_timeout: Duration,
-    pub write_timeout: Duration,
-}
-
-impl Raft {
-    /// Returns the election timeout in heartbeat intervals.
-    pub fn election_ticks(&self) -> u64 {
-        self.election_timeout_ms / self.heartbeat_interval_ms
-    }
-}
-
-/// Options of the db file.
-#[derive(Debug, Clone)]
-pub struct Storage {
-    /// `None` for no limit.
-    pub quota_bytes: Option<u64>,
-    pub batch_interval: Duration,
-    pub batch_limit: u64,
-    pub bootstrap_defrag_threshold_megabytes: u64,
-    pub unsafe_no_fsync: bool,
-    /// Lock the process's memory so that it is not swapped out.
-    pub memory_mlock: bool,
+pub struct PeerTimeouts {
+    pub election: Duration,
+    pub read: Duration,
+    pub write: Duration,
 }
 
 /// Limits of requests and members.
@@ -292,14 +251,6 @@ pub struct Limits {
     pub max_request_bytes: u64,
     pub max_concurrent_streams: u32,
     pub max_learners: i64,
-}
-
-/// Options of compaction.
-#[derive(Debug, Clone)]
-pub struct Compaction {
-    pub auto: AutoCompaction,
-    pub batch_limit: u64,
-    pub sleep_interval: Duration,
 }
 
 /// Intervals of checks between members.
@@ -317,6 +268,8 @@ pub struct Http {
     pub enable_grpc_gateway: bool,
     /// `--metrics=extensive`.
     pub extensive_metrics: bool,
+    /// Exposes substitutes for the metrics of the Go runtime.
+    pub go_metrics: bool,
     pub pprof: bool,
     /// Serve the v2 API.
     pub v2: bool,
@@ -338,6 +291,7 @@ impl MemberConfig {
     pub fn new(settings: &Settings, host: Option<IpAddr>) -> Result<MemberConfig, Finding> {
         let name = settings.text("name");
         let wal_dir = settings.path("wal-dir");
+        let quota_file = settings.path("quota-file");
         let (listen, advertise) = (listen(settings), advertise(settings, host));
         let memory = MemoryBudget::new(settings, env::memory_limit());
         Ok(MemberConfig {
@@ -350,7 +304,10 @@ impl MemberConfig {
             healing: healing::healing(settings),
             backups: backups::backups(settings).map_err(Finding::new)?,
             raft: raft(settings),
+            timeouts: timeouts(settings),
             storage: storage(settings),
+            bootstrap_defrag_threshold_megabytes: settings
+                .uint("bootstrap-defrag-threshold-megabytes"),
             limits: limits(settings),
             keepalive: keepalive(settings),
             compaction: compaction(settings).map_err(Finding::new)?,
@@ -369,7 +326,12 @@ impl MemberConfig {
             ),
             tracing: tracing(settings),
             feature_gates: settings.gates("feature-gates"),
-            extensions: extensions(settings).map_err(Finding::new)?,
+            slow_request_log_duration: settings.duration("slow-request-log-duration").to_std(),
+            audit_log: audit_log(settings).map_err(Finding::new)?,
+            quota_file: (!quota_file.is_empty()).then(|| quota_file.into()),
+            v2_history: settings.uint("v2-history"),
+            hold_cpu: settings.flag("hold-cpu"),
+            memory_mlock: settings.flag("memory-mlock"),
             protections: protections::of_member(settings),
             client_limits: protections::client_limits(settings, &memory),
             memory,
@@ -530,42 +492,50 @@ fn srv(settings: &Settings) -> Option<SrvConfig> {
     (!domain.is_empty()).then_some(SrvConfig { domain, name })
 }
 
-fn raft(settings: &Settings) -> Raft {
-    Raft {
-        heartbeat_interval_ms: settings.uint("heartbeat-interval"),
-        election_timeout_ms: settings.uint("election-timeout"),
+fn raft(settings: &Settings) -> RaftOptions {
+    let tick_ms = settings.uint("heartbeat-interval");
+    RaftOptions {
+        tick: Duration::from_millis(tick_ms),
+        election_ticks: (settings.uint("election-timeout") / tick_ms)
+            .try_into()
+            .unwrap_or(u32::MAX),
         initial_election_tick_advance: settings.flag("initial-election-tick-advance"),
         pre_vote: settings.flag("pre-vote"),
         leader_priority: settings.int("leader-priority"),
         strict_reconfig_check: settings.flag("strict-reconfig-check"),
         snapshot_count: non_zero_or(settings.uint("snapshot-count"), 10_000),
-        snapshot_catchup_entries: non_zero_or(settings.uint("snapshot-catchup-entries"), 5_000),
-        max_snapshots: settings.uint("max-snapshots"),
-        max_wals: settings.uint("max-wals"),
-        read_timeout: settings.duration("raft-read-timeout").to_std().max(RAFT_TIMEOUT_MIN),
-        write_timeout: settings.duration("raft-write-timeout").to_std().max(RAFT_TIMEOUT_MIN),
+        catchup_entries: non_zero_or(settings.uint("snapshot-catchup-entries"), 5_000),
+        catch_up_log_bytes: settings.int("catch-up-log-bytes").try_into().ok(),
+        max_snapshots: settings.uint("max-snapshots").try_into().unwrap_or(usize::MAX),
+        max_wals: settings.uint("max-wals").try_into().unwrap_or(usize::MAX),
     }
 }
 
-fn storage(settings: &Settings) -> Storage {
-    let quota_bytes = match settings.int("quota-backend-bytes") {
-        0 => Some(DEFAULT_QUOTA_BYTES),
-        bytes => u64::try_from(bytes).ok(),
-    };
-    let threshold = settings.uint("bootstrap-defrag-threshold-megabytes");
-    Storage {
-        quota_bytes,
+fn timeouts(settings: &Settings) -> PeerTimeouts {
+    PeerTimeouts {
+        election: Duration::from_millis(settings.uint("election-timeout")),
+        read: settings.duration("raft-read-timeout").to_std().max(RAFT_TIMEOUT_MIN),
+        write: settings.duration("raft-write-timeout").to_std().max(RAFT_TIMEOUT_MIN),
+    }
+}
+
+fn storage(settings: &Settings) -> StorageOptions {
+    StorageOptions {
+        quota_bytes: match settings.int("quota-backend-bytes") {
+            // 0 is reported to clients as the default quota.
+            DEFAULT_QUOTA_BYTES => 0,
+            bytes => bytes.max(-1),
+        },
+        disarm_when_space: settings.flag("alarm-auto-disarm"),
         batch_interval: non_zero_or(
             settings.duration("backend-batch-interval").to_std(),
             Duration::from_millis(100),
         ),
         batch_limit: non_zero_or(
-            u64::try_from(settings.int("backend-batch-limit")).unwrap_or(0),
+            usize::try_from(settings.int("backend-batch-limit")).unwrap_or(0),
             10_000,
         ),
-        bootstrap_defrag_threshold_megabytes: threshold,
-        unsafe_no_fsync: settings.flag("unsafe-no-fsync"),
-        memory_mlock: settings.flag("memory-mlock"),
+        no_fsync: settings.flag("unsafe-no-fsync"),
     }
 }
 
@@ -588,14 +558,15 @@ fn keepalive(settings: &Settings) -> api::Keepalive {
     }
 }
 
-fn compaction(settings: &Settings) -> Result<Compaction, String> {
+fn compaction(settings: &Settings) -> Result<CompactionOptions, String> {
     let (mode, retention) =
         (settings.text("auto-compaction-mode"), settings.text("auto-compaction-retention"));
-    let limit = u64::try_from(settings.int("compaction-batch-limit")).unwrap_or(0);
-    Ok(Compaction {
-        auto: AutoCompaction::parse(&mode, &retention)?,
+    let limit = usize::try_from(settings.int("compaction-batch-limit")).unwrap_or(0);
+    Ok(CompactionOptions {
+        auto: auto_compaction::parse(&mode, &retention)?,
         batch_limit: non_zero_or(limit, 1_000),
-        sleep_interval: non_zero_or(
+        scan: compaction_scan(settings)?,
+        pause: non_zero_or(
             settings.duration("compaction-sleep-interval").to_std(),
             Duration::from_millis(10),
         ),
@@ -639,20 +610,6 @@ fn tracing(settings: &Settings) -> Option<TracingConfig> {
     })
 }
 
-fn extensions(settings: &Settings) -> Result<Extensions, String> {
-    Ok(Extensions {
-        audit_log: audit_log(settings)?,
-        alarm_auto_disarm: settings.flag("alarm-auto-disarm"),
-        go_metrics: settings.flag("go-metrics"),
-        slow_request_log_duration: settings.duration("slow-request-log-duration").to_std(),
-        catch_up_log_bytes: settings.int("catch-up-log-bytes").try_into().ok(),
-        compaction_scan: compaction_scan(settings)?,
-        v2_history: settings.uint("v2-history"),
-        quota_file: Some(settings.path("quota-file")).filter(|it| !it.is_empty()).map(Into::into),
-        hold_cpu: settings.flag("hold-cpu"),
-    })
-}
-
 fn compaction_scan(settings: &Settings) -> Result<Option<bool>, String> {
     match settings.text("compaction-scan").as_str() {
         "auto" => Ok(None),
@@ -666,6 +623,7 @@ fn http(settings: &Settings) -> Http {
     Http {
         enable_grpc_gateway: settings.flag("enable-grpc-gateway"),
         extensive_metrics: settings.text("metrics") == "extensive",
+        go_metrics: settings.flag("go-metrics"),
         pprof: settings.flag("enable-pprof"),
         v2: settings.flag("enable-v2"),
         console: settings.flag("enable-console"),

@@ -138,7 +138,7 @@ impl Bootstrapper<'_> {
         }
         let revision = state.views().reader.current_revision();
         lifecycle_log::state_loaded(state.applied().index, revision);
-        lifecycle_log::quota_set(self.options.quota_bytes, state.views().quota().limit());
+        lifecycle_log::quota_set(self.options.storage.quota_bytes, state.views().quota().limit());
         let log =
             if has_log { self.restart(snapshot, &mut state)? } else { self.create_log(&state)? };
         StateOpener::keep_checksums(&state)?;
@@ -215,7 +215,7 @@ impl Bootstrapper<'_> {
             names.push(dir);
         }
         disk.create_dir_all(dir).map_err(Fatal::io("create", dir))?;
-        if self.options.no_fsync {
+        if self.options.storage.no_fsync {
             return Ok(());
         }
         for parent in names.into_iter().map(datadir::parent) {
@@ -506,12 +506,12 @@ impl Bootstrapper<'_> {
         let defaults = raft::Config::new(id);
         let inflight_bytes = NonZeroU64::new(LogMemory::new(self.options).kept_bytes);
         raft::Config {
-            election_tick: self.options.election_ticks,
-            pre_vote: self.options.pre_vote,
+            election_tick: self.options.raft.election_ticks,
+            pre_vote: self.options.raft.pre_vote,
             // Half of etcd's jitter, so that a split vote is repeated soon.
-            election_jitter: Some((self.options.election_ticks / 2).max(1)),
+            election_jitter: Some((self.options.raft.election_ticks / 2).max(1)),
             request_overlap: self.options.protections.history_check,
-            driver_has_old_entries: self.options.catch_up_log_bytes != Some(0),
+            driver_has_old_entries: self.options.raft.catch_up_log_bytes != Some(0),
             reads_ask_only_voters: true,
             max_inflight_bytes: inflight_bytes.max(defaults.max_size_per_msg),
             seed: id.get() ^ self.environment.clock.unix().as_nanos() as u64,
@@ -533,7 +533,7 @@ impl Bootstrapper<'_> {
     }
 
     fn wal_options(&self) -> wal::Options {
-        wal::Options { sync: !self.options.no_fsync, segment_bytes: self.segment_bytes }
+        wal::Options { sync: !self.options.storage.no_fsync, segment_bytes: self.segment_bytes }
     }
 
     fn build(self, state: State, log: Log) -> Bootstrapped {
@@ -555,7 +555,7 @@ impl Bootstrapper<'_> {
             start_time: StartTime { monotonic: now, unix },
             cluster_id,
             member_id,
-            leader_priority: self.options.leader_priority,
+            leader_priority: self.options.raft.leader_priority,
             member_dir: self.member_dir.clone(),
             limits: Limits::new(self.options),
             state_opener: self.opener,
@@ -585,9 +585,9 @@ impl Bootstrapper<'_> {
             member_dir: self.member_dir,
             wal_dir: self.wal_dir,
             member_id,
-            snapshot_count: self.options.snapshot_count,
-            max_snapshots: self.options.max_snapshots,
-            max_wals: self.options.max_wals,
+            snapshot_count: self.options.raft.snapshot_count,
+            max_snapshots: self.options.raft.max_snapshots,
+            max_wals: self.options.raft.max_wals,
             last_index: snapshot_index,
             last_v2_request,
             next_v2_snapshot: now,
@@ -595,14 +595,14 @@ impl Bootstrapper<'_> {
             next_purge: now,
             removed_files: self.removed_files,
         };
-        let compactor = AutoCompactor::new(self.options.auto_compaction, now);
+        let compactor = AutoCompactor::new(self.options.compaction.auto, now);
         let log = LogWriter::new(Arc::clone(&context), wal);
         let parts = Parts { raft, log, state, compactor, snapshots, bootstrap_peers, random };
         let options = raft_loop_options(self.options, self.segment_bytes);
         let mut raft_loop = RaftLoop::new(Arc::clone(&context), parts, options, now);
         // Without pre-vote, a member whose connections take a while would depose a live leader.
-        if self.options.initial_election_tick_advance && self.options.pre_vote {
-            raft_loop.advance_election(self.options.election_ticks);
+        if self.options.raft.initial_election_tick_advance && self.options.raft.pre_vote {
+            raft_loop.advance_election(self.options.raft.election_ticks);
         }
         Bootstrapped { context, raft_loop, corrected_members }
     }
@@ -611,14 +611,14 @@ impl Bootstrapper<'_> {
 /// Returns the options of the raft loop.
 fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
     RaftLoopOptions {
-        tick: options.tick,
-        election_timeout: options.tick * options.election_ticks,
-        batch_interval: options.batch_interval,
-        batch_limit: options.batch_limit,
-        pre_vote: options.pre_vote,
+        tick: options.raft.tick,
+        election_timeout: options.raft.tick * options.raft.election_ticks,
+        batch_interval: options.storage.batch_interval,
+        batch_limit: options.storage.batch_limit,
+        pre_vote: options.raft.pre_vote,
         checkpoint_leases: options.is_feature_enabled("LeaseCheckpoint"),
-        catchup_entries: options.catchup_entries,
-        catch_up_log_bytes: options.catch_up_log_bytes,
+        catchup_entries: options.raft.catchup_entries,
+        catch_up_log_bytes: options.raft.catch_up_log_bytes,
         log_memory: LogMemory::new(options),
         write_buffer_bytes: options.write_buffer_bytes,
         prioritizes_revokes: options.is_feature_enabled("PriorityRequest"),
@@ -626,7 +626,7 @@ fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
         segment_bytes,
         busy_entries: options.busy_entries,
         history_check: options.protections.history_check,
-        auto_rejoin: options.auto_rejoin,
+        auto_rejoin: options.rejoin.is_automatic,
     }
 }
 

@@ -82,8 +82,8 @@ impl Limits {
             request_bytes: options.request_bytes,
             request_timeout: options.request_timeout(),
             disk_read_timeout: options.protections.disk_stall_timeout,
-            election_timeout: options.tick * options.election_ticks,
-            strict_reconfig: options.strict_reconfig_check,
+            election_timeout: options.raft.tick * options.raft.election_ticks,
+            strict_reconfig: options.raft.strict_reconfig_check,
             max_learners: options.max_learners,
             learner_serves_clients: options.learner_serves_clients,
         }

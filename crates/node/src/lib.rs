@@ -72,7 +72,10 @@ pub use membership::cluster_version::Versions;
 pub use mvcc::HashKv;
 pub use node::Node;
 pub use observability::request_text::text;
-pub use options::{AutoCompaction, Bootstrap, Environment, Feature, Options, Protections};
+pub use options::{
+    AutoCompaction, Bootstrap, CompactionOptions, Environment, Feature, Options, Protections,
+    RaftOptions, RejoinOptions, StorageOptions,
+};
 pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
 pub use raft_loop::{Tap, no_op_request};

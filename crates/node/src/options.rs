@@ -1,3 +1,5 @@
+mod groups;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -5,6 +7,10 @@ use std::time::Duration;
 use env::{Clock, Disk};
 use state::Member;
 use v2store::UnixTime;
+
+pub use groups::{
+    AutoCompaction, CompactionOptions, Protections, RaftOptions, RejoinOptions, StorageOptions,
+};
 
 /// The settings of a member.
 #[derive(Debug, Clone)]
@@ -21,49 +27,17 @@ pub struct Options {
     pub bootstrap: Option<Bootstrap>,
     /// `--force-new-cluster`: keeps the whole log and removes all other members.
     pub force_new_cluster: bool,
-    /// `--heartbeat-interval`.
-    pub tick: Duration,
-    /// `--election-timeout`, in ticks.
-    pub election_ticks: u32,
-    /// `--pre-vote`.
-    pub pre_vote: bool,
-    /// `--snapshot-count`.
-    pub snapshot_count: u64,
-    /// `--snapshot-catchup-entries`.
-    pub catchup_entries: u64,
-    /// `--catch-up-log-bytes`; `None` if it follows from the size of the db file.
-    pub catch_up_log_bytes: Option<u64>,
     /// The keys that the requests of one step may read or delete. Another thread applies the
     /// request that exceeds it.
     pub keys_per_step: usize,
     /// The number of uncommitted entries from which on the member collects requests into batches.
     pub busy_entries: u64,
-    /// `--max-snapshots`, 0 for all.
-    pub max_snapshots: usize,
-    /// `--max-wals`, 0 for all.
-    pub max_wals: usize,
-    /// `--quota-backend-bytes`: 0 for the default of 2 GiB, negative for none.
-    pub quota_bytes: i64,
-    /// `--backend-batch-interval`.
-    pub batch_interval: Duration,
-    /// `--backend-batch-limit`.
-    pub batch_limit: usize,
     /// `--max-request-bytes`.
     pub request_bytes: usize,
     /// `--max-learners`.
     pub max_learners: usize,
     /// `--learner-serves-clients`.
     pub learner_serves_clients: bool,
-    /// `--strict-reconfig-check`.
-    pub strict_reconfig_check: bool,
-    /// `--auto-compaction-mode` and `--auto-compaction-retention`.
-    pub auto_compaction: AutoCompaction,
-    /// `--compaction-batch-limit`.
-    pub compaction_batch: usize,
-    /// `--compaction-sleep-interval`.
-    pub compaction_pause: Duration,
-    /// `--compaction-scan`; `None` for `auto`.
-    pub compaction_scan: Option<bool>,
     /// `--corrupt-check-time`; `None` for never.
     pub corrupt_check_interval: Option<Duration>,
     /// `--compact-hash-check-time`, where the feature gate `CompactHashCheck` is on.
@@ -74,14 +48,10 @@ pub struct Options {
     pub lease_checkpoint_interval: Duration,
     /// The feature gate `InitialCorruptCheck`.
     pub initial_corrupt_check: bool,
-    /// `--initial-election-tick-advance`.
-    pub initial_election_tick_advance: bool,
     /// `--warning-apply-duration`: slower requests are logged.
     pub warning_apply_duration: Duration,
     /// All feature gates, as set by `--feature-gates`.
     pub features: Vec<Feature>,
-    /// `--unsafe-no-fsync`.
-    pub no_fsync: bool,
     /// Bytes of memory for the newest values.
     pub value_budget_bytes: usize,
     /// Bytes of memory for pages of the db file.
@@ -103,59 +73,20 @@ pub struct Options {
     pub enable_v2: bool,
     /// `--v2-history`: the number of events of the v2 API that are kept for watchers.
     pub v2_history_len: usize,
-    /// Whether the member disarms its NOSPACE alarm once there is space again.
-    pub disarm_when_space: bool,
-    /// `--auto-rejoin`.
-    pub auto_rejoin: bool,
-    /// `--rejoin-if-removed`.
-    pub rejoin_if_removed: bool,
-    /// `--rejoin-delay`.
-    pub rejoin_delay: Duration,
-    /// `--rejoin-delay-at-start`.
-    pub rejoin_delay_at_start: bool,
-    /// `--strict-membership`.
-    pub strict_membership: bool,
-    /// `--leader-priority`.
-    pub leader_priority: i64,
     /// The random number by which other members tell this process from others.
     pub process_id: u64,
     /// `--hold-cpu`.
     pub hold_cpu: bool,
+    /// The options of raft and its log.
+    pub raft: RaftOptions,
+    /// The options of the db file.
+    pub storage: StorageOptions,
+    /// The options of compactions.
+    pub compaction: CompactionOptions,
+    /// The options with which a member returns to its cluster.
+    pub rejoin: RejoinOptions,
     /// The protections against sick disks and damaged data.
     pub protections: Protections,
-}
-
-/// The protections of a member against sick disks and damaged data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Protections {
-    /// `--disk-stall-timeout`; `None` turns the detection off.
-    pub disk_stall_timeout: Option<Duration>,
-    /// `--slow-leader-transfer`.
-    pub slow_leader_transfer: bool,
-    /// `--move-clients`.
-    pub move_clients: bool,
-    /// `--disk-space-warning`.
-    pub disk_space_warning: bool,
-    /// `--data-checksums`.
-    pub data_checksums: bool,
-    /// `--scrub-interval`; `None` for never.
-    pub scrub_interval: Option<Duration>,
-    /// `--history-check`.
-    pub history_check: bool,
-}
-
-impl Default for Protections {
-    fn default() -> Self {
-        Self {
-            disk_stall_timeout: Some(Duration::from_secs(2)),
-            slow_leader_transfer: true,
-            move_clients: false,
-            disk_space_warning: true,
-            data_checksums: true,
-            scrub_interval: Some(Duration::from_secs(24 * 3600)),
-            history_check: true,
-        }
-    }
 }
 
 /// The cluster of a new member. A member with a log takes its ids from there.
@@ -233,36 +164,18 @@ impl Options {
             client_urls: Vec::new(),
             bootstrap: None,
             force_new_cluster: false,
-            tick: Duration::from_millis(100),
-            election_ticks: 10,
-            pre_vote: true,
-            snapshot_count: 10_000,
-            catchup_entries: 5000,
-            catch_up_log_bytes: None,
             keys_per_step: Self::KEYS_PER_STEP,
             busy_entries: Self::BUSY_ENTRIES,
-            max_snapshots: 5,
-            max_wals: 5,
-            quota_bytes: 0,
-            batch_interval: Duration::from_millis(100),
-            batch_limit: 10_000,
             request_bytes: 1_572_864,
             max_learners: 1,
             learner_serves_clients: false,
-            strict_reconfig_check: true,
-            auto_compaction: AutoCompaction::Off,
-            compaction_batch: 1000,
-            compaction_scan: None,
-            compaction_pause: Duration::from_millis(10),
             corrupt_check_interval: None,
             compact_hash_check_interval: None,
             downgrade_check_interval: Duration::from_secs(5),
             lease_checkpoint_interval: Self::LEASE_CHECKPOINT_INTERVAL,
             initial_corrupt_check: false,
-            initial_election_tick_advance: true,
             warning_apply_duration: Duration::from_millis(100),
             features: Vec::new(),
-            no_fsync: false,
             value_budget_bytes: 512 << 20,
             page_cache_bytes: 12 << 20,
             log_memory_bytes: Self::MAX_LOG_MEMORY_BYTES,
@@ -273,15 +186,12 @@ impl Options {
             recent_events_bytes: 2 << 20,
             enable_v2: false,
             v2_history_len: v2store::DEFAULT_HISTORY_LEN,
-            disarm_when_space: false,
-            auto_rejoin: false,
-            rejoin_if_removed: false,
-            rejoin_delay: Duration::ZERO,
-            rejoin_delay_at_start: false,
-            strict_membership: false,
-            leader_priority: 0,
             process_id: 0,
             hold_cpu: false,
+            raft: RaftOptions::default(),
+            storage: StorageOptions::default(),
+            compaction: CompactionOptions::default(),
+            rejoin: RejoinOptions::default(),
             protections: Protections::default(),
         }
     }
@@ -294,19 +204,8 @@ impl Options {
     /// Returns the time limit of a request: as in etcd, five seconds for the disk plus two election
     /// timeouts.
     pub(crate) fn request_timeout(&self) -> Duration {
-        Duration::from_secs(5) + self.tick * self.election_ticks * 2
+        Duration::from_secs(5) + self.raft.tick * self.raft.election_ticks * 2
     }
-}
-
-/// Mode and retention, from `--auto-compaction-mode` and `--auto-compaction-retention`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AutoCompaction {
-    /// No automatic compaction.
-    Off,
-    /// Keep the revisions of this period.
-    Periodic(Duration),
-    /// Keep this many revisions.
-    Revision(i64),
 }
 
 /// The disk and the clock of a member.

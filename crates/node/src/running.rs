@@ -72,7 +72,7 @@ impl Running {
             return log.transfer_skipped_by_single_voter();
         }
         // If most members are stopping, there is no quorum to answer.
-        let election_timeout = self.options.tick * self.options.election_ticks;
+        let election_timeout = self.options.raft.tick * self.options.raft.election_ticks;
         let transfer = async {
             let to = node.membership().successor_of(node.context.member_id).await;
             node.membership().move_leader(to.ok_or(crate::Error::Unhealthy)?).await
@@ -197,7 +197,7 @@ impl Running {
             self.node.maintenance().monitor_compaction_hashes(compact_hash_check_interval),
             self.node.maintenance().confirm_checksums(),
             self.node.auth().expire_tokens(),
-            self.node.maintenance().monitor_quota(self.options.disarm_when_space),
+            self.node.maintenance().monitor_quota(self.options.storage.disarm_when_space),
         );
     }
 

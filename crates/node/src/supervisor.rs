@@ -123,11 +123,11 @@ impl Settings {
     pub(crate) fn new(id: u64, options: &Options) -> Self {
         Self {
             id,
-            priority: options.leader_priority,
+            priority: options.raft.leader_priority,
             slow_leader_transfer: options.protections.slow_leader_transfer,
             move_clients: options.protections.move_clients,
-            tick: options.tick,
-            election_timeout: options.tick * options.election_ticks,
+            tick: options.raft.tick,
+            election_timeout: options.raft.tick * options.raft.election_ticks,
         }
     }
 

@@ -44,7 +44,7 @@ impl Drop for AuditLogWriter {
 
 /// Fails if [`start`] could not write the audit log. Creates no file.
 pub(crate) fn check(config: &MemberConfig) -> anyhow::Result<()> {
-    let Some(log_config) = &config.extensions.audit_log else { return Ok(()) };
+    let Some(log_config) = &config.audit_log else { return Ok(()) };
     let path = &log_config.path;
     RotatingFile::check_writable(path).with_context(|| format!("audit log {}", path.display()))
 }
@@ -54,7 +54,7 @@ pub(crate) fn start(
     config: &MemberConfig,
     services: &Services,
 ) -> anyhow::Result<Option<AuditLogWriter>> {
-    let Some(log_config) = &config.extensions.audit_log else { return Ok(None) };
+    let Some(log_config) = &config.audit_log else { return Ok(None) };
     let clock = Arc::new(RealClock::new());
     let mut file = RotatingFile::new(&log_config.path, log_config.rotation.clone(), clock);
     file.write(b"").with_context(|| format!("audit log {}", log_config.path.display()))?;

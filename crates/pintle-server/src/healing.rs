@@ -130,7 +130,7 @@ impl Healer {
         dialer: Dialer,
     ) -> anyhow::Result<Option<Bootstrap>> {
         let BoundMember { config, listeners, .. } = member;
-        if config.healing.auto_rejoin && !self.rejoin.is_removed() {
+        if config.healing.rejoin.is_automatic && !self.rejoin.is_removed() {
             mounts::check_mounted(config).map_err(anyhow::Error::msg)?;
         }
         let mut data = InitialData::of(config, cluster);
@@ -220,7 +220,7 @@ impl Healer {
             questions = questions.with_stand_in(MemberList::default());
         }
         if questions.knows_no_other_member()
-            && (config.healing.auto_rejoin || !config.healing.join.is_empty())
+            && (config.healing.rejoin.is_automatic || !config.healing.join.is_empty())
         {
             bail!(
                 "this member has no usable data ({}), and its options name no other member: set \

@@ -1,7 +1,5 @@
 //! Converts the configuration to the options of `node` and `api`.
 
-use std::time::Duration;
-
 use api::Access;
 use config::MemberConfig;
 use net::Url;
@@ -17,7 +15,7 @@ pub(crate) fn limits(config: &MemberConfig) -> api::Limits {
         watch_progress_interval: config.watch_progress_notify_interval,
         warning_unary_duration: config.warning_unary_request_duration,
         extensive_metrics: config.http.extensive_metrics,
-        go_metrics: config.extensions.go_metrics,
+        go_metrics: config.http.go_metrics,
         pprof: config.http.pprof,
         v2: config.http.v2,
         stop_serving_on_defrag: config.feature_gates.enabled("StopGRPCServiceOnDefrag"),
@@ -45,27 +43,11 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         client_urls: url_strings(&config.advertise.client),
         bootstrap,
         force_new_cluster: config.bootstrap.force_new_cluster,
-        tick: Duration::from_millis(config.raft.heartbeat_interval_ms),
-        election_ticks: u32::try_from(config.raft.election_ticks()).unwrap_or(u32::MAX),
-        pre_vote: config.raft.pre_vote,
-        catchup_entries: config.raft.snapshot_catchup_entries,
-        catch_up_log_bytes: config.extensions.catch_up_log_bytes,
-        compaction_scan: config.extensions.compaction_scan,
         keys_per_step: node::Options::KEYS_PER_STEP,
         busy_entries: node::Options::BUSY_ENTRIES,
-        strict_reconfig_check: config.raft.strict_reconfig_check,
-        snapshot_count: config.raft.snapshot_count,
-        max_snapshots: to_usize(config.raft.max_snapshots),
-        max_wals: to_usize(config.raft.max_wals),
-        quota_bytes: quota(config),
-        batch_interval: config.storage.batch_interval,
-        batch_limit: to_usize(config.storage.batch_limit),
         request_bytes: to_usize(config.limits.max_request_bytes),
         max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
         learner_serves_clients: config.healing.learner_serves_clients,
-        auto_compaction: auto_compaction(config.compaction.auto),
-        compaction_batch: to_usize(config.compaction.batch_limit),
-        compaction_pause: config.compaction.sleep_interval,
         corrupt_check_interval: config.checks.corrupt_check_time,
         compact_hash_check_interval: config
             .feature_gates
@@ -74,10 +56,8 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         downgrade_check_interval: config.checks.downgrade_check_time,
         lease_checkpoint_interval: node::Options::LEASE_CHECKPOINT_INTERVAL,
         initial_corrupt_check: config.feature_gates.enabled("InitialCorruptCheck"),
-        initial_election_tick_advance: config.raft.initial_election_tick_advance,
         warning_apply_duration: config.warning_apply_duration,
         features: features(config),
-        no_fsync: config.storage.unsafe_no_fsync,
         value_budget_bytes: to_usize(config.memory.values),
         // Only history is read through this cache: the newest values have their own memory.
         page_cache_bytes: to_usize(config.memory.page_cache),
@@ -88,16 +68,13 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
         write_buffer_bytes: to_usize(config.memory.write_buffers),
         watch_memory_bytes: to_usize(config.memory.watches),
         enable_v2: config.http.v2,
-        v2_history_len: to_usize(config.extensions.v2_history),
-        disarm_when_space: config.extensions.alarm_auto_disarm,
-        auto_rejoin: config.healing.auto_rejoin,
-        rejoin_if_removed: config.healing.rejoin_if_removed,
-        rejoin_delay: config.healing.rejoin_delay,
-        rejoin_delay_at_start: config.healing.rejoin_delay_at_start,
-        strict_membership: config.healing.strict_membership,
-        leader_priority: config.raft.leader_priority,
+        v2_history_len: to_usize(config.v2_history),
         process_id: member.process_id,
-        hold_cpu: config.extensions.hold_cpu,
+        hold_cpu: config.hold_cpu,
+        raft: config.raft,
+        storage: config.storage,
+        compaction: config.compaction,
+        rejoin: config.healing.rejoin,
         protections: config.protections,
         simple_token_ttl: config.auth.simple_token_ttl(),
     }
@@ -106,23 +83,6 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
 fn features(config: &MemberConfig) -> Vec<node::Feature> {
     let gates = config.feature_gates.all();
     gates.map(|(name, stage, enabled)| node::Feature { name, stage, enabled }).collect()
-}
-
-fn quota(config: &MemberConfig) -> i64 {
-    match config.storage.quota_bytes {
-        // 0 is reported to clients as the default quota.
-        Some(config::DEFAULT_QUOTA_BYTES) => 0,
-        Some(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
-        None => -1,
-    }
-}
-
-fn auto_compaction(setting: config::AutoCompaction) -> node::AutoCompaction {
-    match setting {
-        config::AutoCompaction::Off => node::AutoCompaction::Off,
-        config::AutoCompaction::Periodic(period) => node::AutoCompaction::Periodic(period),
-        config::AutoCompaction::Revisions(count) => node::AutoCompaction::Revision(count),
-    }
 }
 
 pub(crate) fn to_usize(number: u64) -> usize {

@@ -140,7 +140,7 @@ fn run_parts(
     log_listen_urls(config, running.node().header().member_id);
     let services = Services::new(running.node().clone(), limits(config), access(config), auth);
     metrics::register(running.node().metrics_registry(), config.tls.files());
-    running.node().set_slow_request_threshold(config.extensions.slow_request_log_duration);
+    running.node().set_slow_request_threshold(config.slow_request_log_duration);
     let audit_log = audit_log::start(config, &services).map_err(as_kind(Error::Config))?;
     let spans = span_exporter::start(config, &services).map_err(as_kind(Error::Config))?;
     #[cfg(feature = "console")]
@@ -179,7 +179,7 @@ fn run_parts(
     }
     log_for_each_address("stopping serving peer traffic", &peer_addresses);
     server.stop(match is_requested && *owner.stop.borrow() {
-        true => STOP_GRACE + Duration::from_millis(config.raft.election_timeout_ms) * 2,
+        true => STOP_GRACE + config.timeouts.election * 2,
         // Responses that are complete may still be sent; no other call will finish.
         false => RESPONSE_FLUSH_TIMEOUT,
     });
@@ -270,11 +270,11 @@ async fn serve(
 
 /// Takes the steps of a member before it serves clients.
 async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
-    let threshold = config.storage.bootstrap_defrag_threshold_megabytes;
+    let threshold = config.bootstrap_defrag_threshold_megabytes;
     let defragmented = running.node().maintenance().defragment_at_start(threshold).await;
     defragmented.map_err(as_kind(Error::Storage))?;
     running.check_corruption_at_start().await.map_err(as_kind(Error::Storage))?;
-    if config.healing.strict_membership {
+    if config.healing.rejoin.strict_membership {
         check_peer_urls(config, running.node()).await?;
     }
     if config.healing.is_permanent_learner() {
@@ -314,7 +314,7 @@ async fn warn_of_founder_options(
     running: &Running,
 ) -> std::convert::Infallible {
     if config.bootstrap.state != ClusterState::Existing
-        && !config.healing.auto_rejoin
+        && !config.healing.rejoin.is_automatic
         && bootstrap::names_only_itself(config)
     {
         while running.node().membership().list().len() == 1 {
@@ -353,7 +353,7 @@ impl peer::Authorizer for AdminAuthorizer {
 /// Returns this member's identity towards other members.
 fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer) -> peer::Identity {
     let node = running.node();
-    let election = Duration::from_millis(config.raft.election_timeout_ms);
+    let election = config.timeouts.election;
     peer::Identity {
         member_id: node.member_id(),
         cluster_id: node.cluster_id(),
@@ -361,8 +361,8 @@ fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer)
         dial_timeout: Duration::from_secs(1) + election,
         request_timeout: STOP_GRACE + election * 2,
         dialer,
-        read_timeout: config.raft.read_timeout,
-        write_timeout: config.raft.write_timeout,
+        read_timeout: config.timeouts.read,
+        write_timeout: config.timeouts.write,
     }
 }
 

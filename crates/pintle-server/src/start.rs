@@ -88,7 +88,7 @@ fn prepare(settings: &Settings) -> Result<MemberConfig, Error> {
 }
 
 pub(crate) fn open_quota_file(config: &MemberConfig) -> Result<Option<QuotaFile>, Error> {
-    config.extensions.quota_file.as_deref().map(QuotaFile::open).transpose().map_err(Error::Config)
+    config.quota_file.as_deref().map(QuotaFile::open).transpose().map_err(Error::Config)
 }
 
 pub(crate) fn check_storage(config: &MemberConfig) -> Result<(), Error> {
@@ -117,7 +117,7 @@ fn refuse_dangling_link(wal_dir: &std::path::Path) -> Result<(), Error> {
 
 fn bind(config: &MemberConfig) -> Result<MemberListeners, Error> {
     config.listen.check(&config.tls).map_err(as_kind(Error::Config))?;
-    if config.storage.memory_mlock {
+    if config.memory_mlock {
         mlock::lock_memory().map_err(as_kind(Error::Internal))?;
     }
     MemberListeners::bind(config).map_err(|error| {

@@ -1,8 +1,8 @@
 //! The log line `starting an etcd server` with all settings, and that of the memory budget.
 
-use std::time::Duration;
-
 use config::{MemberConfig, MemoryBudget};
+use goformat::GoDuration;
+use node::AutoCompaction;
 
 use crate::bootstrap::ClusterSpec;
 use crate::version;
@@ -31,10 +31,8 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
     let (discovery, v2) = (&bootstrap.discovery, bootstrap.v2_discovery.as_ref());
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let wal_dir = config.wal_dir.as_deref().unwrap_or("".as_ref()).display().to_string();
-    let heartbeat = Duration::from_millis(raft.heartbeat_interval_ms);
-    let ticks = u32::try_from(raft.election_ticks()).unwrap_or(u32::MAX);
-    let quota = config.storage.quota_bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(-1));
-    let retention = config.compaction.auto.retention_for_log().to_string();
+    let quota = Some(config.storage.quota_bytes).filter(|bytes| *bytes != 0);
+    let (mode, retention) = describe_compaction(config.compaction.auto);
     tracing::info!(
         "etcd-version" = version::ETCD, "git-sha" = version::GIT_SHA,
         "go-version" = version::TOOLCHAIN, "go-os" = version::OS, "go-arch" = version::ARCH,
@@ -45,11 +43,12 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "wal-dir" = wal_dir, "wal-dir-dedicated" = wal_dir,
         "member-dir" = config.member_dir().display().to_string(),
         "force-new-cluster" = bootstrap.force_new_cluster,
-        "heartbeat-interval" = ?heartbeat, "election-timeout" = ?heartbeat.saturating_mul(ticks),
+        "heartbeat-interval" = ?raft.tick,
+        "election-timeout" = ?raft.tick.saturating_mul(raft.election_ticks),
         "initial-election-tick-advance" = raft.initial_election_tick_advance,
         "snapshot-count" = raft.snapshot_count,
         "max-wals" = raft.max_wals, "max-snapshots" = raft.max_snapshots,
-        "snapshot-catchup-entries" = raft.snapshot_catchup_entries,
+        "snapshot-catchup-entries" = raft.catchup_entries,
         "initial-advertise-peer-urls" = ?logging::list(&advertise.peer),
         "listen-peer-urls" = ?logging::list(&listen.peer),
         "advertise-client-urls" = ?logging::list(&advertise.client),
@@ -60,7 +59,7 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "initial-cluster" = text_or_empty(cluster.map(|cluster| &cluster.members)),
         "initial-cluster-state" = bootstrap.state.as_str(),
         "initial-cluster-token" = text_or_empty(cluster.map(|cluster| &cluster.token)),
-        "quota-backend-bytes" = quota,
+        "quota-backend-bytes" = quota.unwrap_or(config::DEFAULT_QUOTA_BYTES),
         "max-request-bytes" = limits.max_request_bytes,
         "max-concurrent-streams" = limits.max_concurrent_streams,
         "pre-vote" = raft.pre_vote,
@@ -69,7 +68,7 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "initial-corrupt-check" = false,
         "corrupt-check-time-interval" = ?checks.corrupt_check_time.unwrap_or_default(),
         "compact-check-time-interval" = ?checks.compact_hash_check_time,
-        "auto-compaction-mode" = config.compaction.auto.mode(),
+        "auto-compaction-mode" = mode,
         "auto-compaction-retention" = retention, "auto-compaction-interval" = retention,
         // These two are those of etcd 3.5.
         "discovery-url" = v2.map(|v2| &v2.url),
@@ -92,6 +91,15 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "v2-deprecation" = "write-only",
         "starting an etcd server"
     );
+}
+
+/// Returns the mode and the retention. etcd also logs a number of revisions as a duration.
+fn describe_compaction(auto: AutoCompaction) -> (&'static str, String) {
+    match auto {
+        AutoCompaction::Off => ("periodic", GoDuration(0).to_string()),
+        AutoCompaction::Periodic(time) => ("periodic", GoDuration::from_std(time).to_string()),
+        AutoCompaction::Revision(count) => ("revision", GoDuration(count).to_string()),
+    }
 }
 
 fn text_or_empty(value: Option<impl ToString>) -> String {

@@ -99,7 +99,7 @@ pub fn measure_failover(
     let done = Cluster::new(seed, plan).and_then(|mut cluster| {
         let slow = [0, 2_000, 20_000][cluster.random.index(3)];
         for host in &mut cluster.hosts {
-            host.options.pre_vote = true;
+            host.options.raft.pre_vote = true;
             host.sync_duration = (slow > 0).then_some(Duration::from_micros(slow));
         }
         let longest = [1500, 10_000, 40_000][cluster.random.index(3)];
@@ -240,7 +240,7 @@ impl Cluster {
 
     fn run(&mut self) -> CheckResult<ClusterReport> {
         for host in 0..self.hosts.len() {
-            self.hosts[host].options.leader_priority = self.plan.priority(&mut self.random);
+            self.hosts[host].options.raft.leader_priority = self.plan.priority(&mut self.random);
             self.events.schedule_at(Duration::ZERO, Event::Start { host });
         }
         for client in 0..self.clients.len() {
@@ -404,7 +404,7 @@ impl Cluster {
         let unsynced = (self.plan.bug == Some(ClusterBug::UnsyncedLog)).then_some(".wal");
         if self.faults.changes_options {
             // Operators change such options one member at a time.
-            machine.options.pre_vote = self.random.chance(1, 2);
+            machine.options.raft.pre_vote = self.random.chance(1, 2);
         }
         let logged = machine.logged_indexes();
         if let Err(failure) = machine.bootstrap(now, &self.digest, unsynced) {

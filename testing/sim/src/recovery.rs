@@ -168,7 +168,7 @@ impl Run {
         let Some(proposal) = self.proposals.expect_next(id)? else {
             // The member itself proposes revocations of expired leases, what is left of others,
             // the removal of expired keys of the v2 API, and the alarm of an exceeded quota.
-            let alarm = self.options.quota_bytes > 0
+            let alarm = self.options.storage.quota_bytes > 0
                 && request.alarm.is_some_and(|alarm| alarm.alarm == AlarmType::Nospace as i32);
             let lease = request.lease_revoke.is_some() || request.lease_checkpoint.is_some();
             let sync = request.v2.as_ref().is_some_and(|v2| self.is_timely_sync(v2));
@@ -182,7 +182,10 @@ impl Run {
         })?;
         if let ProposalStatus::Answered { outcome, revision: answered } = &proposal.status {
             // A request that exceeds the quota is applied, but its answer is an error.
-            if *outcome == Err(Rejected::NoSpace) && reply.is_ok() && self.options.quota_bytes > 0 {
+            if *outcome == Err(Rejected::NoSpace)
+                && reply.is_ok()
+                && self.options.storage.quota_bytes > 0
+            {
                 self.report.over_quota += 1;
                 return Ok(());
             }

@@ -27,7 +27,7 @@ impl Reference {
         let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default());
         let backend = backend.map_err(reference_error)?;
         let options = state::Options {
-            min_lease_ttl: state::min_lease_ttl(member.election_ticks, 100),
+            min_lease_ttl: state::min_lease_ttl(member.raft.election_ticks, 100),
             quota: state::QuotaBytes::from_flag(-1),
             v2_history_len: member.v2_history_len,
             ..state::Options::default()

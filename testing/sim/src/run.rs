@@ -5,7 +5,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use env::{Clock as _, DiskCall, ManualClock, Random, SimDisk};
-use node::{Bootstrap, Environment, Error, Fatal, Options, Stepped};
+use node::{Bootstrap, Environment, Error, Fatal, Options, RaftOptions, Stepped, StorageOptions};
 use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use proto::raftpb::Entry;
 
@@ -219,7 +219,7 @@ impl Run {
         let disk = SimDisk::new(random.next_u64());
         let (digest, removed_segments) = (Digest::default(), RemovedSegments::default());
         let options = options(&mut random);
-        let min_lease_ttl = state::min_lease_ttl(options.election_ticks, 100);
+        let min_lease_ttl = state::min_lease_ttl(options.raft.election_ticks, 100);
         let recording_disk =
             RecordingDisk::new(disk.clone(), digest.clone(), Arc::clone(&removed_segments), None);
         let segment_bytes = [8 << 10, 16 << 10, 64 << 10][random.index(3)];
@@ -590,15 +590,21 @@ fn options(random: &mut Random) -> Options {
     let url = "http://localhost:2380";
     Options {
         bootstrap: Some(Bootstrap::with_new([("simulated", [url])], "simulation")),
-        pre_vote: random.chance(1, 2),
-        snapshot_count: [3, 12, 40, 100_000][random.index(4)],
-        max_snapshots: random.index(4),
-        max_wals: random.index(4),
-        quota_bytes: [-1, -1, -1, 90_000][random.index(4)],
-        batch_interval: Duration::from_millis([50, 500, 60_000][random.index(3)]),
-        batch_limit: [3, 20, 10_000][random.index(3)],
+        raft: RaftOptions {
+            pre_vote: random.chance(1, 2),
+            snapshot_count: [3, 12, 40, 100_000][random.index(4)],
+            max_snapshots: random.index(4),
+            max_wals: random.index(4),
+            initial_election_tick_advance: false,
+            ..RaftOptions::default()
+        },
+        storage: StorageOptions {
+            quota_bytes: [-1, -1, -1, 90_000][random.index(4)],
+            batch_interval: Duration::from_millis([50, 500, 60_000][random.index(3)]),
+            batch_limit: [3, 20, 10_000][random.index(3)],
+            ..StorageOptions::default()
+        },
         request_bytes: 1 << 20,
-        initial_election_tick_advance: false,
         value_budget_bytes: [0, 500, 1 << 20][random.index(3)],
         page_cache_bytes: [64 << 10, 4 << 20][random.index(2)],
         ..Options::new("simulated", "/data")

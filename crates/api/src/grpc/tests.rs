@@ -18,6 +18,7 @@ use flate2::write::GzEncoder;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
+use node::{CompactionOptions, RaftOptions, StorageOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::Notify;
 
@@ -121,10 +122,13 @@ pub(crate) fn options() -> node::Options {
     let url = "http://127.0.0.1:2380";
     node::Options {
         bootstrap: Some(node::Bootstrap::with_new([("n1", [url])], "")),
-        compaction_pause: Duration::from_millis(1),
-        initial_election_tick_advance: false,
+        compaction: CompactionOptions {
+            pause: Duration::from_millis(1),
+            ..CompactionOptions::default()
+        },
+        raft: RaftOptions { initial_election_tick_advance: false, ..RaftOptions::default() },
         warning_apply_duration: Duration::from_secs(1),
-        no_fsync: true,
+        storage: StorageOptions { no_fsync: true, ..StorageOptions::default() },
         value_budget_bytes: 1 << 20,
         page_cache_bytes: 1 << 20,
         ..node::Options::new("n1", "/data")

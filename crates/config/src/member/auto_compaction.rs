@@ -3,58 +3,29 @@
 use std::time::Duration;
 
 use goformat::GoDuration;
+use node::AutoCompaction;
 
-/// The history that automatic compaction keeps.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AutoCompaction {
-    /// Automatic compaction is disabled.
-    Off,
-    /// Keeps revisions of this duration.
-    Periodic(Duration),
-    /// Keeps this number of revisions.
-    Revisions(i64),
-}
-
-impl AutoCompaction {
-    /// Parses a number (of hours or revisions) or a duration. In revision mode, a duration counts
-    /// as its number of nanoseconds, as in etcd.
-    pub(crate) fn parse(mode: &str, retention: &str) -> Result<AutoCompaction, String> {
-        let retention = if retention.is_empty() { "0" } else { retention };
-        let revisions = mode == "revision";
-        let count = retention.parse::<i64>().ok().filter(|count| *count >= 0);
-        let value = match count {
-            Some(count) if revisions => count,
-            // Overflow wraps, as Go's 64-bit multiplication does.
-            Some(hours) => hours.wrapping_mul(3_600_000_000_000),
-            None => {
-                GoDuration::parse(retention)
-                    .map_err(|error| format!("error parsing CompactionRetention: {error}"))?
-                    .0
-            }
-        };
-        Ok(match u64::try_from(value) {
-            Err(_) | Ok(0) => AutoCompaction::Off,
-            Ok(_) if revisions => AutoCompaction::Revisions(value),
-            Ok(nanoseconds) => AutoCompaction::Periodic(Duration::from_nanos(nanoseconds)),
-        })
-    }
-
-    /// Returns the retention as etcd logs it: always formatted as a duration.
-    pub fn retention_for_log(self) -> GoDuration {
-        match self {
-            AutoCompaction::Off => GoDuration(0),
-            AutoCompaction::Periodic(time) => GoDuration::from_std(time),
-            AutoCompaction::Revisions(count) => GoDuration(count),
+/// Parses a number (of hours or revisions) or a duration. In revision mode, a duration counts
+/// as its number of nanoseconds, as in etcd.
+pub(crate) fn parse(mode: &str, retention: &str) -> Result<AutoCompaction, String> {
+    let retention = if retention.is_empty() { "0" } else { retention };
+    let revisions = mode == "revision";
+    let count = retention.parse::<i64>().ok().filter(|count| *count >= 0);
+    let value = match count {
+        Some(count) if revisions => count,
+        // Overflow wraps, as Go's 64-bit multiplication does.
+        Some(hours) => hours.wrapping_mul(3_600_000_000_000),
+        None => {
+            GoDuration::parse(retention)
+                .map_err(|error| format!("error parsing CompactionRetention: {error}"))?
+                .0
         }
-    }
-
-    /// Returns the value of `--auto-compaction-mode`.
-    pub fn mode(self) -> &'static str {
-        match self {
-            AutoCompaction::Revisions(_) => "revision",
-            _ => "periodic",
-        }
-    }
+    };
+    Ok(match u64::try_from(value) {
+        Err(_) | Ok(0) => AutoCompaction::Off,
+        Ok(_) if revisions => AutoCompaction::Revision(value),
+        Ok(nanoseconds) => AutoCompaction::Periodic(Duration::from_nanos(nanoseconds)),
+    })
 }
 
 #[cfg(test)]
@@ -71,14 +42,14 @@ mod tests {
             ("periodic", "", AutoCompaction::Off),
             ("periodic", "2", AutoCompaction::Periodic(2 * hour)),
             ("periodic", "30m", AutoCompaction::Periodic(hour / 2)),
-            ("revision", "1000", AutoCompaction::Revisions(1000)),
+            ("revision", "1000", AutoCompaction::Revision(1000)),
             ("revision", "0", AutoCompaction::Off),
-            ("revision", "1us", AutoCompaction::Revisions(1000)),
+            ("revision", "1us", AutoCompaction::Revision(1000)),
         ];
         for (mode, retention, expected) in cases {
-            assert_eq!(AutoCompaction::parse(mode, retention), Ok(expected), "{mode} {retention}");
+            assert_eq!(super::parse(mode, retention), Ok(expected), "{mode} {retention}");
         }
-        let error = AutoCompaction::parse("periodic", "x").expect_err("not a duration");
+        let error = super::parse("periodic", "x").expect_err("not a duration");
         assert_eq!(error, "error parsing CompactionRetention: time: invalid duration \"x\"");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use net::Url;
 use targets::TargetUrl;
@@ -14,8 +13,7 @@ use crate::options::{Settings, Source};
 pub struct Healing {
     /// Peer or client URLs of the cluster to join.
     pub join: Vec<Url>,
-    /// Replace this member if its data is lost or damaged.
-    pub auto_rejoin: bool,
+    pub rejoin: node::RejoinOptions,
     /// Ask for the promotion of this member while it is a learner.
     pub auto_promote: bool,
     /// Whether a learner that an operator has added does not ask, as in etcd.
@@ -24,14 +22,6 @@ pub struct Healing {
     pub max_voters: Option<usize>,
     /// Answer all calls of clients while this member is a learner.
     pub learner_serves_clients: bool,
-    /// Join again after a removal.
-    pub rejoin_if_removed: bool,
-    /// The time for which a member that has seen a removal does not add itself.
-    pub rejoin_delay: Duration,
-    /// Whether that time also applies to a removal before the start.
-    pub rejoin_delay_at_start: bool,
-    /// Refuse to serve with other peer URLs than the member list has, or beside another cluster.
-    pub strict_membership: bool,
     /// The user who changes the members, with the file of its password.
     pub user: Option<(String, PathBuf)>,
     /// The certificate for the client URLs of other members; empty for that of the peers.
@@ -73,7 +63,6 @@ pub(super) fn healing(settings: &Settings) -> Healing {
         || !settings.text("initial-backup").is_empty();
     Healing {
         join: join.into_iter().map(without_credentials).collect(),
-        auto_rejoin,
         auto_promote: match settings.source("auto-promote") {
             Source::Default => asks_others,
             _ => settings.flag("auto-promote"),
@@ -82,10 +71,13 @@ pub(super) fn healing(settings: &Settings) -> Healing {
             && settings.text("initial-cluster-state") == "existing",
         max_voters: usize::try_from(settings.uint("max-voters")).ok().filter(|most| *most > 0),
         learner_serves_clients: settings.flag("learner-serves-clients"),
-        rejoin_if_removed: settings.flag("rejoin-if-removed"),
-        rejoin_delay: settings.duration("rejoin-delay").to_std(),
-        rejoin_delay_at_start: settings.flag("rejoin-delay-at-start"),
-        strict_membership: settings.flag("strict-membership"),
+        rejoin: node::RejoinOptions {
+            is_automatic: auto_rejoin,
+            if_removed: settings.flag("rejoin-if-removed"),
+            delay: settings.duration("rejoin-delay").to_std(),
+            delay_at_start: settings.flag("rejoin-delay-at-start"),
+            strict_membership: settings.flag("strict-membership"),
+        },
         user: path("join-password-file").map(|file| (settings.text("join-user"), file)),
         cert: settings.path("join-cert"),
         key: settings.path("join-key"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::MemoryBudget;
 use super::check::{ADVERTISE_MISSING, CheckResult, check};
-use super::{AutoCompaction, ClusterState, MemberConfig, SrvConfig, V2DiscoveryConfig};
+use super::{ClusterState, MemberConfig, SrvConfig, V2DiscoveryConfig};
 use crate::log_options;
 use crate::options::command_line::{Parsed, parse};
 use crate::options::{Settings, config_file};
@@ -226,7 +226,7 @@ fn srv_discovery_replaces_the_default_cluster() {
 fn options_of_the_v2_api_are_read() {
     let none = config(&[]);
     assert!(!none.http.v2 && none.bootstrap.v2_discovery.is_none());
-    assert_eq!(none.extensions.v2_history, 1000);
+    assert_eq!(none.v2_history, 1000);
     let line = [
         "--enable-v2",
         "--v2-history=5000",
@@ -236,7 +236,7 @@ fn options_of_the_v2_api_are_read() {
     assert_eq!(problems(&line), [""; 0]);
     let all = config(&line);
     assert!(all.http.v2 && all.bootstrap.uses_discovery_service());
-    assert_eq!(all.extensions.v2_history, 5000);
+    assert_eq!(all.v2_history, 5000);
     assert_eq!(all.bootstrap.initial_cluster, "");
     let (url, proxy) = ("http://d:1/v2/keys/t".to_owned(), "p:2".to_owned());
     assert_eq!(all.bootstrap.v2_discovery, Some(V2DiscoveryConfig { url, proxy }));
@@ -291,14 +291,14 @@ fn zero_means_the_default_where_etcd_says_so() {
     ] {
         let config = config(line);
         assert_eq!(config.raft.snapshot_count, 10_000);
-        assert_eq!(config.raft.snapshot_catchup_entries, 5_000);
+        assert_eq!(config.raft.catchup_entries, 5_000);
         assert_eq!(config.storage.batch_interval, Duration::from_millis(100));
         assert_eq!(config.storage.batch_limit, 10_000);
         assert_eq!(config.compaction.batch_limit, 1_000);
-        assert_eq!(config.compaction.sleep_interval, Duration::from_millis(10));
+        assert_eq!(config.compaction.pause, Duration::from_millis(10));
         assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(600));
-        assert_eq!(config.storage.quota_bytes, Some(2_147_483_648));
-        assert_eq!(config.raft.read_timeout, Duration::from_secs(5));
+        assert_eq!(config.storage.quota_bytes, 0);
+        assert_eq!(config.timeouts.read, Duration::from_secs(5));
         assert_eq!(config.warning_unary_request_duration, Duration::from_millis(300));
     }
 }
@@ -312,11 +312,11 @@ fn disabled_options_are_none_or_zero() {
         "--auto-compaction-mode=revision",
         "--auto-compaction-retention=7",
     ]);
-    assert_eq!(config.storage.quota_bytes, None);
+    assert_eq!(config.storage.quota_bytes, -1);
     let keepalive = config.keepalive;
     assert!(keepalive.min_time.is_zero() && keepalive.interval.is_zero());
     assert_eq!(config.checks.corrupt_check_time, None);
-    assert_eq!(config.compaction.auto, AutoCompaction::Revisions(7));
+    assert_eq!(config.compaction.auto, node::AutoCompaction::Revision(7));
     assert_eq!(config.bootstrap.state, ClusterState::New);
 }
 

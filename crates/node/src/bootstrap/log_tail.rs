@@ -42,7 +42,9 @@ pub(super) fn load(
     let memory = |entry: &Entry| entry.data().len() as u64 + ENTRY_OVERHEAD_BYTES;
     let is_needless = |entry: &Entry, bytes: u64| {
         let age = applied.saturating_sub(entry.index());
-        age > 0 && (bytes > max_bytes || (bytes > SMALL_LOG_BYTES && age > options.catchup_entries))
+        age > 0
+            && (bytes > max_bytes
+                || (bytes > SMALL_LOG_BYTES && age > options.raft.catchup_entries))
     };
     let (mut entries, mut bytes) = (VecDeque::new(), 0);
     let skipped = log.entries.index_before_last_bytes(max_bytes).min(applied.saturating_sub(1));

@@ -81,7 +81,7 @@ impl Lessor {
             committed_revokes: BTreeSet::new(),
             is_sole_voter: false,
             is_transferring: false,
-            election_timeout: options.tick * options.election_ticks,
+            election_timeout: options.raft.tick * options.raft.election_ticks,
             overlap_end: Duration::ZERO,
             rounds: VecDeque::new(),
             confirmed: None,

@@ -71,8 +71,10 @@ impl Workers {
             Scrub::new(options, clock.now()),
             committed,
         );
-        let pace =
-            CompactionPace { batch: options.compaction_batch, pause: options.compaction_pause };
+        let pace = CompactionPace {
+            batch: options.compaction.batch_limit,
+            pause: options.compaction.pause,
+        };
         let (compactions, compaction) = CompactionThread::new(
             pace,
             clock,

@@ -7,6 +7,7 @@ use state::LeaseId;
 
 use super::*;
 use crate::Bootstrap;
+use crate::RaftOptions;
 
 fn bootstrap(disk: &SimDisk, clock: &ManualClock) -> Stepped {
     try_bootstrap(disk, clock).expect("the member starts")
@@ -27,9 +28,12 @@ fn environment(disk: &SimDisk, clock: &ManualClock) -> Environment {
 fn options(url: &str) -> Options {
     Options {
         bootstrap: Some(Bootstrap::with_new([("alone", [url])], "")),
-        snapshot_count: 10,
+        raft: RaftOptions {
+            snapshot_count: 10,
+            initial_election_tick_advance: false,
+            ..RaftOptions::default()
+        },
         request_bytes: 1 << 20,
-        initial_election_tick_advance: false,
         value_budget_bytes: 1 << 20,
         page_cache_bytes: 1 << 20,
         ..Options::new("alone", "/srv/etcd/data")

@@ -24,13 +24,13 @@ pub(crate) struct StateOpener {
 
 impl StateOpener {
     pub(crate) fn new(environment: &Environment, options: &Options) -> Self {
-        let tick_ms = u64::try_from(options.tick.as_millis()).unwrap_or(u64::MAX);
+        let tick_ms = u64::try_from(options.raft.tick.as_millis()).unwrap_or(u64::MAX);
         let damage_guard = || {
             let member_dir = MemberDir::of(&options.data_dir);
             Arc::new(DamageGuard::new(Arc::clone(&environment.disk), member_dir))
         };
         let checks_hashes = options.is_feature_enabled("CompactHashCheck");
-        let compaction_scan_bytes = match options.compaction_scan {
+        let compaction_scan_bytes = match options.compaction.scan {
             _ if checks_hashes => u64::MAX,
             None => mvcc::Options::COMPACTION_SCAN_BYTES,
             Some(true) => u64::MAX,
@@ -41,16 +41,16 @@ impl StateOpener {
             disk: Arc::clone(&environment.disk),
             db: bolt::Options {
                 cache_bytes: options.page_cache_bytes,
-                no_sync: options.no_fsync,
+                no_sync: options.storage.no_fsync,
                 free_pages: bolt::FreePageSearch::Branches,
                 defers_free_pages: true,
                 ..bolt::Options::default()
             },
             state: state::Options {
-                min_lease_ttl: state::min_lease_ttl(options.election_ticks, tick_ms),
+                min_lease_ttl: state::min_lease_ttl(options.raft.election_ticks, tick_ms),
                 max_learners: options.max_learners,
                 persist_checkpoints: options.is_feature_enabled("LeaseCheckpointPersist"),
-                quota: QuotaBytes::from_flag(options.quota_bytes),
+                quota: QuotaBytes::from_flag(options.storage.quota_bytes),
                 watch: WatchOptions {
                     ring_bytes: options.recent_events_bytes,
                     ..WatchOptions::with_memory(options.watch_memory_bytes)

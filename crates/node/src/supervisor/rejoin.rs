@@ -253,7 +253,7 @@ impl Rejoin {
     pub fn ids_to_ask_about(&self) -> Option<(u64, u64)> {
         match self.stage() {
             Some(Stage::Lost(loss)) => self.cluster_id().zip(loss.id),
-            _ => self.options.rejoin_if_removed.then(|| self.files.ids_in_log())?,
+            _ => self.options.rejoin.if_removed.then(|| self.files.ids_in_log())?,
         }
     }
 
@@ -270,7 +270,7 @@ impl Rejoin {
             self.own_id = Some(MemberId(id));
         }
         match answers::other_cluster(answers, cluster_id, peer_urls) {
-            Some(other) if self.options.strict_membership => Err(OtherCluster {
+            Some(other) if self.options.rejoin.strict_membership => Err(OtherCluster {
                 data_dir: self.options.data_dir.clone(),
                 own: cluster_id,
                 other,
@@ -300,7 +300,7 @@ impl Rejoin {
         // A member that was wiped before it had served has taken its id again, but the leader
         // remembers its acknowledgements. Such a member has no data of its own.
         let has_used_id = matches!(failure, Fatal::RolledBack) && self.is_in_progress();
-        let may_heal = self.options.auto_rejoin && !self.options.force_new_cluster;
+        let may_heal = self.options.rejoin.is_automatic && !self.options.force_new_cluster;
         if !may_heal || !(failure.is_damage() || has_used_id) {
             return false;
         }
@@ -350,7 +350,7 @@ impl Rejoin {
     /// Notes that the cluster has removed the id of this member. Returns whether it asks the others
     /// if it has a place again, instead of exiting at once.
     pub fn note_removal(&mut self) -> bool {
-        let may_join = self.options.auto_rejoin || self.options.rejoin_if_removed;
+        let may_join = self.options.rejoin.is_automatic || self.options.rejoin.if_removed;
         let Some((_, id)) = self.files.ids_in_log().filter(|_| may_join) else { return false };
         self.may_have_served = !self.is_unserved();
         self.note_loss(format!("its id {} was removed from the cluster", MemberId(id)));
@@ -411,8 +411,8 @@ impl Rejoin {
                 marker: self.marker.as_ref(),
                 unserved_id: unserved_ids.map(|(_, id)| id),
                 updated: self.updated,
-                may_replace: self.options.auto_rejoin,
-                may_return: self.options.rejoin_if_removed,
+                may_replace: self.options.rejoin.is_automatic,
+                may_return: self.options.rejoin.if_removed,
                 is_wanted: self.is_wanted(),
                 is_removed: self.is_removed,
                 is_removal_void,
@@ -421,7 +421,7 @@ impl Rejoin {
                 founding: self.files.founding(),
                 has_files: !self.known_files.is_empty(),
                 is_forced: self.options.force_new_cluster,
-                is_strict: self.options.strict_reconfig_check,
+                is_strict: self.options.raft.strict_reconfig_check,
                 is_delayed: now < self.delayed_until,
                 has_voter_left,
                 has_listened,
@@ -488,9 +488,9 @@ impl Rejoin {
 
     /// Returns whether this process was started after the removal, to bring the member back.
     fn is_wanted(&self) -> bool {
-        let Options { rejoin_if_removed, rejoin_delay, rejoin_delay_at_start, .. } = self.options;
-        let is_restart = rejoin_delay_at_start && !rejoin_delay.is_zero();
-        rejoin_if_removed && !is_restart && self.own_id.is_none()
+        let options = self.options.rejoin;
+        let is_restart = options.delay_at_start && !options.delay.is_zero();
+        options.if_removed && !is_restart && self.own_id.is_none()
     }
 
     fn has_given_up(&self, id: MemberId) -> bool {
@@ -514,7 +514,7 @@ impl Rejoin {
         // of a scale-down, and stay behind when it is switched off.
         let is_other_learner = |it: &&Member| it.is_learner && Some(it.id) != self.own_id;
         if self.last_list.members.iter().filter(is_other_learner).any(|it| !list.has(it.id)) {
-            self.delayed_until = self.environment.clock.now() + self.options.rejoin_delay;
+            self.delayed_until = self.environment.clock.now() + self.options.rejoin.delay;
         }
         let entry = list.member_at(&policy.peer_urls);
         self.own_id = entry.map(|entry| entry.id).or(self.own_id);
@@ -582,9 +582,9 @@ fn common_status(options: &Options, marker: Option<&Marker>) -> PeerStatus {
         |marker: &Marker| marker.role() == Role::Voter && !matches!(marker.stage, Stage::Lost(_));
     PeerStatus {
         process_id: options.process_id,
-        priority: options.leader_priority,
+        priority: options.raft.leader_priority,
         max_learners: options.max_learners,
-        auto_rejoin: options.auto_rejoin,
+        auto_rejoin: options.rejoin.is_automatic,
         was_voter: marker.is_some_and(keeps_vote),
         ..PeerStatus::default()
     }

@@ -253,9 +253,10 @@ fn without_pre_vote_a_restarted_member_waits_a_whole_election_timeout() {
     put_repeatedly(&mut cluster, 0, 1);
     cluster.kill(0);
     let member = &mut cluster.members[0];
-    (member.options.pre_vote, member.options.initial_election_tick_advance) = (false, true);
+    (member.options.raft.pre_vote, member.options.raft.initial_election_tick_advance) =
+        (false, true);
     member.is_isolated = true;
-    let election_timeout = member.options.tick * member.options.election_ticks;
+    let election_timeout = member.options.raft.tick * member.options.raft.election_ticks;
     cluster.start(0);
     let term = |it: &TestCluster| it.members[0].stepped.as_ref().unwrap().raft().hard_state.term;
     let before = term(&cluster);
@@ -326,7 +327,8 @@ fn old_snapshots_and_segments_are_deleted_at_start_when_the_limits_were_lowered(
     assert_eq!((count("snap", ".snap"), count("wal", ".wal") > 2), (5, true));
     cluster.kill(0);
     let options = &mut cluster.members[0].options;
-    (options.max_snapshots, options.max_wals, options.snapshot_count) = (2, 2, 1_000_000);
+    (options.raft.max_snapshots, options.raft.max_wals, options.raft.snapshot_count) =
+        (2, 2, 1_000_000);
     cluster.start(0);
     cluster.step();
     assert_eq!((count("snap", ".snap"), count("wal", ".wal")), (2, 2));

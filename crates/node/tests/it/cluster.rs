@@ -9,7 +9,7 @@ use bytes::Bytes;
 use env::{Clock as _, ManualClock, SimDisk};
 use node::{
     AutoCompaction, Bootstrap, DbSnapshot, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
-    PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
+    PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage,
 };
 use node::{Environment, Stepped};
 use proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
@@ -104,8 +104,11 @@ impl TestCluster {
                 name: format!("m{number}"),
                 data_dir: PathBuf::from("/srv/data"),
                 bootstrap: Some(Bootstrap::with_new(initial.clone(), "etcd-cluster")),
-                snapshot_count: 10,
-                catchup_entries: 5,
+                raft: RaftOptions {
+                    snapshot_count: 10,
+                    catchup_entries: 5,
+                    ..super::options(&PathBuf::from("/srv/data")).raft
+                },
                 ..super::options(&PathBuf::from("/srv/data"))
             };
             cluster.add(SimDisk::new(number as u64), options);
@@ -347,7 +350,7 @@ fn a_silent_leader_is_replaced_within_two_election_timeouts() {
         cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&before));
         let old = &mut cluster.members[leader];
         (old.is_isolated, old.is_paused) = (true, is_paused);
-        let limit = old.options.tick * old.options.election_ticks * 2;
+        let limit = old.options.raft.tick * old.options.raft.election_ticks * 2;
         let mut took = cluster.run_until("a new leader", |cluster| cluster.leader().is_some());
         let after = cluster.put(cluster.leader().unwrap(), "after");
         took += cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&after));
@@ -394,7 +397,7 @@ fn periodic_compaction_keeps_the_same_history_under_each_leader() {
     let rounds = |time: Duration| (time.as_millis() / STEP.as_millis()) as usize;
     let mut cluster = TestCluster::new(3);
     for number in 0..3 {
-        cluster.members[number].options.auto_compaction = AutoCompaction::Periodic(PERIOD);
+        cluster.members[number].options.compaction.auto = AutoCompaction::Periodic(PERIOD);
         cluster.members[number].stepped = None;
         cluster.start(number);
     }

@@ -129,7 +129,7 @@ fn snapshots_are_saved_in_a_data_dir_created_by_etcd_3_4() {
     assert!(!snapshots().iter().any(without_term), "{:?}", snapshots());
     cluster.run_until("a snapshot soon after the start", |_| snapshots().last() > Some(&before));
     let first = snapshots().pop().expect("a snapshot was saved");
-    cluster.members[0].options.snapshot_count = 10;
+    cluster.members[0].options.raft.snapshot_count = 10;
     cluster.kill(0);
     cluster.start(0);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
-use node::{Bootstrap, Environment, Error, Options, Running};
+use node::{Bootstrap, CompactionOptions, Environment, Error, Options, RaftOptions, Running};
 use proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
     AuthUserGrantRoleRequest, CompactionRequest, InternalAuthenticateRequest, InternalRaftRequest,
@@ -32,8 +32,11 @@ fn options(data_dir: &Path) -> Options {
     Options {
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         bootstrap: Some(Bootstrap::with_new([("n1", [PEER_URL])], "etcd-cluster")),
-        compaction_pause: Duration::from_millis(1),
-        initial_election_tick_advance: false,
+        compaction: CompactionOptions {
+            pause: Duration::from_millis(1),
+            ..CompactionOptions::default()
+        },
+        raft: RaftOptions { initial_election_tick_advance: false, ..RaftOptions::default() },
         value_budget_bytes: 1 << 20,
         page_cache_bytes: 1 << 20,
         ..Options::new("n1", data_dir)
@@ -46,7 +49,7 @@ fn start(data_dir: &Path) -> Running {
 
 fn start_with(options: Options) -> Running {
     // Requests time out after two election timeouts, which no slow sync reaches.
-    let options = Options { election_ticks: 600, ..options };
+    let options = Options { raft: RaftOptions { election_ticks: 600, ..options.raft }, ..options };
     let environment = Environment { disk: Arc::new(RealDisk), clock: Arc::new(RealClock::new()) };
     Running::start(environment, options).expect("the member starts")
 }
@@ -88,8 +91,14 @@ fn puts_survive_restarts() {
 fn a_member_stops_during_the_pause_of_a_compaction() {
     let directory = TempDir::new("rest");
     let pause = Duration::from_secs(3600);
-    let options =
-        Options { compaction_batch: 1, compaction_pause: pause, ..options(directory.path()) };
+    let options = Options {
+        compaction: CompactionOptions {
+            batch_limit: 1,
+            pause,
+            ..options(directory.path()).compaction
+        },
+        ..options(directory.path())
+    };
     let running = start_with(options);
     runtime().block_on(async {
         running.publish().await.expect("a single member becomes leader");

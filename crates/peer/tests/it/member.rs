@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
 use net::{BoundSocket, ConnectionLimit, SocketOptions, Url};
-use node::{Bootstrap, Environment, Node, Options, Running};
+use node::{
+    Bootstrap, CompactionOptions, Environment, Node, Options, RaftOptions, Running, StorageOptions,
+};
 use peer::{Identity, Server, Transport};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
 use testkit::{TempDir, free_port};
@@ -42,16 +44,25 @@ fn options(data_dir: &Path, name: &str, bootstrap: Option<Bootstrap>) -> Options
     Options {
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],
         bootstrap,
-        tick: TICK,
-        election_ticks: (LONG_TIMEOUT.as_millis() / TICK.as_millis()) as u32,
-        initial_election_tick_advance: false,
-        catchup_entries: 10,
-        strict_reconfig_check: false,
-        snapshot_count: 20,
-        batch_interval: Duration::from_millis(20),
+        raft: RaftOptions {
+            tick: TICK,
+            election_ticks: (LONG_TIMEOUT.as_millis() / TICK.as_millis()) as u32,
+            initial_election_tick_advance: false,
+            catchup_entries: 10,
+            strict_reconfig_check: false,
+            snapshot_count: 20,
+            ..RaftOptions::default()
+        },
+        storage: StorageOptions {
+            batch_interval: Duration::from_millis(20),
+            no_fsync: true,
+            ..StorageOptions::default()
+        },
         request_bytes: 8 << 20,
-        compaction_pause: Duration::from_millis(1),
-        no_fsync: true,
+        compaction: CompactionOptions {
+            pause: Duration::from_millis(1),
+            ..CompactionOptions::default()
+        },
         value_budget_bytes: 1 << 20,
         page_cache_bytes: 1 << 20,
         ..Options::new(name, data_dir)

@@ -91,7 +91,7 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
         remote: &RemoteCluster,
         local_member: MemberId,
     ) -> bool {
-        let election = Duration::from_millis(self.config.raft.election_timeout_ms);
+        let election = self.config.timeouts.election;
         let timeout = VERSION_TIMEOUT + election * 2;
         let others = remote.members.iter().filter(|member| member.id != local_member);
         let others: Vec<MemberUrls> =

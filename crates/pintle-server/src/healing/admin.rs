@@ -46,7 +46,7 @@ struct Session {
 
 impl Admin {
     pub(super) fn new(config: &MemberConfig, peer_tls: &TlsInfo) -> Self {
-        let timeout = Duration::from_millis(1000 + config.raft.election_timeout_ms);
+        let timeout = Duration::from_secs(1) + config.timeouts.election;
         let tls = ClientTls::new(&tls_info(config, peer_tls), &["h2"]);
         let describe =
             |error| format!("cannot use --join-cert, --join-key or --join-cacert: {error}");

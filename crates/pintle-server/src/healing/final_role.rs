@@ -1,7 +1,5 @@
 //! The end of a join, while the member runs: its promotion, and the alarms of its old id.
 
-use std::time::Duration;
-
 use config::MemberConfig;
 use node::rejoin::Promotion;
 use node::{Fatal, MemberId, Node};
@@ -25,7 +23,7 @@ impl Healer {
         node: &Node,
     ) -> Result<(), Fatal> {
         self.rejoin.note_serving()?;
-        if config.healing.auto_rejoin {
+        if config.healing.rejoin.is_automatic {
             self.metrics.register(node);
         }
         let wants_vote = config.healing.auto_promote || self.rejoin.was_voter();
@@ -54,7 +52,7 @@ impl Healer {
 
     /// Ends when the member votes, stays a learner, or has found its log rolled back.
     async fn get_promoted(&mut self, config: &MemberConfig, dialer: &Dialer, node: &Node) {
-        let limit = Promotion::sync_limit(Duration::from_millis(config.raft.election_timeout_ms));
+        let limit = Promotion::sync_limit(config.timeouts.election);
         let questions = Questions::new(config, dialer.clone(), std::iter::empty());
         let id = MemberId(node.member_id());
         let mut promotion = match config.healing.asks_others {

@@ -205,7 +205,7 @@ impl<'a> Questions<'a> {
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_millis(1000 + self.config.raft.election_timeout_ms)
+        Duration::from_secs(1) + self.config.timeouts.election
     }
 
     /// Returns the addresses of a name that has several, each of which may be another machine.

@@ -62,7 +62,7 @@ impl Healer {
         dialer: &Dialer,
         node: &Node,
     ) -> Infallible {
-        if !config.healing.auto_rejoin {
+        if !config.healing.rejoin.is_automatic {
             return std::future::pending().await;
         }
         let (mut ready, mut last_seen) = (Ok(()), None);

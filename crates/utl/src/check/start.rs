@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::ManualClock;
-use node::{Environment, Fatal, Options, Stepped};
+use node::{Environment, Fatal, Options, RaftOptions, Stepped, StorageOptions};
 use print::finding::{Finding, Severity};
 use tracing::subscriber::{NoSubscriber, with_default};
 
@@ -61,9 +61,9 @@ fn start(
         enable_v2,
         // The member's limits are unknown.
         max_learners: usize::MAX,
-        quota_bytes: -1,
+        storage: StorageOptions { quota_bytes: -1, ..StorageOptions::default() },
         value_budget_bytes: 0,
-        catchup_entries: 0,
+        raft: RaftOptions { catchup_entries: 0, ..RaftOptions::default() },
         ..Options::new("", &dirs.data_dir)
     };
     let segment_bytes = wal::Options::default().segment_bytes;

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{ManualClock, RealDisk};
-use node::{Environment, Fatal, Options, Stepped};
+use node::{Environment, Fatal, Options, Stepped, StorageOptions};
 use print::finding::Severity;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use testkit::TempDir;
@@ -16,7 +16,10 @@ const KEYS: usize = 200;
 fn start(data_dir: &Path) -> Result<Stepped, Fatal> {
     let environment =
         Environment { disk: Arc::new(RealDisk), clock: Arc::new(ManualClock::default()) };
-    let options = Options { no_fsync: true, ..Options::new("default", data_dir) };
+    let options = Options {
+        storage: StorageOptions { no_fsync: true, ..StorageOptions::default() },
+        ..Options::new("default", data_dir)
+    };
     let mut member = Stepped::bootstrap(&environment, &options, 64 << 10)?;
     member.step(Duration::ZERO).map(|()| member)
 }

@@ -43,7 +43,7 @@ impl CommittedState {
             raft: RaftChecker::new(),
             seen: BTreeMap::new(),
             log: Vec::new(),
-            model: Model::new(state::min_lease_ttl(options.election_ticks, 100)),
+            model: Model::new(state::min_lease_ttl(options.raft.election_ticks, 100)),
             reference: Reference::new(options)?,
             proposals: HashMap::new(),
             expected_answer: HashMap::new(),

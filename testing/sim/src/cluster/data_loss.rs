@@ -56,7 +56,7 @@ impl Cluster {
             return Ok(());
         }
         let (is_settled, serves) = (self.has_own_data(host), healer.serves());
-        let (may_lose, can_heal) = (self.may_lose_data(host), self.common.auto_rejoin);
+        let (may_lose, can_heal) = (self.may_lose_data(host), self.common.rejoin.is_automatic);
         let end = self.now() + Duration::from_millis(500 + self.random.below(7000));
         match self.random.below(12) {
             0..3 if may_lose && can_heal => return self.wipe(host),
@@ -242,7 +242,7 @@ impl Cluster {
         let led = self.stable_leader();
         // Without the option, the raft loop catches up before the member is replaced.
         let catches_up = self.random.chance(1, 2);
-        self.hosts[host].options.auto_rejoin = !catches_up;
+        self.hosts[host].options.rejoin.is_automatic = !catches_up;
         self.crash_host_for(host, false, 1000)?;
         self.swap_volume(host, volume, Some(id))?;
         self.committed_state.raft.forget_votes(id);

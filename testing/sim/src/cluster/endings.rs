@@ -28,7 +28,7 @@ const FAULT_TIME: Duration = Duration::from_secs(8);
 
 impl Cluster {
     pub(super) fn run_ending(&mut self) -> CheckResult {
-        let Some(ending) = self.plan.ending.filter(|_| self.common.auto_rejoin) else {
+        let Some(ending) = self.plan.ending.filter(|_| self.common.rejoin.is_automatic) else {
             return Ok(());
         };
         // Their checks have ended.
@@ -135,7 +135,7 @@ impl Cluster {
         for host in members {
             let options = &mut self.hosts[host].options;
             // Without a delay, each restart would bring a removed member back.
-            (options.rejoin_if_removed, options.rejoin_delay) = (true, Duration::from_secs(3));
+            (options.rejoin.if_removed, options.rejoin.delay) = (true, Duration::from_secs(3));
             self.healers[host].has_started = false;
             self.switch_on(host)?;
         }
@@ -252,11 +252,11 @@ impl Cluster {
         copy.swap_volume(self.hosts[original].copy_volume());
         // Its processes need other ids than those of the original.
         copy.incarnation = 1 << 32;
-        copy.options.auto_rejoin = self.random.chance(1, 2);
+        copy.options.rejoin.is_automatic = self.random.chance(1, 2);
         copy.is_unreached = self.plan.bug != Some(ClusterBug::CloneSeemsReached);
         self.put_at_leader(3)?;
         // Nobody would send heartbeats to the copy of a leader.
-        self.hosts[original].options.leader_priority = -1;
+        self.hosts[original].options.raft.leader_priority = -1;
         self.switch_on(original)?;
         let index = self.committed_state.committed();
         self.wait_until("the original has caught up", |it| {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use node::rejoin::{
     Action, Answer, Answers, OtherCluster, Policy, Promotion, Quorum, Rejoin, choose_cluster,
 };
-use node::{Bootstrap, Fatal, MemberId};
+use node::{Bootstrap, Fatal, MemberId, RejoinOptions};
 use state::MemberChange;
 
 use super::cases::Case;
@@ -170,7 +170,7 @@ impl Cluster {
     pub(super) fn add_joining_host(&mut self) {
         let at = self.hosts.len();
         let mut options = node::Options { bootstrap: None, ..options_of(at, &self.common) };
-        options.leader_priority = self.plan.priority(&mut self.random);
+        options.raft.leader_priority = self.plan.priority(&mut self.random);
         let healer = Healer::new(&options, url(at), true);
         self.add_healing_host(options, healer);
     }
@@ -200,12 +200,19 @@ impl Cluster {
         let rejoin_delay_at_start = std::mem::replace(&mut healer.has_started, true)
             && self.plan.bug != Some(ClusterBug::EveryStartIsWanted);
         let options = node::Options {
-            auto_rejoin: self.common.auto_rejoin,
+            rejoin: RejoinOptions {
+                is_automatic: self.common.rejoin.is_automatic,
+                ..self.hosts[host].options.rejoin
+            },
             ..self.hosts[host].options.clone()
         };
         match Rejoin::open(
             &environment,
-            node::Options { process_id, rejoin_delay_at_start, ..options },
+            node::Options {
+                process_id,
+                rejoin: RejoinOptions { delay_at_start: rejoin_delay_at_start, ..options.rejoin },
+                ..options
+            },
         ) {
             Ok(rejoin) => {
                 let (task, promotion) = (Task::Open, None);

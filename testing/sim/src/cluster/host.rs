@@ -9,7 +9,8 @@ use bytes::Bytes;
 use env::{Disk as _, Random, SimDisk};
 use node::{
     Bootstrap, DbSnapshot, Environment, Error, Fatal, LeaseTimeToLive, Options, Peer, PeerError,
-    PeerHash, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage, Stepped,
+    PeerHash, PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
+    StorageOptions,
 };
 use proto::etcdserverpb::Member;
 use proto::raftpb;
@@ -257,7 +258,7 @@ impl Host {
         cases.record_if(!is_first, Case::RepeatedStartTime);
         let applied = self.member.as_ref().map_or(0, |member| member.applied().index);
         let is_beyond = logged.is_some_and(|LoggedIndexes { commit, snapshot }| {
-            applied > commit && applied > snapshot + self.options.snapshot_count
+            applied > commit && applied > snapshot + self.options.raft.snapshot_count
         });
         cases.record_if(is_beyond, Case::SnapshotBeyondLoggedCommit);
     }
@@ -379,22 +380,29 @@ impl Host {
 /// Random options, common to all members of a cluster.
 pub(super) fn options(random: &mut Random, members: usize) -> Options {
     let all = (0..members).map(|at| (name(at), [url(at)]));
-    Options {
-        bootstrap: Some(Bootstrap::with_new(all, "simulation")),
+    let raft = RaftOptions {
         pre_vote: !random.chance(1, 4),
         snapshot_count: [5, 20, 60, 100_000][random.index(4)],
         catchup_entries: [5, 30, 100_000][random.index(3)],
-        // The few clients would hardly ever reach the default.
-        busy_entries: 2,
         catch_up_log_bytes: Some(0),
         max_snapshots: 2,
         max_wals: 2,
+        ..RaftOptions::default()
+    };
+    let storage = StorageOptions {
         quota_bytes: -1,
         batch_interval: Duration::from_millis([50, 500, 60_000][random.index(3)]),
         batch_limit: [3, 20, 10_000][random.index(3)],
+        ..StorageOptions::default()
+    };
+    Options {
+        bootstrap: Some(Bootstrap::with_new(all, "simulation")),
+        raft: RaftOptions { initial_election_tick_advance: random.chance(1, 2), ..raft },
+        storage,
+        // The few clients would hardly ever reach the default.
+        busy_entries: 2,
         request_bytes: 1 << 20,
         max_learners: 2,
-        initial_election_tick_advance: random.chance(1, 2),
         value_budget_bytes: [0, 500, 1 << 20][random.index(3)],
         page_cache_bytes: [64 << 10, 4 << 20][random.index(2)],
         ..Options::new("", "/data")

@@ -10,10 +10,10 @@ use super::cases::Case;
 use super::event_queue::HostIndex;
 
 pub(super) fn set_options(options: &mut node::Options, random: &mut Random) {
-    options.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
-    options.catchup_entries = options.catchup_entries.min(30);
+    options.raft.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
+    options.raft.catchup_entries = options.raft.catchup_entries.min(30);
     options.keys_per_step = random.index(4);
-    options.compaction_scan = Some(false);
+    options.compaction.scan = Some(false);
     // Half of these members have memory for only a few entries and changes.
     if options.keys_per_step % 2 == 1 {
         (options.log_memory_bytes, options.write_buffer_bytes) = (8 << 10, 2 << 10);

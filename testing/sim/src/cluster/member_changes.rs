@@ -113,7 +113,7 @@ impl Cluster {
                 };
                 let options = options_of(host, &self.common);
                 let mut options = node::Options { bootstrap: Some(bootstrap), ..options };
-                options.leader_priority = self.plan.priority(&mut self.random);
+                options.raft.leader_priority = self.plan.priority(&mut self.random);
                 self.digest.record(&joining.url, &[joining.id.0], &[]);
                 self.hosts.push(Host::new(options, &mut self.random, &self.digest));
                 let delay = Duration::from_millis(self.random.below(1500));

@@ -42,7 +42,7 @@ impl Cluster {
         match self.random.below(100) {
             0 | 1 if machines < MAX_MEMBERS && may_grow => self.add_joining_host(),
             2..8 if self.plan.healing == Healing::MinorityLoss => return self.dismiss_any(),
-            8..13 if self.common.auto_rejoin && may_grow => return self.recall(),
+            8..13 if self.common.rejoin.is_automatic && may_grow => return self.recall(),
             _ => {}
         }
         Ok(())
@@ -109,7 +109,7 @@ impl Cluster {
         };
         self.report.cases.record(Case::Recall);
         self.expect_return(host);
-        if self.common.rejoin_if_removed {
+        if self.common.rejoin.if_removed {
             self.healers[host].has_started = false;
             return self.crash_host(host, false);
         }
@@ -170,7 +170,7 @@ impl Cluster {
         }
         // A supervisor starts it again, and it must stay out even if its files are damaged.
         self.crash_host(host, false)?;
-        if self.common.auto_rejoin && self.random.chance(1, 2) {
+        if self.common.rejoin.is_automatic && self.random.chance(1, 2) {
             self.healers[host].has_damaged_files = true;
             // An earlier start may have got over a missing file.
             let _ = env::remove_file(&self.hosts[host].disk, Path::new(DB));
@@ -187,7 +187,7 @@ impl Cluster {
         let quorum = answers.quorum.as_ref().ok();
         let entry = quorum.and_then(|quorum| quorum.list.member_at(&healer.policy.peer_urls));
         let has_other_disk = healer.is_clone || healer.missing_volume.is_some();
-        if let Some(entry) = entry.filter(|_| !self.common.auto_rejoin && !has_other_disk)
+        if let Some(entry) = entry.filter(|_| !self.common.rejoin.is_automatic && !has_other_disk)
             && healer.may_need_operator
         {
             // It has joined again while its volume was missing, so it is replaced by hand.

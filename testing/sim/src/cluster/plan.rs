@@ -119,13 +119,14 @@ impl ClusterPlan {
             common.v2_history_len = [15, 60, 250][random.index(3)];
         }
         if self.healing != Healing::Off {
-            (common.auto_rejoin, common.max_learners) = (self.auto_rejoin, 1 + random.index(2));
+            (common.rejoin.is_automatic, common.max_learners) =
+                (self.auto_rejoin, 1 + random.index(2));
             common.max_learners += if self.limits_voters { 3 } else { 0 };
         }
         if self.auto_rejoin && self.has_chart_options {
-            (common.rejoin_if_removed, common.strict_membership) = (true, true);
+            (common.rejoin.if_removed, common.rejoin.strict_membership) = (true, true);
             // The chart's five minutes would outlast the run.
-            common.rejoin_delay = Duration::from_secs(3);
+            common.rejoin.delay = Duration::from_secs(3);
         }
         if self.has_serving_learners {
             common.learner_serves_clients = true;

@@ -42,7 +42,7 @@ pub fn run_rollback(
     let mut common = options(&mut random, 3);
     common.protections.history_check = history_check;
     // A member that starts right after a snapshot has no entry to compare.
-    common.snapshot_count = 100_000;
+    common.raft.snapshot_count = 100_000;
     let hosts = [0, 1, 2].map(|at| Host::new(options_of(at, &common), &mut random, &digest));
     let now = Duration::ZERO;
     let mut run = Run { random, digest, hosts, now, is_cut_off: false, puts: 0, stopped: None };

@@ -102,7 +102,7 @@ impl Cluster {
         let member = self.hosts[host].member.as_ref().expect("the member runs");
         let Some(id) = member.raft().transferee.map(|id| id.get()) else { return Ok(()) };
         let alarms = member.views().alarms.get(AlarmType::Corrupt);
-        let priority_of = |host: HostIndex| self.hosts[host].options.leader_priority;
+        let priority_of = |host: HostIndex| self.hosts[host].options.raft.leader_priority;
         let is_fit = self.by_id.get(&id).is_none_or(|to| priority_of(*to) > priority_of(host))
             && alarms.iter().all(|alarm| alarm.member_id != id);
         self.report.cases.record(Case::PriorityTransfer);

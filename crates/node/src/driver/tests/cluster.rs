@@ -19,8 +19,8 @@ use crate::peer_events::incoming_snapshot::{ReceivedFile, snapshot_message};
 use crate::raft_loop::queue::{Command, Input, Proposal};
 use crate::storage::vacuum::Vacuum;
 use crate::{
-    Bootstrap, DbSnapshot, Environment, LeaseTimeToLive, Node, Options, Peer, PeerHash,
-    PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
+    Bootstrap, CompactionOptions, DbSnapshot, Environment, LeaseTimeToLive, Node, Options, Peer,
+    PeerHash, PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage,
 };
 
 pub(super) const TESTED: usize = 0;
@@ -87,14 +87,17 @@ impl Member {
         let members = (0..3).map(|it| (format!("m{it}"), [format!("http://m{it}:2380")]));
         let mut options = Options {
             bootstrap: Some(Bootstrap::with_new(members, "")),
-            // A step makes up for ten ticks at most, so no jump of the clock starts an election.
-            election_ticks: 30,
-            snapshot_count: 5,
-            catchup_entries: 2,
-            catch_up_log_bytes: Some(0),
-            max_snapshots: 1,
-            max_wals: 1,
-            compaction_batch: 50,
+            raft: RaftOptions {
+                // A step makes up for ten ticks at most, so no jump of the clock starts an election.
+                election_ticks: 30,
+                snapshot_count: 5,
+                catchup_entries: 2,
+                catch_up_log_bytes: Some(0),
+                max_snapshots: 1,
+                max_wals: 1,
+                ..RaftOptions::default()
+            },
+            compaction: CompactionOptions { batch_limit: 50, ..CompactionOptions::default() },
             value_budget_bytes: 100 << 10,
             page_cache_bytes: 0,
             ..Options::new(format!("m{number}"), "/data")

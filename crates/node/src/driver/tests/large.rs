@@ -6,7 +6,7 @@ use super::cluster::{Cluster, TESTED};
 use crate::Options;
 
 fn with_log_on_disk(options: &mut Options) {
-    options.catch_up_log_bytes = Some(1 << 30);
+    options.raft.catch_up_log_bytes = Some(1 << 30);
 }
 
 /// Writes about eight segments.
@@ -39,18 +39,18 @@ fn returns_from_log(configure: fn(&mut Options)) -> bool {
 #[test]
 fn a_member_returns_from_the_log_unless_that_is_too_long_or_could_fill_its_quota() {
     assert!(returns_from_log(with_log_on_disk));
-    assert!(!returns_from_log(|options| options.catch_up_log_bytes = Some(200_000)));
+    assert!(!returns_from_log(|options| options.raft.catch_up_log_bytes = Some(200_000)));
     assert!(!returns_from_log(|options| {
         with_log_on_disk(options);
-        options.quota_bytes = 1 << 20;
+        options.storage.quota_bytes = 1 << 20;
     }));
 }
 
 #[test]
 fn recent_entries_for_which_there_is_no_memory_come_from_the_disk() {
     let mut cluster = Cluster::with_options(1, |options| {
-        (options.catch_up_log_bytes, options.catchup_entries) = (None, 5000);
-        (options.log_memory_bytes, options.max_wals) = (4 << 10, 5);
+        (options.raft.catch_up_log_bytes, options.raft.catchup_entries) = (None, 5000);
+        (options.log_memory_bytes, options.raft.max_wals) = (4 << 10, 5);
     });
     cluster.make_leader(1);
     cluster.settle();

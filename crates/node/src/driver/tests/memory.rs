@@ -23,8 +23,8 @@ fn with_little_memory(options: &mut Options) {
     options.log_memory_bytes = (LOG_VALUES * VALUE_BYTES) as u64;
     options.stalled_log_memory_bytes = 3 * options.log_memory_bytes;
     options.write_buffer_bytes = BUFFER_VALUES * VALUE_BYTES;
-    (options.snapshot_count, options.catchup_entries) = (10_000, 5000);
-    options.catch_up_log_bytes = None;
+    (options.raft.snapshot_count, options.raft.catchup_entries) = (10_000, 5000);
+    options.raft.catch_up_log_bytes = None;
 }
 
 fn start(leader: usize, configure: fn(&mut Options)) -> Cluster {

@@ -9,7 +9,7 @@ use env::{Access, Clock as _, Disk as _, ManualClock, SimDisk};
 use state::Member;
 
 use super::*;
-use crate::{Bootstrap, Stepped};
+use crate::{Bootstrap, RejoinOptions, Stepped};
 
 const PROCESS: u64 = 7;
 
@@ -71,7 +71,11 @@ impl Case {
 
     fn options() -> Options {
         let bootstrap = Some(Bootstrap::New { members: initial_members() });
-        Options { auto_rejoin: true, bootstrap, ..Options::new("m1", "/data") }
+        Options {
+            rejoin: RejoinOptions { is_automatic: true, ..RejoinOptions::default() },
+            bootstrap,
+            ..Options::new("m1", "/data")
+        }
     }
 
     fn open(&self) -> Rejoin {
@@ -94,7 +98,14 @@ impl Case {
         let mut member = self.start(&Self::options()).unwrap();
         member.step(self.clock.now()).and_then(|()| member.close()).unwrap();
         let rejoin_delay = Duration::from_secs(300);
-        let options = Options { rejoin_if_removed: true, rejoin_delay, ..Self::options() };
+        let options = Options {
+            rejoin: RejoinOptions {
+                if_removed: true,
+                delay: rejoin_delay,
+                ..Self::options().rejoin
+            },
+            ..Self::options()
+        };
         Rejoin::open(&self.environment(), options).unwrap()
     }
 
@@ -239,7 +250,10 @@ fn a_learner_that_has_not_served_starts_again_only_while_its_id_is_unused() {
         let mut case = stopped_learner();
         let own = &mut case.list.members[0];
         (own.is_learner, own.client_urls) = (is_learner, vec![url(1)]);
-        let options = Options { auto_rejoin, ..Case::options() };
+        let options = Options {
+            rejoin: RejoinOptions { is_automatic: auto_rejoin, ..Case::options().rejoin },
+            ..Case::options()
+        };
         let open = |case: &Case| Rejoin::open(&case.environment(), options.clone()).unwrap();
         if !is_learner && !auto_rejoin {
             assert_says(&case.act(&mut open(&case)), "Refuse", "");
@@ -323,8 +337,15 @@ fn a_learner_that_was_removed_before_it_has_served_stays_out_after_a_restart() {
         case.write_marker(&format!("joining - {old_id} 0\n\nit has not served yet"));
         case.at_urls[1].knows_removal = true;
         let (rejoin_if_removed, rejoin_delay) = (true, Duration::from_secs(300));
-        let options =
-            Options { rejoin_if_removed, rejoin_delay, rejoin_delay_at_start, ..Case::options() };
+        let options = Options {
+            rejoin: RejoinOptions {
+                if_removed: rejoin_if_removed,
+                delay: rejoin_delay,
+                delay_at_start: rejoin_delay_at_start,
+                ..Case::options().rejoin
+            },
+            ..Case::options()
+        };
         assert_says(
             &case.act(&mut Rejoin::open(&case.environment(), options).unwrap()),
             action,
@@ -384,7 +405,10 @@ fn another_cluster_is_refused_without_asking_its_quorum() {
 fn the_removal_of_a_learner_delays_a_new_member_but_no_replacement() {
     for is_new in [true, false] {
         let mut case = Case::new();
-        let options = Options { rejoin_delay: Duration::from_secs(300), ..Case::options() };
+        let options = Options {
+            rejoin: RejoinOptions { delay: Duration::from_secs(300), ..Case::options().rejoin },
+            ..Case::options()
+        };
         let mut rejoin = Rejoin::open(&case.environment(), options).unwrap();
         case.policy.may_add = true;
         case.list.members.retain(|member| !is_new || member.name != "m1");

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use env::{Clock as _, ManualClock, SimDisk};
 use node::{
     Bootstrap, DbSnapshot, Environment, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
-    PeerResponse, PeerTransport, PeerVersion, SnapshotMessage, Stepped,
+    PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
 };
 use proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
@@ -130,8 +130,7 @@ impl Cluster {
             (0..self.members.len()).map(|at| (format!("m{at}"), [format!("http://m{at}:2380")]));
         let options = Options {
             bootstrap: Some(Bootstrap::with_new(all, "")),
-            snapshot_count: 20,
-            catchup_entries: 5,
+            raft: RaftOptions { snapshot_count: 20, catchup_entries: 5, ..RaftOptions::default() },
             enable_v2: true,
             ..Options::new(format!("m{at}"), dir(at))
         };

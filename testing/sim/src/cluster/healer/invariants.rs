@@ -243,8 +243,8 @@ impl Cluster {
             .quorum
             .as_ref()
             .is_ok_and(|quorum| quorum.list.member_at(&healer.policy.peer_urls).is_none());
-        let may_not_replace =
-            !self.common.auto_rejoin && (healer.is_clone || healer.missing_volume.is_some());
+        let may_not_replace = !self.common.rejoin.is_automatic
+            && (healer.is_clone || healer.missing_volume.is_some());
         let has_lost_place = healer.is_clone || healer.is_dismissed || healer.may_need_operator;
         ensure(may_not_replace || is_unlisted && has_lost_place, Checker::Healing, || {
             format!("{} exits: {}", healer.policy.name, healer.reason)

@@ -92,7 +92,7 @@ impl Cluster {
         is_synced: bool,
     ) -> CheckResult {
         let (now, options) = (self.now(), &self.hosts[host].options);
-        let limit = Promotion::sync_limit(options.tick * options.election_ticks);
+        let limit = Promotion::sync_limit(options.raft.tick * options.raft.election_ticks);
         let is_in_time = is_synced && now <= since + limit;
         if self.own_promotion(host).note_sync(now, is_in_time) {
             let answers = self.ask_peer_urls(host);
