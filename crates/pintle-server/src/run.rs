@@ -24,6 +24,8 @@ use crate::{Error, StopReason, audit_log, bootstrap, certificates, metrics, span
 /// Longest time for calls in progress to finish when the member stops, in addition to two election
 /// timeouts.
 const STOP_GRACE: Duration = Duration::from_secs(5);
+/// The time in which the other members connect to one that has started.
+const SECONDS_TO_BE_REACHED: u32 = 10;
 /// Longest time to send finished responses after the member has failed or was dropped.
 const RESPONSE_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -283,18 +285,22 @@ async fn join(config: &MemberConfig, running: &Running) -> Result<(), Error> {
     running.publish().await.map_err(as_kind(Error::Bootstrap))
 }
 
-/// Fails if the member list has none of the advertised URLs, also after the member has caught up.
+/// Fails if the member list has none of the advertised URLs, also after the member has caught up,
+/// and no other member reaches it at the listed ones.
 async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error> {
     let advertised: Vec<_> = config.advertise.peer.iter().map(ToString::to_string).collect();
     let differing_entry = || {
         let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
-        own.filter(|own| !net::have_common_url(&own.peer_urls, &advertised))
+        let is_reached = !node.membership().callers().is_empty();
+        own.filter(|own| !is_reached && !net::have_common_url(&own.peer_urls, &advertised))
     };
     if let Some(own) = differing_entry() {
         let listed = own.peer_urls.join(",");
         tracing::warn!(listed, "waiting for a quorum, because the peer URLs of this member differ");
     }
-    while differing_entry().is_some() && node.read_barrier().await.is_err() {
+    let mut seconds_with_quorum = 0;
+    while differing_entry().is_some() && seconds_with_quorum < SECONDS_TO_BE_REACHED {
+        seconds_with_quorum += u32::from(node.read_barrier().await.is_ok());
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     let Some(own) = differing_entry() else { return Ok(()) };

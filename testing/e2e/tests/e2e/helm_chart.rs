@@ -296,16 +296,6 @@ fn pods_that_lost_their_volumes_form_no_second_cluster() {
     pods.wait_for_members(3);
     assert_eq!(pods.ctl(&["put", "color", "blue"]).code, 0);
 
-    // With another peer URL, the first pod of an update stops it.
-    let url = "--set=extraEnvVars[0].name=ETCD_INITIAL_ADVERTISE_PEER_URLS,\
-               extraEnvVars[0].value=http://127.0.0.1:1";
-    pods.upgrade(&[OPEN, QUICK, url]);
-    pods.delete_pod(2);
-    pods.wait_for(0, &["sh", "/scripts/pod.sh", "ctl", "get", "color"], |it| it.code == 0);
-    pods.start(2);
-    pods.wait_for_log(2, "knows this member by another peer URL");
-
-    pods.upgrade(&[OPEN, QUICK]);
     (0..3).for_each(|at| pods.delete_pod(at));
     for at in 1..3 {
         pods.delete_volume(at);

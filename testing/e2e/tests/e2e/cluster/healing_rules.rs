@@ -190,3 +190,17 @@ fn a_member_is_not_added_at_an_advertised_url_that_leads_to_a_copy() {
     let joiner = cluster.join_member(&url, &[]).unwrap();
     cluster.wait_for_reason(joiner, "one of the two is a copy").unwrap();
 }
+
+#[test]
+fn a_strict_member_with_another_peer_url_exits_only_if_the_listed_one_does_not_reach_it() {
+    let mut cluster = start("strict", 3, &["--strict-membership"]);
+    let url = format!("http://127.0.0.1:{}", testkit::free_port());
+    cluster.check_equal_hashes().unwrap();
+    cluster.stop(2).unwrap();
+    cluster.add_flag(2, &format!("--initial-advertise-peer-urls={url}"));
+    cluster.restart(2).unwrap();
+    cluster.stop(2).unwrap();
+    cluster.add_flag(2, &format!("--listen-peer-urls={url}"));
+    cluster.restart_without_waiting(2).unwrap();
+    assert_exits(&mut cluster, 2, "knows this member by another peer URL");
+}
