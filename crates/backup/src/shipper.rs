@@ -155,6 +155,8 @@ struct Run {
     /// The objects that describe the run, until they are uploaded. The last one goes first.
     notes: Vec<Sealed>,
     first_index: u64,
+    /// Whether its log is meant to follow that of another run, which no listing has confirmed yet.
+    continues_run: bool,
     next_sequence: u64,
     next_index: u64,
     /// The end of the uploaded log.
@@ -316,12 +318,7 @@ impl Shipper {
             Some(catalog) => Some(identity.choose_origin(catalog, index)),
             None => identity.history.map(|history| Origin { history, index: 0 }),
         };
-        // A bucket can return from an outage without the last uploads.
-        let listed = caught_up.catalog.as_ref().map_or(u64::MAX, |catalog| {
-            let runs = catalog.runs.iter().filter(|run| run.id.cluster_id == identity.cluster_id);
-            runs.map(crate::Run::highest_index).max().unwrap_or(0)
-        });
-        let uploaded = self.buffer.take_uploaded_index().map(|index| index.min(listed));
+        let uploaded = self.buffer.take_uploaded_index();
         let next_index = self.buffer.begin_run(index);
         self.status.gaps += u64::from(uploaded.is_some_and(|index| index + 1 < next_index));
         let (time, now) = (self.buffer.time_of_base(index), self.buffer.now());
@@ -334,6 +331,7 @@ impl Shipper {
             origin,
             notes: self.describe_run(id, origin, caught_up.catalog.as_ref()),
             first_index: next_index,
+            continues_run: uploaded.is_some_and(|index| index + 1 >= next_index),
             next_sequence: 0,
             next_index,
             log_end: None,
@@ -384,14 +382,23 @@ impl Shipper {
 
     /// Records it if the earlier backups have gone since the run began. This comes just before each
     /// manifest, since a new base makes even a bare mount point look like a whole backup.
-    fn check_for_emptied_target(&self, run: &Run) -> Result<(), Error> {
+    fn check_for_emptied_target(&mut self, run: &mut Run) -> Result<(), Error> {
         let previous = run.complete.map(|(_, position)| BaseName { run: run.id, position });
         let has_previous = || previous.is_some_and(|it| self.store.read(&it.to_string()).is_ok());
-        if !self.options.identity.has_used(&self.store) || has_previous() {
+        let expects_data = run.continues_run || self.options.identity.has_used(&self.store);
+        if !expects_data || has_previous() {
             return Ok(());
         }
         // Uploads must not depend on listings.
         let Ok(catalog) = Catalog::read_logs_of(&self.store, |_| false) else { return Ok(()) };
+        if std::mem::take(&mut run.continues_run) {
+            // A bucket can return from an outage without the last uploads.
+            let earlier = catalog.runs.iter().filter(|other| {
+                other.id.cluster_id == run.id.cluster_id && !other.bases.is_empty()
+            });
+            let listed = earlier.map(crate::Run::highest_index).max().unwrap_or(0);
+            self.status.gaps += u64::from(listed + 1 < run.first_index);
+        }
         let fact = self.emptied_fact(&catalog, run.origin.unwrap_or_default());
         fact.map_or(Ok(()), |fact| self.store.put_fact(fact))
     }

@@ -11,6 +11,7 @@ use super::{POLL_INTERVAL, Target};
 
 /// The time for which a claim waits for the base of a new run.
 const CLAIM_TIME: Duration = Duration::from_secs(600);
+const UNLISTED: &str = "the listing lacks the base that this member has uploaded";
 
 /// Lists the target, and returns the status of this member. It begins a new run if it has been
 /// uploading into the wrong history.
@@ -64,8 +65,7 @@ fn report(Target { metrics, url, .. }: &Target, checked: Result<&TargetStatus, &
     let problem = match checked {
         Err(_) | Ok(TargetStatus::Unlisted) if was_unreadable => return,
         Ok(TargetStatus::Unlisted) => {
-            let error = "the listing lacks the base that this member has uploaded";
-            return tracing::warn!(target = %url, error, "cannot read the backup");
+            return tracing::warn!(target = %url, error = UNLISTED, "cannot read the backup");
         }
         Err(error) => return tracing::warn!(target = %url, %error, "cannot read the backup"),
         Ok(TargetStatus::Unknown) => return,
@@ -126,8 +126,9 @@ pub(super) fn claim(
             {
                 return Ok(true);
             }
+            TargetStatus::Unlisted => return Err(UNLISTED.to_owned()),
             _ if clock.now() > CLAIM_TIME => return Err("the member has no leader".to_owned()),
-            TargetStatus::Unknown | TargetStatus::Unlisted | TargetStatus::WrongHistory(_) => {}
+            TargetStatus::Unknown | TargetStatus::WrongHistory(_) => {}
             _ if has_claimed => return Err("another cluster has arrived or claimed it".to_owned()),
             _ => {
                 let (store, identity) = (&target.store, &target.identity());
