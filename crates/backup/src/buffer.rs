@@ -87,7 +87,8 @@ impl Buffer {
             return;
         }
         queue.uploaded_index = Some(index);
-        while queue.records.get(OVERLAP_ENTRIES).is_some_and(|it| it.entry.index() <= index) {
+        while queue.records.get(OVERLAP_ENTRIES).is_some_and(|record| record.entry.index() <= index)
+        {
             queue.pop();
         }
     }
@@ -114,7 +115,8 @@ impl Buffer {
     /// else this moment. The log of the run reaches that time, so no gap lies before the base.
     pub(crate) fn time_of_base(&self, index: u64) -> UnixMillis {
         let mut queue = self.queue();
-        let next = queue.taken.iter().chain(&queue.records).find(|it| it.entry.index() > index);
+        let next =
+            queue.taken.iter().chain(&queue.records).find(|record| record.entry.index() > index);
         next.map(|record| record.time).unwrap_or_else(|| queue.stamp(&*self.clock))
     }
 

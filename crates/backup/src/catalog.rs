@@ -80,7 +80,8 @@ impl Catalog {
 
     /// Adds the segments that wait for their merge.
     fn add_windows(&mut self, store: &Store) -> Result<(), Error> {
-        let next = |run: &Run| run.segments.iter().map(|it| it.sequence + 1).max().unwrap_or(0);
+        let next =
+            |run: &Run| run.segments.iter().map(|segment| segment.sequence + 1).max().unwrap_or(0);
         let windows: Vec<_> = self.runs.iter().map(|run| (run.id, next(run))).collect();
         let with_log = self.runs.iter().filter(|run| !run.segments.is_empty());
         let last_logs: BTreeMap<_, _> = with_log.map(|run| (run.id.cluster_id, run.id)).collect();
@@ -215,7 +216,7 @@ impl Run {
     /// Checks that the manifest of a base can be read, and that all its parts are listed.
     pub(crate) fn check_base(&self, store: &Store, base: &BaseName) -> Result<(), Error> {
         let listed = self.parts.get(&base.position.index);
-        let mut parts = (0..Manifest::read(store, base)?.parts()).map(|it| base.part(it));
+        let mut parts = (0..Manifest::read(store, base)?.parts()).map(|number| base.part(number));
         let missing = parts.find(|part| listed.is_none_or(|listed| !listed.contains(part)));
         missing.map_or(Ok(()), |part| Err(Error::Missing(part)))
     }
@@ -228,7 +229,8 @@ impl Run {
     /// Returns the highest index that its member is known to have applied.
     pub(crate) fn highest_index(&self) -> u64 {
         let in_parts = self.parts.keys().next_back().copied();
-        let others = [in_parts, self.origin.map(|it| it.index), self.end().map(|it| it.index)];
+        let others =
+            [in_parts, self.origin.map(|point| point.index), self.end().map(|point| point.index)];
         others.into_iter().flatten().max().unwrap_or(0)
     }
 
@@ -243,7 +245,7 @@ impl Run {
         match self.origins(other) {
             Some((own, theirs)) => {
                 // Of two runs in which nothing has happened, each has all data of the other one.
-                let own_end = Origin { index: self.end().map_or(u64::MAX, |it| it.index), ..own };
+                let own_end = Origin { index: self.end().map_or(u64::MAX, |end| end.index), ..own };
                 own >= Origin { index: end.index, ..theirs }
                     && (theirs < own_end || self.id > other.id)
             }

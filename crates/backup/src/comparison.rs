@@ -35,7 +35,8 @@ pub(crate) fn compare(
             break;
         };
         evidence.extend([*ours, *theirs]);
-        let until = |log: Vec<Record>| log.into_iter().filter(move |it| it.entry.index() <= index);
+        let until =
+            |log: Vec<Record>| log.into_iter().filter(move |record| record.entry.index() <= index);
         for (our, their) in until(our_log).rev().zip(until(their_log).rev()) {
             if !may_be_same(&our, &their) {
                 return Ok(Comparison::Different);
@@ -55,7 +56,7 @@ fn may_be_same(one: &Record, other: &Record) -> bool {
     let head = |record: &Record| (record.entry.term(), record.entry.r#type, record.revision);
     let data = [one.entry.data(), other.entry.data()];
     let is_rewritten =
-        data.iter().any(|it| it.is_empty()) || data.into_iter().all(has_secret_field);
+        data.iter().any(|data| data.is_empty()) || data.into_iter().all(has_secret_field);
     head(one) == head(other) && (data[0] == data[1] || is_rewritten)
 }
 

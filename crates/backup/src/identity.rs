@@ -119,7 +119,8 @@ impl Identity {
                 && run.highest_index() >= self.base_index
         };
         let source = self.source.filter(|_| self.history.is_none());
-        let has_source = source.is_some_and(|it| catalog.end_of(it.history).index >= it.index);
+        let has_source =
+            source.is_some_and(|source| catalog.end_of(source.history).index >= source.index);
         !has_source && !catalog.runs.iter().any(is_left)
     }
 

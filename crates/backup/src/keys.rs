@@ -61,7 +61,7 @@ impl Keys {
             [0xff, 0xfe, rest @ ..] | [0xfe, 0xff, rest @ ..] => (true, rest),
             [0xef, 0xbb, 0xbf, rest @ ..] | rest => (false, rest),
         };
-        let bytes: Vec<u8> = bytes.iter().copied().filter(|it| !is_utf16 || *it != 0).collect();
+        let bytes: Vec<u8> = bytes.iter().copied().filter(|byte| !is_utf16 || *byte != 0).collect();
         let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
         let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
@@ -82,8 +82,10 @@ impl Keys {
 
 impl Key {
     fn parse(line: &str) -> Option<Self> {
-        let digits: Vec<u32> = line.chars().map(|it| it.to_digit(16)).collect::<Option<_>>()?;
-        let bytes: Vec<u8> = digits.chunks_exact(2).map(|it| (it[0] << 4 | it[1]) as u8).collect();
+        let digits: Vec<u32> =
+            line.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
+        let bytes: Vec<u8> =
+            digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect();
         bytes.try_into().ok().filter(|_| digits.len() == 2 * KEY_BYTES).map(Self)
     }
 

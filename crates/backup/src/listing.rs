@@ -47,7 +47,8 @@ pub(crate) fn list_root(
             }
             let parsed = Name::parse(&name);
             if let Some(Name::Segment(segment)) = parsed {
-                let before = counted.filter(|(run, _)| *run == segment.run).map_or(0, |it| it.1);
+                let before =
+                    counted.filter(|(run, _)| *run == segment.run).map_or(0, |counted| counted.1);
                 counted = Some((segment.run, before + 1));
                 if before >= LONG_LOG && !is_wanted_whole(segment.run) {
                     long = Some(segment);

@@ -146,7 +146,8 @@ impl fmt::Display for BaseName {
 impl fmt::Display for SegmentName {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { run, first_sequence, sequence, first_index, end, window } = self;
-        let directory = window.map_or_else(|| run.log_directory(), |it| run.window_directory(it));
+        let directory =
+            window.map_or_else(|| run.log_directory(), |number| run.window_directory(number));
         write!(out, "{directory}/{sequence:010}")?;
         if first_sequence < sequence {
             write!(out, "_{}", sequence - first_sequence + 1)?;
@@ -196,7 +197,7 @@ impl RunId {
 
     /// Characters that a label cannot have are replaced.
     pub(crate) fn member_object(&self, member: &str) -> String {
-        let name = member.chars().map(|it| if is_allowed(it) { it } else { '_' });
+        let name = member.chars().map(|letter| if is_allowed(letter) { letter } else { '_' });
         let name: String = name.take(MAX_NAME_CHARS).collect();
         format!("{ROOT}/{self}/{}{MEMBER_SUFFIX}", if name.is_empty() { "_" } else { &name })
     }

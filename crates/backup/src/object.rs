@@ -113,7 +113,7 @@ mod tests {
         for keys in [Keys::default(), key("1")] {
             let object = seal(&keys, "name", [compress(b"a "), compress(b"secret")].concat());
             assert_eq!(open(both.as_ref().unwrap(), "name", &object).unwrap(), &b"a secret"[..]);
-            let is_readable = object.windows(6).any(|it| it == b"secret");
+            let is_readable = object.windows(6).any(|bytes| bytes == b"secret");
             assert_eq!(is_readable, keys.first().is_none());
             assert_eq!(open(&key("2"), "name", &object).is_ok(), is_readable);
             assert!(open(&keys, "other", &object).unwrap_err().bad_object().is_some());

@@ -63,8 +63,9 @@ pub fn find_owner(store: &Store, catalog: &Catalog) -> Result<Ownership, Error> 
         match find_conflict(store, catalog, *history)? {
             Some(pair) => {
                 // Either side may have gone on in a later run.
-                let has_more =
-                    |run: &&Run| pair.iter().any(|it| run.highest_index() > it.highest_index());
+                let has_more = |run: &&Run| {
+                    pair.iter().any(|other| run.highest_index() > other.highest_index())
+                };
                 let later = catalog.runs_of(*history).filter(|run| run.id > pair[1].id);
                 let newest = later.filter(has_more).max_by_key(|run| run.highest_index());
                 candidates.extend(pair.into_iter().chain(newest).map(|run| Candidate::of([run])));
@@ -88,7 +89,8 @@ impl Catalog {
         let histories = &with_data - &self.last_claim().ended;
         let (mut ended, mut unvisited) = (BTreeSet::new(), Vec::from_iter(histories.clone()));
         while let Some(history) = unvisited.pop() {
-            for source in self.sources_of(history).iter().filter(|it| !self.has_uploaded_since(it))
+            for source in
+                self.sources_of(history).iter().filter(|source| !self.has_uploaded_since(source))
             {
                 // A history whose runs are deleted still links its own source to its successor.
                 if ended.insert(source.history) && !with_data.contains(&source.history) {
@@ -153,7 +155,8 @@ impl Catalog {
     /// cluster may have kept running without clients.
     pub(crate) fn sources_ended_before(&self, time: UnixMillis) -> BTreeSet<HistoryId> {
         let contenders = self.contenders();
-        let sources = self.lineage(&contenders).into_keys().flat_map(|it| self.sources_of(it));
+        let sources =
+            self.lineage(&contenders).into_keys().flat_map(|history| self.sources_of(history));
         let ended = sources.filter(|source| source.time < time).map(|source| source.history);
         ended.filter(|history| !contenders.contains(history)).collect()
     }

@@ -152,8 +152,10 @@ impl Routes<'_> {
     fn check_before_dispute(&self, point: Point, plan: &Plan) -> Result<(), Error> {
         let catalog = self.catalog;
         let time = if let Point::Time(time) = point { time } else { plan.end.time };
-        let mut others =
-            catalog.lineage(&catalog.contenders()).into_keys().filter(|it| *it != plan.history);
+        let mut others = catalog
+            .lineage(&catalog.contenders())
+            .into_keys()
+            .filter(|other| *other != plan.history);
         let has_rival = others.any(|other| catalog.runs_of(other).any(|run| run.id.start <= time));
         // A clone within the same history is a candidate of its own.
         self.owner_at(if has_rival { Point::Newest } else { Point::Time(time) }).map(drop)
@@ -170,7 +172,9 @@ impl Routes<'_> {
         let needs_choice = match point {
             Point::Newest => true,
             Point::Revision(_) => false,
-            Point::Time(time) => candidates.iter().filter(|it| it.start <= time).count() > 1,
+            Point::Time(time) => {
+                candidates.iter().filter(|candidate| candidate.start <= time).count() > 1
+            }
         };
         match needs_choice || self.catalog.contenders().is_empty() {
             true => Err(Error::Disputed(candidates)),
@@ -187,9 +191,13 @@ impl Routes<'_> {
     /// Returns whether a run has a part of the newest point of a history that may be the owner.
     pub fn has_newest_point(&self, run: RunId) -> bool {
         let history = self.run(run).history;
-        let newest =
-            self.all.iter().filter(|route| route.history == history).max_by_key(|it| it.rank());
-        self.catalog.contenders().contains(&history) && newest.is_some_and(|it| it.has_run(run))
+        let newest = self
+            .all
+            .iter()
+            .filter(|route| route.history == history)
+            .max_by_key(|route| route.rank());
+        self.catalog.contenders().contains(&history)
+            && newest.is_some_and(|route| route.has_run(run))
     }
 
     /// `owner` is `None` if the user has chosen a run.
@@ -227,8 +235,9 @@ impl Routes<'_> {
     fn plan_revision(&self, routes: &[&Route], revision: i64) -> Result<Option<Plan>, Error> {
         let point = Point::Revision(revision);
         let mut found: Option<(&Route, Plan, Record)> = None;
-        let has_entry =
-            |it: &&&Route| (it.base.position.revision + 1..=it.end.revision).contains(&revision);
+        let has_entry = |route: &&&Route| {
+            (route.base.position.revision + 1..=route.end.revision).contains(&revision)
+        };
         let mut unread = Vec::new();
         for route in routes.iter().rev().filter(has_entry) {
             let at = route.segments.partition_point(|segment| segment.end.revision < revision);
@@ -239,7 +248,8 @@ impl Routes<'_> {
                 }
                 records => records?,
             };
-            let Some(record) = records.into_iter().find(|it| it.revision == revision) else {
+            let Some(record) = records.into_iter().find(|record| record.revision == revision)
+            else {
                 continue;
             };
             match &found {
@@ -302,12 +312,15 @@ fn describe_ends(routes: &[&Route]) -> Vec<String> {
 
 /// Returns the last restorable point before this one, and the first one after it.
 fn nearest(routes: &[&Route], point: Point) -> Vec<Position> {
-    let offset = |it: &Position| match point {
+    let offset = |point: &Position| match point {
         Point::Newest => i128::from(it.time.0) - i128::from(u64::MAX),
         Point::Revision(revision) => i128::from(it.revision) - i128::from(revision),
         Point::Time(time) => i128::from(it.time.0) - i128::from(time.0),
     };
     let points = || routes.iter().flat_map(|route| [route.base.position, route.end]);
-    let before = points().filter(|it| offset(it) < 0).max_by_key(offset);
-    before.into_iter().chain(points().filter(|it| offset(it) > 0).min_by_key(offset)).collect()
+    let before = points().filter(|point| offset(point) < 0).max_by_key(offset);
+    before
+        .into_iter()
+        .chain(points().filter(|point| offset(point) > 0).min_by_key(offset))
+        .collect()
 }

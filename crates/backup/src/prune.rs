@@ -116,7 +116,8 @@ fn find_unused(
     let is_emptied = !keeps_parts && count == run.segments.len();
     if count < run.segments.len() {
         // The last segment in the run's directory leads a reader to the open window.
-        count = count.min(run.segments.iter().rposition(|it| it.window.is_none()).unwrap_or(0));
+        count = count
+            .min(run.segments.iter().rposition(|segment| segment.window.is_none()).unwrap_or(0));
     }
     unused.extend(objects_of_log(store, run, count)?);
     if is_emptied && expired.len() == run.bases.len() && (has_data || is_over) {
@@ -129,7 +130,7 @@ fn find_unused(
 /// comes before the segment by which a later prune would find it.
 fn objects_of_log(store: &Store, run: &Run, count: usize) -> Result<Vec<String>, Error> {
     let (open, closed): (Vec<&SegmentName>, _) =
-        run.segments[..count].iter().partition(|it| it.window.is_some());
+        run.segments[..count].iter().partition(|segment| segment.window.is_some());
     let mut names: Vec<_> = open.iter().map(ToString::to_string).collect();
     for segment in closed {
         if run.member.is_some() {

@@ -65,8 +65,9 @@ impl<'a> Replay<'a> {
         let damaged = |problem| Error::damaged(&plan.base, problem);
         let (cluster_id, history_len) = (plan.base.run.cluster_id, manifest.v2_history_len);
         let tree = Snapshot::decode(&snapshot[..]).ok();
-        let tree =
-            tree.and_then(|it| ReplayedState::at_snapshot(&it, cluster_id, history_len).ok());
+        let tree = tree.and_then(|snapshot| {
+            ReplayedState::at_snapshot(&snapshot, cluster_id, history_len).ok()
+        });
         state.complete(tree.ok_or_else(|| damaged("its keys of the v2 API cannot be read"))?);
         let Position { index, revision, .. } = plan.base.position;
         if (state.applied().index, state.views().reader.current_revision()) != (index, revision) {
@@ -92,7 +93,7 @@ impl<'a> Replay<'a> {
         }
         let read = |name: &SegmentName| segment::read(store, name);
         // Another run may have had more memory, and so larger objects.
-        let object_bytes = match segments.iter().all(|it| it.run == self.plan.base.run) {
+        let object_bytes = match segments.iter().all(|segment| segment.run == self.plan.base.run) {
             true => self.manifest.part_bytes,
             false => MAX_OBJECT_BYTES,
         };

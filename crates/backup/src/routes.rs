@@ -80,7 +80,7 @@ impl<'a> Routes<'a> {
     ) -> Result<Route, Error> {
         let (history, segments, evidence) = (run.history, Vec::new(), Vec::new());
         let mut route = Route { history, base, segments, end: base.position, next: None, evidence };
-        let mut next = run.bases.iter().find(|it| it.position.index > base.position.index);
+        let mut next = run.bases.iter().find(|later| later.position.index > base.position.index);
         loop {
             route.follow(run, next);
             route.next = next.filter(|next| next.position.index <= route.end.index).copied();
@@ -140,7 +140,7 @@ impl Route {
     /// reached.
     fn follow(&mut self, run: &Run, next: Option<&BaseName>) {
         let order = |point: Position| (point.index, point.time);
-        let first = run.segments.partition_point(|it| order(it.end) <= order(self.end));
+        let first = run.segments.partition_point(|segment| order(segment.end) <= order(self.end));
         for segment in &run.segments[first..] {
             let is_reached = |next: &BaseName| {
                 self.end.index >= next.position.index && self.end.time >= next.position.time

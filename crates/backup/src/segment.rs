@@ -84,11 +84,13 @@ fn read_from_merged(store: &Store, name: &SegmentName) -> Result<Option<Vec<Reco
     let mut last = store.last_merged.lock().unwrap_or_else(PoisonError::into_inner);
     if !last.as_ref().is_some_and(|(merged, _)| merged.replaces(name)) {
         let listed = list_log(store, name.run, name.sequence)?;
-        let Some(merged) = listed.into_iter().find(|it| it.replaces(name)) else { return Ok(None) };
+        let Some(merged) = listed.into_iter().find(|merged| merged.replaces(name)) else {
+            return Ok(None);
+        };
         *last = Some((merged, read_object(store, &merged)?));
     }
     let records = last.iter().flat_map(|(_, records)| records);
-    Ok(Some(records.filter(|it| name.has_entry(it.entry.index())).cloned().collect()))
+    Ok(Some(records.filter(|record| name.has_entry(record.entry.index())).cloned().collect()))
 }
 
 fn decode_record(content: &mut Bytes) -> Option<Record> {

@@ -197,7 +197,8 @@ impl Shipper {
 
     pub fn status(&self) -> ShipperStatus {
         let unsent = self.run.as_ref().and_then(|run| run.unsent.as_ref());
-        let pending_bytes = self.buffer.bytes() + unsent.map_or(0, |(_, it)| it.bytes.len());
+        let pending_bytes =
+            self.buffer.bytes() + unsent.map_or(0, |(_, sealed)| sealed.bytes.len());
         ShipperStatus { run: self.run.as_ref().map(|run| run.id), pending_bytes, ..self.status }
     }
 
@@ -384,7 +385,8 @@ impl Shipper {
     /// manifest, since a new base makes even a bare mount point look like a whole backup.
     fn check_for_emptied_target(&mut self, run: &mut Run) -> Result<(), Error> {
         let previous = run.complete.map(|(_, position)| BaseName { run: run.id, position });
-        let has_previous = || previous.is_some_and(|it| self.store.read(&it.to_string()).is_ok());
+        let has_previous =
+            || previous.is_some_and(|base| self.store.read(&base.to_string()).is_ok());
         let expects_data = run.continues_run || self.options.identity.has_used(&self.store);
         if !expects_data || has_previous() {
             return Ok(());
@@ -420,7 +422,9 @@ impl Shipper {
             self.cut_segment(run, member);
         }
         run.base.iter_mut().for_each(|base| base.spool_if_slow(&self.store, now));
-        if member.applied() > run.begun.index && run.base.take_if(|it| it.is_stuck(now)).is_some() {
+        if member.applied() > run.begun.index
+            && run.base.take_if(|base| base.is_stuck(now)).is_some()
+        {
             // The spool has no room, so the disk may have none for a db file that keeps growing.
             run.base_due = now;
         }

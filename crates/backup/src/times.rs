@@ -83,7 +83,9 @@ impl Routes<'_> {
                     ranges.len() - 1
                 });
             let (range, awaited) = &mut ranges[at];
-            range.runs.extend([base.run].into_iter().chain(segments.iter().map(|it| it.run)));
+            range
+                .runs
+                .extend([base.run].into_iter().chain(segments.iter().map(|segment| segment.run)));
             range.runs.sort();
             range.runs.dedup();
             // The log may end between its last entry before a base and the time of that base.
@@ -98,7 +100,8 @@ impl Routes<'_> {
         routes: &[&Route],
         time: UnixMillis,
     ) -> Result<Option<Plan>, Error> {
-        let spanning: Vec<_> = routes.iter().rev().copied().filter(|it| it.spans(time)).collect();
+        let spanning: Vec<_> =
+            routes.iter().rev().copied().filter(|route| route.spans(time)).collect();
         let Some((newest, others)) = spanning.split_first() else { return Ok(None) };
         for other in others {
             if other.last_run() != newest.last_run() && self.are_rivals(newest, other)? {
@@ -123,9 +126,10 @@ impl Routes<'_> {
         time: UnixMillis,
     ) -> Result<Option<Plan>, Error> {
         let ended = self.catalog.sources_ended_before(time);
-        let spanning = routes.iter().filter(|it| it.spans(time) && !ended.contains(&it.history));
+        let spanning =
+            routes.iter().filter(|other| other.spans(time) && !ended.contains(&other.history));
         let (skipping, certain): (Vec<&Route>, Vec<_>) =
-            spanning.partition(|it| self.skips(it, time));
+            spanning.partition(|other| self.skips(other, time));
         match skipping.last() {
             Some(route) if certain.is_empty() => {
                 Err(Error::SkippedTime { time, run: route.last_run() })
@@ -137,7 +141,9 @@ impl Routes<'_> {
     /// Returns whether a route has neither an upload nor a readable entry for a long while around a
     /// time. Its clock may have jumped over that time.
     fn skips(&self, route: &Route, time: UnixMillis) -> bool {
-        let Some(next) = route.segments.iter().find(|it| it.end.time > time) else { return false };
+        let Some(next) = route.segments.iter().find(|segment| segment.end.time > time) else {
+            return false;
+        };
         let (mut before, mut after) = (route.named_point_at(time).time, next.end.time);
         if !is_without_pause(before, after) {
             for record in segment::read(self.store, next).unwrap_or_default() {
@@ -169,12 +175,14 @@ impl Routes<'_> {
     /// over when a run began that has this time too.
     fn find_earlier_state_at_time(&self, plan: &Plan) -> Option<(RunId, Position)> {
         let time = plan.end.time;
-        let spanning = || self.all.iter().filter(|it| it.history == plan.history && it.spans(time));
+        let spanning =
+            || self.all.iter().filter(|other| other.history == plan.history && other.spans(time));
         spanning().filter(|route| !self.skips(route, time)).find_map(|route| {
             let run = self.run(route.base.run);
             let own = self.own_point(route, time).unwrap_or_else(|_| route.named_point_at(time));
             let began_later = |other: &Run| {
-                other.begins_after(run) || other.origin.is_some_and(|it| it.index > own.index)
+                other.begins_after(run)
+                    || other.origin.is_some_and(|origin| origin.index > own.index)
             };
             let is_earlier = own.index < plan.end.index && run.end()?.time >= time;
             let is_over = spanning().any(|other| began_later(self.run(other.base.run)));
@@ -220,7 +228,7 @@ impl Routes<'_> {
     /// Returns the point that the member of a route had at a time.
     fn own_point(&self, route: &Route, time: UnixMillis) -> Result<Position, Error> {
         let (base, in_log) = (route.base.position, self.last_point(&route.segments, time)?);
-        Ok(in_log.filter(|it| it.index > base.index).unwrap_or(base))
+        Ok(in_log.filter(|point| point.index > base.index).unwrap_or(base))
     }
 
     /// Returns the plan for a time that a route has.
@@ -243,7 +251,8 @@ impl Routes<'_> {
         for run in self.catalog.runs_of(route.history) {
             // A run that began later may have earlier entries from its time as a standby.
             let began_later = run.id.start > time;
-            if began_later && run.segments.first().is_none_or(|it| it.first_index > route.end.index)
+            if began_later
+                && run.segments.first().is_none_or(|segment| segment.first_index > route.end.index)
             {
                 continue;
             }
@@ -254,10 +263,10 @@ impl Routes<'_> {
             };
             // A member that takes over may be a little behind the one that has uploaded before.
             let is_predecessor =
-                run.origins(self.run(route.base.run)).is_some_and(|(it, own)| it < own);
+                run.origins(self.run(route.base.run)).is_some_and(|(other, own)| other < own);
             let start = route.base.run.start;
             let earliest = if is_predecessor { start.minus(MAX_CLOCK_LEAD) } else { start };
-            let is_later = |it: &Position| it.index > end.index && it.time >= earliest;
+            let is_later = |point: &Position| point.index > end.index && point.time >= earliest;
             let Some(known) = known.filter(is_later) else { continue };
             if self.is_witness(run, route, known.index)? {
                 end = if known.index <= reach.index { known } else { reach };
@@ -276,7 +285,8 @@ impl Routes<'_> {
         }
         let (reach, mut time) = (self.reach(route).index, route.end.time);
         // A later entry from before the start of the route has a wrong time.
-        let is_beyond = |it: &Position| it.index > reach && it.time >= route.base.run.start;
+        let is_beyond =
+            |point: &Position| point.index > reach && point.time >= route.base.run.start;
         for run in self.catalog.runs_of(route.history) {
             let at = run.segments.partition_point(|segment| !is_beyond(&segment.end));
             let Some(segment) = run.segments.get(at) else { continue };
@@ -298,14 +308,15 @@ impl Routes<'_> {
     fn chain<'r>(&'r self, route: &'r Route) -> impl Iterator<Item = &'r Route> {
         std::iter::successors(Some(route), |route| {
             let next = route.next?;
-            let at = self.all.partition_point(|it| it.base.position.time < next.position.time);
-            self.all[at..].iter().find(|it| it.base == next)
+            let at =
+                self.all.partition_point(|other| other.base.position.time < next.position.time);
+            self.all[at..].iter().find(|other| other.base == next)
         })
     }
 
     /// Returns the newest point of a route and those that follow it.
     fn reach(&self, route: &Route) -> Position {
-        self.chain(route).map(|it| it.end).max_by_key(|end| end.index).unwrap_or(route.end)
+        self.chain(route).map(|link| link.end).max_by_key(|end| end.index).unwrap_or(route.end)
     }
 
     /// Returns whether the entry of a run at this index belongs to the history of a route, and has
@@ -316,7 +327,10 @@ impl Routes<'_> {
         }
         // The route may go through several runs, and only some of them have that entry.
         let segments = self.chain(route).flat_map(|route| &route.segments);
-        let mut later = segments.filter(|it| it.end.index >= index).map(|it| it.run).peekable();
+        let mut later = segments
+            .filter(|segment| segment.end.index >= index)
+            .map(|segment| segment.run)
+            .peekable();
         let last_run = self.chain(route).last().unwrap_or(route).last_run();
         let own = self.run(later.peek().copied().unwrap_or(last_run));
         if run.id == own.id || later.any(|id| id == run.id) {
@@ -343,9 +357,10 @@ impl Routes<'_> {
             origins.is_some_and(|(theirs, _)| theirs.history == origin.history && theirs < origin)
         };
         let times = self.catalog.runs.iter().filter(is_source).filter_map(|other| {
-            let at = other.segments.partition_point(|it| it.end.index < origin.index);
+            let at = other.segments.partition_point(|segment| segment.end.index < origin.index);
             let end = other.segments.get(at)?.end;
-            let before = other.segments[..at].last().map_or(other.id.start, |it| it.end.time);
+            let before =
+                other.segments[..at].last().map_or(other.id.start, |segment| segment.end.time);
             Some(if end.index == origin.index { end.time } else { before })
         });
         times.min().is_some_and(|time| time.minus(MAX_CLOCK_LEAD) > run.id.start)
@@ -355,7 +370,13 @@ impl Routes<'_> {
     fn last_point(&self, log: &[SegmentName], time: UnixMillis) -> Result<Option<Position>, Error> {
         let at = log.iter().position(|segment| segment.end.time > time).unwrap_or(log.len());
         let records = log.get(at).map(|name| segment::read(self.store, name)).transpose()?;
-        let within = records.iter().flatten().map(Record::position).filter(|it| it.time <= time);
-        Ok(log[..at].last().map(|it| it.end).into_iter().chain(within).max_by_key(|it| it.index))
+        let within =
+            records.iter().flatten().map(Record::position).filter(|point| point.time <= time);
+        Ok(log[..at]
+            .last()
+            .map(|last| last.end)
+            .into_iter()
+            .chain(within)
+            .max_by_key(|last| last.index))
     }
 }

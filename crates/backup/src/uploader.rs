@@ -133,7 +133,7 @@ impl Catalog {
 
     /// Opens the newest base of a cluster, which another of its members may have encrypted.
     pub fn check_newest_base(&self, store: &Store, cluster_id: u64) -> Result<(), Error> {
-        let runs = self.contending_runs().into_iter().filter(|it| it.id.cluster_id == cluster_id);
+        let runs = self.contending_runs().into_iter().filter(|run| run.id.cluster_id == cluster_id);
         let bases = runs.filter_map(|run| Some((run, run.bases.last()?)));
         // The base of `backup now` may be newer, but has no log after it.
         let rank = |run: &Run| (run.history, run.highest_index(), !run.segments.is_empty());

@@ -54,7 +54,7 @@ pub fn verify(
     for (done, route) in (0..).zip(&chosen) {
         let outcome = replay(routes, route, scratch, &mut expected, &mut result);
         if outcome.is_ok() {
-            read.extend(route.segments.iter().map(|it| (it.run, it.sequence)));
+            read.extend(route.segments.iter().map(|segment| (segment.run, segment.sequence)));
         }
         result.add_problem(outcome)?;
         progress(done + 1, chosen.len() as u64);
@@ -63,11 +63,13 @@ pub fn verify(
     let is_chosen = |run: &&Run| is_whole || chosen.iter().any(|route| route.base.run == run.id);
     for run in routes.catalog.runs.iter().filter(is_chosen) {
         result.problems.extend(find_holes(run));
-        let is_complete = |index: &u64| run.bases.iter().any(|it| it.position.index == *index);
+        let is_complete = |index: &u64| run.bases.iter().any(|base| base.position.index == *index);
         let incomplete = run.parts.keys().filter(|index| !is_complete(index));
         result.incomplete_bases.extend(incomplete.map(|index| format!("{}/{index}", run.id)));
-        for name in
-            run.segments.iter().filter(|it| is_whole && !read.contains(&(it.run, it.sequence)))
+        for name in run
+            .segments
+            .iter()
+            .filter(|segment| is_whole && !read.contains(&(segment.run, segment.sequence)))
         {
             result.add_problem(segment::read(routes.store, name).map(drop))?;
         }
@@ -122,7 +124,9 @@ impl Verification {
             }
             Err(error) => {
                 let object = error.bad_object();
-                if object.is_none() || self.problems.iter().all(|it| it.bad_object() != object) {
+                if object.is_none()
+                    || self.problems.iter().all(|problem| problem.bad_object() != object)
+                {
                     self.problems.push(error);
                 }
             }
@@ -170,7 +174,7 @@ fn find_holes(run: &Run) -> Vec<Error> {
     let pairs =
         run.segments.windows(2).filter(|pair| pair[0].sequence + 1 < pair[1].first_sequence);
     let mut holes: Vec<_> =
-        pairs.map(|it| missing(it[0].sequence + 1, it[1].first_sequence)).collect();
+        pairs.map(|pair| missing(pair[0].sequence + 1, pair[1].first_sequence)).collect();
     if lacks_start(run) {
         holes.insert(0, missing(0, run.segments[0].first_sequence));
     }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::call::Call;
 use crate::connection::{Connection, Metadata};
 use crate::endpoint::Endpoint;
-use crate::{ConnectionProblems, Error, Tls};
+use crate::{ConnectionProblems, DialOptions, Error};
 
 /// The first and the longest delay before reconnecting to an endpoint that failed.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
@@ -38,7 +38,7 @@ pub struct ChannelOptions {
     /// Send pings even if there are no calls.
     pub permit_without_stream: bool,
     /// TLS options.
-    pub tls: Tls,
+    pub tls: DialOptions,
     /// The maximum size of a request message, in bytes.
     pub max_send_bytes: usize,
     /// The maximum size of a response message, in bytes.

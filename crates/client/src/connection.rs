@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::call::Call;
 use crate::endpoint::Endpoint;
-use crate::options::Tls;
+use crate::options::DialOptions;
 use crate::{ChannelOptions, Error};
 
 /// Servers close connections that send pings more often.
@@ -52,7 +52,7 @@ impl Connection {
     /// Connects. With `needs_settings`, waits for the server's settings even without TLS.
     pub(crate) async fn connect(
         endpoint: &Endpoint,
-        tls: &Tls,
+        tls: &DialOptions,
         dialer: Option<&LocalDialer>,
         needs_settings: bool,
     ) -> Result<Connection, Error> {
@@ -122,11 +122,11 @@ impl Connection {
 
 /// Connects to an endpoint (a URL or `host:port`) and sends nothing. This tells whether it can be
 /// reached, and which certificate it has.
-pub async fn connect(endpoint: &str, tls: &Tls) -> Result<Stream, Error> {
+pub async fn connect(endpoint: &str, tls: &DialOptions) -> Result<Stream, Error> {
     open_stream(&Endpoint::parse(endpoint)?, tls).await
 }
 
-async fn open_stream(endpoint: &Endpoint, tls: &Tls) -> Result<Stream, Error> {
+async fn open_stream(endpoint: &Endpoint, tls: &DialOptions) -> Result<Stream, Error> {
     let stream = tls.dialer().connect(&endpoint.dial_url(tls.by_default)).await;
     stream.map_err(|error| unreachable(endpoint, &error))
 }
@@ -221,7 +221,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::{CLOSED, connect, http2_handshake};
-    use crate::options::Tls;
+    use crate::options::DialOptions;
 
     #[tokio::test]
     async fn waits_for_the_settings_of_a_tls_server() {
@@ -233,7 +233,8 @@ mod tests {
             let mut connection = h2::server::handshake(socket).await.expect("it speaks HTTP/2");
             connection.accept().await.is_none()
         });
-        let connect = async || connect(&address, &Tls::default()).await.expect("it is reachable");
+        let connect =
+            async || connect(&address, &DialOptions::default()).await.expect("it is reachable");
         // A server that refuses the certificate closes the connection like this.
         let refused = http2_handshake(connect().await, true, true).await;
         assert_eq!(refused.map(drop), Err(CLOSED.to_owned()));

@@ -1,6 +1,6 @@
 //! The settings with which any member of a cluster is reached as one user.
 
-use crate::{Channel, ChannelOptions, ClusterClient, Error, Tls, User};
+use crate::{Channel, ChannelOptions, ClusterClient, DialOptions, Error, User};
 
 /// Makes clients for single members, such as those in a member list.
 #[derive(Debug, Clone)]
@@ -8,9 +8,9 @@ pub struct Connector {
     /// The options of gRPC, with the endpoints that are known at first.
     pub options: ChannelOptions,
     /// The TLS options for HTTP/1.1.
-    pub http_tls: Tls,
+    pub http_tls: DialOptions,
     /// The same, but any certificate of a server is accepted, so that it can be examined.
-    pub unverified_tls: Tls,
+    pub unverified_tls: DialOptions,
     /// The user to authenticate as.
     pub user: Option<User>,
     /// A token, which is used instead of a user.

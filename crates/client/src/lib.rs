@@ -6,7 +6,7 @@
 //!
 //! [`Channel`] makes concurrent calls with encoded messages; proxies use it. [`ClusterClient`] adds
 //! typed requests, authentication and deadlines, and [`Watcher`] a watch that outlasts its
-//! connection. [`V2Client`] makes requests to the v2 API.
+//! connection. [`HttpClient`] makes requests to the v2 API, and fetches metrics.
 //!
 //! The type of a request determines its method and the type of its reply ([`proto::Rpc`]).
 //!
@@ -49,9 +49,9 @@ pub use connector::Connector;
 pub use endpoint::{endpoint_url, split_endpoints};
 pub use error::Error;
 pub use key_writer::{ConditionalPut, KeyWriter, PutOutcome, has_revision};
-pub use options::{Options, Tls, User};
+pub use options::{DialOptions, Options, User};
 pub use page_reader::PageReader;
 pub use past_events::read_past_events;
 pub use problems::ConnectionProblems;
-pub use v2::{V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
+pub use v2::{HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
 pub use watcher::{Watcher, cancel_reason};

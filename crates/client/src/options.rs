@@ -24,7 +24,7 @@ pub struct Options {
     /// The user to authenticate as; `None` for no authentication.
     pub user: Option<User>,
     /// TLS options.
-    pub tls: Tls,
+    pub tls: DialOptions,
 }
 
 impl Options {
@@ -46,7 +46,7 @@ impl Options {
 
 /// TLS options of a client, and the proxies that its connections pass.
 #[derive(Debug, Clone, Default)]
-pub struct Tls {
+pub struct DialOptions {
     /// The TLS configuration. Without it, endpoints that require TLS cannot be reached.
     pub client: Option<Arc<ClientTls>>,
     /// Use TLS for endpoints without a URL scheme.
@@ -57,9 +57,9 @@ pub struct Tls {
     pub remote_address: Option<std::net::IpAddr>,
 }
 
-impl Tls {
+impl DialOptions {
     /// Returns the options for a client whose list of endpoints begins with this one.
-    pub(crate) fn with_first_endpoint(mut self, first: Option<&Endpoint>) -> Tls {
+    pub(crate) fn with_first_endpoint(mut self, first: Option<&Endpoint>) -> DialOptions {
         if let Some(first) = first {
             self.proxies = self.proxies.with_first_endpoint(first.url());
         }
@@ -67,7 +67,7 @@ impl Tls {
     }
 
     /// Returns the options with which one of these endpoints is reached like all of them together.
-    pub fn for_one_of(self, endpoints: &[String]) -> Tls {
+    pub fn for_one_of(self, endpoints: &[String]) -> DialOptions {
         let all = Endpoint::parse_all(endpoints, Endpoint::parse).unwrap_or_default();
         self.with_first_endpoint(all.first())
     }

@@ -19,7 +19,7 @@ use proto::json::encode_base64;
 pub use response::{V2Error, V2Event, V2Node, V2Response};
 
 use crate::endpoint::Endpoint;
-use crate::options::{Tls, User};
+use crate::options::{DialOptions, User};
 use connection::{Connection, SendError};
 
 /// Upper limit of idle connections.
@@ -32,20 +32,20 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// five seconds and two election timeouts, which is 7 seconds by default.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Options of a [`V2Client`].
+/// Options of a [`HttpClient`].
 #[derive(Debug, Clone, Default)]
-pub struct V2Options {
+pub struct HttpOptions {
     /// TLS options.
-    pub tls: Tls,
+    pub tls: DialOptions,
     /// The user whose name and password are sent with each request.
     pub user: Option<User>,
 }
 
 /// A client of the v2 API. It makes any number of concurrent requests.
 #[derive(Debug)]
-pub struct V2Client {
+pub struct HttpClient {
     endpoints: Vec<Endpoint>,
-    tls: Tls,
+    tls: DialOptions,
     dialer: Option<LocalDialer>,
     authorization: Option<HeaderValue>,
     response_timeout: Duration,
@@ -68,13 +68,13 @@ struct Request {
     waits: bool,
 }
 
-impl V2Client {
+impl HttpClient {
     /// Creates a client without connecting. Endpoints are URLs or `host:port`; the port of a URL
     /// may be omitted.
-    pub fn new(endpoints: Vec<String>, options: V2Options) -> Result<V2Client, V2Error> {
+    pub fn new(endpoints: Vec<String>, options: HttpOptions) -> Result<HttpClient, V2Error> {
         let endpoints = Endpoint::parse_all(&endpoints, Endpoint::parse_http)
             .map_err(|error| V2Error::Unreachable(error.to_string()))?;
-        Ok(V2Client {
+        Ok(HttpClient {
             tls: options.tls.with_first_endpoint(endpoints.first()),
             endpoints,
             dialer: None,
@@ -87,24 +87,24 @@ impl V2Client {
     }
 
     /// Changes the time limit for a response, which is also one for connecting.
-    pub fn with_response_timeout(self, response_timeout: Duration) -> V2Client {
-        V2Client { response_timeout, ..self }
+    pub fn with_response_timeout(self, response_timeout: Duration) -> HttpClient {
+        HttpClient { response_timeout, ..self }
     }
 
     /// Connects to a server in this process, if there is a dialer. The endpoints only name it then.
-    pub fn with_dialer(self, dialer: Option<LocalDialer>) -> V2Client {
-        V2Client { dialer, ..self }
+    pub fn with_dialer(self, dialer: Option<LocalDialer>) -> HttpClient {
+        HttpClient { dialer, ..self }
     }
 
     /// Puts the path of an endpoint before that of each request, for a server behind a reverse
     /// proxy. Otherwise it is ignored, as with gRPC.
-    pub fn with_path_prefixes(self) -> V2Client {
-        V2Client { uses_path_prefixes: true, ..self }
+    pub fn with_path_prefixes(self) -> HttpClient {
+        HttpClient { uses_path_prefixes: true, ..self }
     }
 
     /// Returns a client for each of the endpoints.
-    pub fn per_endpoint(&self) -> Vec<V2Client> {
-        let client = |endpoint: &Endpoint| V2Client {
+    pub fn per_endpoint(&self) -> Vec<HttpClient> {
+        let client = |endpoint: &Endpoint| HttpClient {
             endpoints: vec![endpoint.clone()],
             tls: self.tls.clone(),
             dialer: self.dialer.clone(),
@@ -133,7 +133,7 @@ impl V2Client {
     }
 
     /// Sends a request with a JSON body, as `/v2/members` and `/v2/auth` need it. Otherwise like
-    /// [`V2Client::send`].
+    /// [`HttpClient::send`].
     pub async fn send_json(
         &self,
         method: Method,
@@ -144,7 +144,7 @@ impl V2Client {
         self.send_request(Request { body, ..Request::new(method, path.as_bytes(), &[]) }).await
     }
 
-    /// Returns a command line that makes the request of [`V2Client::send`] with curl.
+    /// Returns a command line that makes the request of [`HttpClient::send`] with curl.
     pub fn curl_command(
         endpoint: &str,
         method: &Method,

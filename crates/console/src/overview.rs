@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{ClusterClient, Error as CallError, V2Client, V2Options};
+use client::{ClusterClient, Error as CallError, HttpClient, HttpOptions};
 use diagnose::{Checks, Metrics};
 use env::{Clock as _, RealClock};
 use futures_util::future::join_all;
@@ -40,7 +40,7 @@ const COUNTERS: [(&str, &str); 5] = [
 pub(crate) struct Target {
     pub(crate) member: Member,
     /// The error is the reason why the console cannot ask it.
-    clients: Result<Vec<(ClusterClient, V2Client)>, String>,
+    clients: Result<Vec<(ClusterClient, HttpClient)>, String>,
 }
 
 /// Returns the reason why a console in a member cannot ask other members: it cannot even reach its
@@ -55,9 +55,9 @@ async fn find_obstacle(session: &Session<'_>) -> Option<String> {
     ))
 }
 
-fn http_client(session: &Session<'_>, url: &str) -> Result<V2Client, client::V2Error> {
-    let options = V2Options { tls: session.connector.http_tls.clone(), ..V2Options::default() };
-    Ok(V2Client::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
+fn http_client(session: &Session<'_>, url: &str) -> Result<HttpClient, client::V2Error> {
+    let options = HttpOptions { tls: session.connector.http_tls.clone(), ..HttpOptions::default() };
+    Ok(HttpClient::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
 }
 
 pub(crate) async fn targets(session: &Session<'_>) -> Result<Vec<Target>, Error> {
@@ -87,7 +87,7 @@ impl Target {
     /// Returns the status at the first client URL that answers, with the clients of that URL.
     pub(crate) async fn status(
         &self,
-    ) -> Result<(StatusResponse, &(ClusterClient, V2Client)), Error> {
+    ) -> Result<(StatusResponse, &(ClusterClient, HttpClient)), Error> {
         let clients = self.clients.as_ref().map_err(|reason| Error::new(Kind::Refused, reason))?;
         let mut result = Err(Error::new(Kind::Unavailable, "it has not started yet"));
         for clients in clients {

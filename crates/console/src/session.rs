@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Channel, ChannelOptions, ClusterClient, Connector, User, V2Client, V2Options};
+use client::{Channel, ChannelOptions, ClusterClient, Connector, HttpClient, HttpOptions, User};
 use http::Method;
 use net::LocalDialer;
 use proto::Code;
@@ -179,13 +179,13 @@ impl Session<'_> {
     }
 
     /// Returns a client for plain HTTP: of the cluster, or of the member that serves the console.
-    pub(crate) fn http_client(&self) -> Result<V2Client, Error> {
+    pub(crate) fn http_client(&self) -> Result<HttpClient, Error> {
         let endpoints = match self.is_in_member() {
             true => vec![THIS_MEMBER.to_owned()],
             false => self.connector.options.endpoints.clone(),
         };
         let (tls, user) = (self.connector.http_tls.clone(), self.v2_user.clone());
-        let client = V2Client::new(endpoints, V2Options { tls, user })?;
+        let client = HttpClient::new(endpoints, HttpOptions { tls, user })?;
         Ok(client.with_dialer(self.dialer.clone()).with_response_timeout(TIMEOUT))
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cli::Flags;
 use cli::program::Arguments;
-use client::{ClusterClient, Connector, Tls, User};
+use client::{ClusterClient, Connector, DialOptions, User};
 use print::{Printable, Style};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio::time::Instant;
@@ -138,7 +138,7 @@ impl Context {
     }
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
-    pub(crate) async fn http_tls(&mut self, verify: bool) -> Result<Tls, Error> {
+    pub(crate) async fn http_tls(&mut self, verify: bool) -> Result<DialOptions, Error> {
         self.settings().await?.http_tls(verify)
     }
 

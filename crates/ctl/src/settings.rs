@@ -1,7 +1,9 @@
 use std::time::Duration;
 
 use cli::Flags;
-use client::{Channel, ChannelOptions, ClusterClient, Connector, Tls, User, split_endpoints};
+use client::{
+    Channel, ChannelOptions, ClusterClient, Connector, DialOptions, User, split_endpoints,
+};
 use net::{ClientTls, Proxies, TlsInfo};
 use print::{Decode, Format, Style};
 
@@ -107,7 +109,7 @@ impl Settings {
     }
 
     /// Returns the TLS options for HTTP/1.1. Without `verify`, any server certificate is accepted.
-    pub(crate) fn http_tls(&self, verify: bool) -> Result<Tls, Error> {
+    pub(crate) fn http_tls(&self, verify: bool) -> Result<DialOptions, Error> {
         let mut info = self.tls_info.clone();
         info.insecure_skip_verify |= !verify;
         tls(&info, self.options.tls.by_default, &[])
@@ -160,10 +162,19 @@ fn read_tls_info(context: &Context) -> Result<(TlsInfo, bool), Error> {
 
 /// Returns TLS options for these protocols. Requests for HTTP/1.1 go to the ports of gRPC, so they
 /// take the same way.
-pub(crate) fn tls(info: &TlsInfo, by_default: bool, protocols: &[&str]) -> Result<Tls, Error> {
+pub(crate) fn tls(
+    info: &TlsInfo,
+    by_default: bool,
+    protocols: &[&str],
+) -> Result<DialOptions, Error> {
     let client = ClientTls::new(info, protocols);
     let client = client.map_err(|error| Error::bad_arguments(error.to_string()))?;
-    Ok(Tls { client: Some(client), by_default, proxies: Proxies::for_grpc(), remote_address: None })
+    Ok(DialOptions {
+        client: Some(client),
+        by_default,
+        proxies: Proxies::for_grpc(),
+        remote_address: None,
+    })
 }
 
 /// Returns the user of the flags `--user` and `--password`; none if the password is empty, as in

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use client::{V2Client, V2Options};
+use client::{HttpClient, HttpOptions};
 use http::Method;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -31,9 +31,9 @@ async fn ask_all(context: &mut Context) -> Option<Vec<String>> {
     let tls = settings.http_tls(true).ok()?.for_one_of(&settings.endpoints);
     let mut questions = JoinSet::new();
     for endpoint in settings.endpoints.clone() {
-        let options = V2Options { tls: tls.clone(), ..V2Options::default() };
+        let options = HttpOptions { tls: tls.clone(), ..HttpOptions::default() };
         questions.spawn(async move {
-            let client = V2Client::new(vec![endpoint.clone()], options).ok()?;
+            let client = HttpClient::new(vec![endpoint.clone()], options).ok()?;
             let answer = timeout(TIME_LIMIT, client.send(Method::GET, "/version", &[])).await;
             let text =
                 String::from_utf8_lossy(&answer.ok()?.ok()?.body).replace(char::is_control, "");

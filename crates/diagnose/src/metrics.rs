@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::V2Client;
+use client::HttpClient;
 use http::Method;
 
 /// A histogram with fewer values tells nothing about the slowest percent.
@@ -30,7 +30,7 @@ impl Metrics {
     }
 
     /// Returns the metrics of a server, and its clock in seconds since 1970.
-    pub async fn read(client: &V2Client) -> Option<(Metrics, Option<i64>)> {
+    pub async fn read(client: &HttpClient) -> Option<(Metrics, Option<i64>)> {
         let response = client.send(Method::GET, "/metrics", &[]).await.ok()?;
         let text = String::from_utf8_lossy(&response.body);
         let clock = jiff::fmt::rfc2822::parse(&response.date).ok();

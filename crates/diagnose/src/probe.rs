@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use client::{ClusterClient, Connector, Error as CallError, Tls, V2Client, V2Options};
+use client::{ClusterClient, Connector, DialOptions, Error as CallError, HttpClient, HttpOptions};
 use env::{Clock as _, RealClock};
 use net::CertificateInfo;
 use proto::Code;
@@ -113,9 +113,9 @@ impl EndpointState {
 /// The options for all endpoints.
 #[derive(Debug, Clone)]
 struct Prober {
-    tls: Tls,
+    tls: DialOptions,
     /// Accepts any certificate, so that it can be examined.
-    unverified_tls: Tls,
+    unverified_tls: DialOptions,
     dial_timeout: Duration,
     command_timeout: Duration,
     clock: RealClock,
@@ -409,8 +409,8 @@ impl Prober {
 
     /// Returns the metrics and the clock of a member.
     async fn metrics(&self, endpoint: &str) -> Option<(Metrics, Option<i64>)> {
-        let options = V2Options { tls: self.tls.clone(), ..V2Options::default() };
-        let client = V2Client::new(vec![endpoint.to_owned()], options).ok()?;
+        let options = HttpOptions { tls: self.tls.clone(), ..HttpOptions::default() };
+        let client = HttpClient::new(vec![endpoint.to_owned()], options).ok()?;
         Metrics::read(&client.with_response_timeout(self.command_timeout)).await
     }
 }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use client::V2Client;
+use client::HttpClient;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::Method;
@@ -19,10 +19,10 @@ const OTHERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The processes at the endpoints of a source. Each is identified by its start time.
 #[derive(Debug)]
-pub(crate) struct SourceProcesses(Vec<V2Client>);
+pub(crate) struct SourceProcesses(Vec<HttpClient>);
 
 impl SourceProcesses {
-    pub(crate) fn new(client: &V2Client) -> SourceProcesses {
+    pub(crate) fn new(client: &HttpClient) -> SourceProcesses {
         SourceProcesses(client.per_endpoint())
     }
 
@@ -46,7 +46,7 @@ impl SourceProcesses {
     }
 }
 
-async fn read_start_time(client: &V2Client) -> Option<String> {
+async fn read_start_time(client: &HttpClient) -> Option<String> {
     let response = client.send(Method::GET, "/metrics", &[]).await.ok()?;
     let text = String::from_utf8_lossy(&response.body);
     let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use client::{ClusterClient, Options, V2Client, V2Error};
+use client::{ClusterClient, HttpClient, Options, V2Error};
 
 use copier::Copier;
 pub use copier::{Comparison, Preview};
@@ -110,7 +110,7 @@ pub struct Migration {
 impl Migration {
     /// Creates a migration. `new_report` is called for each attempt.
     pub fn new(
-        source: V2Client,
+        source: HttpClient,
         directory: &str,
         target: Options,
         target_prefix: &str,

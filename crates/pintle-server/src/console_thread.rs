@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::{ConsoleRequest, Services};
-use client::{ChannelOptions, Connector, Tls};
+use client::{ChannelOptions, Connector, DialOptions};
 use config::{Listen, MemberConfig};
 use console::{Console, Options, Visitor};
 use http::StatusCode;
@@ -73,7 +73,10 @@ pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
             files: config.tls.files().clone(),
             ..identity.clone()
         };
-        anyhow::Ok(Tls { client: Some(ClientTls::new(&info, protocols)?), ..Tls::default() })
+        anyhow::Ok(DialOptions {
+            client: Some(ClientTls::new(&info, protocols)?),
+            ..DialOptions::default()
+        })
     };
     let options = ChannelOptions {
         endpoints: config.advertise.client.iter().map(ToString::to_string).collect(),

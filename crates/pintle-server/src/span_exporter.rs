@@ -87,7 +87,10 @@ fn collector_client(address: &str) -> anyhow::Result<ClusterClient> {
         keepalive_time: Duration::ZERO,
         keepalive_timeout: Duration::ZERO,
         user: None,
-        tls: client::Tls { proxies: net::Proxies::for_grpc(), ..client::Tls::default() },
+        tls: client::DialOptions {
+            proxies: net::Proxies::for_grpc(),
+            ..client::DialOptions::default()
+        },
     };
     ClusterClient::pick_first(options).with_context(|| format!("collector of spans {address:?}"))
 }

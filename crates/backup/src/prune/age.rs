@@ -97,7 +97,7 @@ fn points_of(run: &Run) -> Option<Vec<(Origin, UnixMillis)>> {
     let (origin, bases) = (run.origin?, run.bases.iter().map(|base| base.position));
     let positions = bases.chain(run.segments.iter().map(|segment| segment.end));
     let mut points: Vec<_> =
-        positions.map(|it| (Origin { index: it.index, ..origin }, it.time)).collect();
+        positions.map(|point| (Origin { index: point.index, ..origin }, point.time)).collect();
     points.sort_unstable();
     Some(points)
 }

@@ -63,7 +63,7 @@ impl Merger {
                 && merger
                     .names
                     .first()
-                    .is_none_or(|it| name.end.time.minus(MAX_TIME) <= it.end.time)
+                    .is_none_or(|first| name.end.time.minus(MAX_TIME) <= first.end.time)
         };
         if !has_room(self) {
             self.merge(store);

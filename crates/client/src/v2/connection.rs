@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{Request, V2Response};
 use crate::endpoint::Endpoint;
-use crate::options::Tls;
+use crate::options::DialOptions;
 
 /// Upper limit of response bodies. The largest are those of whole trees.
 const MAX_BODY_BYTES: usize = 1 << 30;
@@ -48,7 +48,7 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) async fn connect(
         endpoint: &Endpoint,
-        tls: &Tls,
+        tls: &DialOptions,
         local_dialer: Option<&LocalDialer>,
         limit: Duration,
     ) -> Result<Connection, SendError> {

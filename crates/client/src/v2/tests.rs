@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::{V2Client, V2Error, V2Options};
+use super::{HttpClient, HttpOptions, V2Error};
 use crate::User;
 use crate::endpoint::Endpoint;
 
@@ -60,16 +60,16 @@ fn ok() -> String {
     response("200 OK", "X-Etcd-Index: 9\r\nX-Etcd-Cluster-Id: cdf8\r\n", FILE)
 }
 
-fn client(endpoints: &[&str], options: V2Options) -> V2Client {
+fn client(endpoints: &[&str], options: HttpOptions) -> HttpClient {
     let endpoints = endpoints.iter().map(|&endpoint| endpoint.to_owned()).collect();
-    V2Client::new(endpoints, options).expect("the options are valid")
+    HttpClient::new(endpoints, options).expect("the options are valid")
 }
 
 #[tokio::test]
 async fn encodes_keys_and_parameters() {
     let (address, mut requests) = serve(vec![ok(), ok()]).await;
     let user = Some(User { name: "root".to_owned(), password: "pass".to_owned() });
-    let client = client(&[&address], V2Options { user, ..V2Options::default() });
+    let client = client(&[&address], HttpOptions { user, ..HttpOptions::default() });
     let parameters = [("value", "a+b&c=ä %"), ("ttl", "5")];
     let response = client.send(Method::GET, "/v2/keys/a b%2F/ü?", &parameters).await;
     let response = response.expect("the server responds");
@@ -98,7 +98,7 @@ async fn returns_the_errors_of_the_server() {
         response("503 Service Unavailable", "", "no server\n"),
     ];
     let (address, _requests) = serve(responses).await;
-    let client = client(&[&address], V2Options::default());
+    let client = client(&[&address], HttpOptions::default());
     let mut errors = Vec::new();
     for _ in 0..3 {
         let response = client.send(Method::GET, "/v2/keys/a", &[]).await;
@@ -114,7 +114,7 @@ async fn follows_redirects_only_on_the_same_server() {
     let moved = |to: &str| response("301 Moved Permanently", &format!("Location: {to}\r\n"), "");
     let responses = vec![moved("/v2/keys/a?x=1"), ok(), moved("http://192.0.2.1:1/v2/keys/a")];
     let (address, mut requests) = serve(responses).await;
-    let client = client(&[&address], V2Options::default());
+    let client = client(&[&address], HttpOptions::default());
     client.send(Method::PUT, "/v2/keys//a", &[("value", "1")]).await.expect("it is followed");
     requests.recv().await.expect("a request was sent");
     let second = requests.recv().await.expect("the redirect is followed");
@@ -130,7 +130,7 @@ async fn follows_redirects_only_on_the_same_server() {
 async fn only_reads_are_repeated_on_the_next_endpoint() {
     let (broken, mut received) = serve(Vec::new()).await;
     let (working, _requests) = serve(vec![ok()]).await;
-    let client = client(&[&broken, &working], V2Options::default());
+    let client = client(&[&broken, &working], HttpOptions::default());
     let error = client.send(Method::PUT, "/v2/keys/a", &[]).await.expect_err("it is lost");
     assert!(error.to_string().ends_with("the request may have taken effect"), "{error}");
     client.send(Method::GET, "/v2/keys/a", &[]).await.expect("the second endpoint responds");
@@ -142,8 +142,8 @@ async fn only_reads_are_repeated_on_the_next_endpoint() {
 async fn sends_whole_urls_to_a_proxy() {
     let (proxy, mut requests) = serve(vec![ok()]).await;
     let proxies = net::Proxies::only(&format!("http://me:p%40ss@{proxy}")).expect("it is valid");
-    let tls = crate::Tls { proxies, ..crate::Tls::default() };
-    let client = client(&["http://example.invalid"], V2Options { tls, user: None });
+    let tls = crate::DialOptions { proxies, ..crate::DialOptions::default() };
+    let client = client(&["http://example.invalid"], HttpOptions { tls, user: None });
     client.send(Method::GET, "/v2/keys/a", &[]).await.expect("the proxy responds");
     let request = requests.recv().await.expect("a request was sent");
     assert!(
@@ -171,7 +171,7 @@ fn adds_default_ports() {
 async fn sends_json_and_uses_added_endpoints() {
     let (broken, _requests) = serve(Vec::new()).await;
     let (working, mut requests) = serve(vec![ok(), ok()]).await;
-    let mut client = client(&[&broken], V2Options::default());
+    let mut client = client(&[&broken], HttpOptions::default());
     client.add_endpoints(&["not an address".to_owned(), format!("http://{broken}"), working]);
     client.send(Method::GET, "/v2/members", &[]).await.expect("the added endpoint responds");
     let body = r#"{"user":"ann"}"#;
@@ -191,7 +191,7 @@ fn shows_requests_as_commands_for_curl() {
         (Method::PUT, "curl -X PUT 'http://a:1/v2/keys/it%27s' -d 'value=x%20y'"),
     ] {
         let parameters = [("value", "x y")];
-        let command = V2Client::curl_command("http://a:1", &method, "/v2/keys/it's", &parameters);
+        let command = HttpClient::curl_command("http://a:1", &method, "/v2/keys/it's", &parameters);
         assert_eq!(command, expected);
     }
 }
@@ -199,7 +199,7 @@ fn shows_requests_as_commands_for_curl() {
 #[tokio::test]
 async fn the_path_of_an_endpoint_is_a_prefix_on_request() {
     let (address, mut requests) = serve(vec![ok(), ok()]).await;
-    let new = || client(&[&format!("http://{address}/etcd/")], V2Options::default());
+    let new = || client(&[&format!("http://{address}/etcd/")], HttpOptions::default());
     for (client, start) in [(new(), "GET /v2 "), (new().with_path_prefixes(), "GET /etcd/v2 ")] {
         client.send(Method::GET, "/v2", &[]).await.expect("the server responds");
         let request = requests.recv().await.expect("a request was sent");

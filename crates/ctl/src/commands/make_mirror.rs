@@ -5,7 +5,7 @@ mod report;
 use std::time::Duration;
 
 use cli::{FlagKind, flag};
-use client::{Options, User, V2Client, V2Options};
+use client::{HttpClient, HttpOptions, Options, User};
 use mirror::v2::Migration;
 use mirror::v3::{Goal, Mirror, Session, Source, Target};
 use net::TlsInfo;
@@ -170,9 +170,9 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
 }
 
 /// Returns a client for HTTP/1.1 requests to the source.
-async fn http_client(context: &mut Context, user: Option<User>) -> Result<V2Client, Error> {
-    let options = V2Options { tls: context.http_tls(true).await?, user };
-    let client = V2Client::new(context.endpoints().await?, options);
+async fn http_client(context: &mut Context, user: Option<User>) -> Result<HttpClient, Error> {
+    let options = HttpOptions { tls: context.http_tls(true).await?, user };
+    let client = HttpClient::new(context.endpoints().await?, options);
     client.map_err(|error| Error::bad_connection(error.to_string()))
 }
 

@@ -7,7 +7,7 @@ mod options;
 use std::path::Path;
 
 use cli::{FlagKind, flag};
-use client::{V2Client, V2Event, V2Options};
+use client::{HttpClient, HttpOptions, V2Event};
 use diagnose::{Checks, Cluster};
 use http::Method;
 use print::finding::Finding;
@@ -146,9 +146,9 @@ fn cluster_version(cluster: &Cluster) -> Option<Finding> {
 
 /// Returns the root directory of the v2 API; `None` if the members do not serve it.
 async fn read_v2_root(context: &mut Context) -> Result<Option<V2Event>, Error> {
-    let options = V2Options { tls: context.http_tls(true).await?, ..V2Options::default() };
+    let options = HttpOptions { tls: context.http_tls(true).await?, ..HttpOptions::default() };
     let limit = context.flags().duration("command-timeout").to_std();
-    let client = V2Client::new(context.endpoints().await?, options);
+    let client = HttpClient::new(context.endpoints().await?, options);
     let client = client.map_err(|error| Error::failed(error.to_string()))?;
     let response = client.with_response_timeout(limit).send(Method::GET, "/v2/keys/", &[]).await;
     Ok(response.ok().and_then(|response| response.event().ok()))

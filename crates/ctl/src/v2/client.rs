@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Tls, User, V2Client, V2Error, V2Event, V2Options, V2Response};
+use client::{DialOptions, HttpClient, HttpOptions, User, V2Error, V2Event, V2Response};
 use http::Method;
 use net::{ClientTls, Proxies, TlsInfo};
 use serde::Deserialize;
@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A client for all members of a cluster.
 #[derive(Debug)]
 pub(super) struct Client {
-    api: V2Client,
+    api: HttpClient,
     /// The endpoints for `--debug`.
     endpoints: Vec<String>,
     settings: Settings,
@@ -32,7 +32,7 @@ pub(super) struct Client {
 
 #[derive(Debug, Clone)]
 struct Settings {
-    options: V2Options,
+    options: HttpOptions,
     response_timeout: Duration,
     total_timeout: Duration,
     is_debug: bool,
@@ -71,7 +71,7 @@ impl Client {
     pub(super) async fn without_sync(context: &mut Context) -> Result<Client, Error> {
         let endpoints = read_endpoints(context).await?;
         let tls = read_tls(context)?;
-        let options = V2Options { tls, user: read_user(context).await? };
+        let options = HttpOptions { tls, user: read_user(context).await? };
         let flags = context.flags();
         let total_timeout = flags.duration("total-timeout").to_std();
         let response_timeout = match flags.duration("timeout").to_std() {
@@ -84,7 +84,7 @@ impl Client {
     }
 
     fn with_settings(endpoints: Vec<String>, settings: Settings) -> Result<Client, Error> {
-        let api = V2Client::new(endpoints.clone(), settings.options.clone());
+        let api = HttpClient::new(endpoints.clone(), settings.options.clone());
         let api = api.map_err(|error| refused(explain(&error)))?;
         let api = api.with_response_timeout(settings.response_timeout).with_path_prefixes();
         Ok(Client { api, endpoints, settings })
@@ -236,7 +236,7 @@ impl Client {
         let Some(endpoint) = self.endpoints.first().filter(|_| self.settings.is_debug) else {
             return Ok(());
         };
-        let curl = V2Client::curl_command(endpoint, method, path, parameters);
+        let curl = HttpClient::curl_command(endpoint, method, path, parameters);
         context.write_error_line(format_args!("cURL Command: {curl}{options}"))
     }
 
@@ -303,7 +303,7 @@ fn accepts_insecure_discovery(context: &Context) -> bool {
     context.flags().bool(flag) || !variable(context, flag).is_empty()
 }
 
-fn read_tls(context: &Context) -> Result<Tls, Error> {
+fn read_tls(context: &Context) -> Result<DialOptions, Error> {
     let path = |flag| match context.flags().path(flag) {
         path if path.is_empty() => variable(context, flag),
         path => path.to_owned(),
@@ -321,7 +321,7 @@ fn read_tls(context: &Context) -> Result<Tls, Error> {
         ..TlsInfo::default()
     };
     let client = ClientTls::new(&info, &[]).map_err(|error| refused(error.to_string()))?;
-    Ok(Tls {
+    Ok(DialOptions {
         client: Some(client),
         by_default: false,
         proxies: Proxies::for_http(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cli::{Command, FlagKind, Flags, flag};
-use client::{Options, Tls, User, V2Client, V2Options};
+use client::{DialOptions, HttpClient, HttpOptions, Options, User};
 use mirror::v2::Failure;
 use net::{ClientTls, Proxies, TlsInfo};
 
@@ -105,10 +105,12 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the client for the v2 keys.
-pub(super) fn source_client(flags: &Flags) -> Result<V2Client, Failure> {
-    let options =
-        V2Options { tls: tls(flags, "", &[])?, user: user(flags.text("user"), "PINTLE_PASSWORD") };
-    Ok(V2Client::new(flags.list("endpoints").to_vec(), options)?)
+pub(super) fn source_client(flags: &Flags) -> Result<HttpClient, Failure> {
+    let options = HttpOptions {
+        tls: tls(flags, "", &[])?,
+        user: user(flags.text("user"), "PINTLE_PASSWORD"),
+    };
+    Ok(HttpClient::new(flags.list("endpoints").to_vec(), options)?)
 }
 
 /// Returns the options of the client for the v3 keys.
@@ -129,7 +131,7 @@ pub(super) fn target_options(flags: &Flags) -> Result<Options, Failure> {
 }
 
 /// Returns the TLS settings from the flags with a prefix.
-fn tls(flags: &Flags, prefix: &str, protocols: &[&str]) -> Result<Tls, Failure> {
+fn tls(flags: &Flags, prefix: &str, protocols: &[&str]) -> Result<DialOptions, Failure> {
     let path = |name: &str| flags.path(&format!("{prefix}{name}")).to_owned();
     let info = TlsInfo {
         cert_file: path("cert"),
@@ -142,7 +144,7 @@ fn tls(flags: &Flags, prefix: &str, protocols: &[&str]) -> Result<Tls, Failure> 
     let client = ClientTls::new(&info, protocols);
     let client = client.map_err(|error| Failure::Refused(error.to_string()))?;
     let proxies = if protocols == ["h2"] { Proxies::for_grpc() } else { Proxies::for_http() };
-    Ok(Tls { client: Some(client), by_default, proxies, remote_address: None })
+    Ok(DialOptions { client: Some(client), by_default, proxies, remote_address: None })
 }
 
 /// Parses `name:password`. Without a password, it is taken from an environment variable, which

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{V2Client, V2Error, V2Event, V2Node, V2Response};
+use client::{HttpClient, V2Error, V2Event, V2Node, V2Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use http::Method;
@@ -38,7 +38,7 @@ const PAST_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// A directory of a v2 tree.
 #[derive(Debug)]
 pub(super) struct Source {
-    client: V2Client,
+    client: HttpClient,
     pub(super) processes: SourceProcesses,
     /// The path of the directory; empty for the root.
     directory: String,
@@ -106,7 +106,7 @@ fn ambiguous_key(key: &str) -> Failure {
 }
 
 impl Source {
-    pub(super) fn new(client: V2Client, directory: &str) -> Source {
+    pub(super) fn new(client: HttpClient, directory: &str) -> Source {
         let elements = directory.split('/').filter(|element| !element.is_empty());
         let directory = elements.map(|element| format!("/{element}")).collect();
         Source { processes: SourceProcesses::new(&client), client, directory }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, PageReader, Stream, V2Client, Watcher};
+use client::{ClusterClient, Error as CallError, HttpClient, PageReader, Stream, Watcher};
 use proto::Code;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -42,7 +42,7 @@ pub struct Source {
 impl Source {
     /// Creates a source. `http` has the endpoints of `client`, and reads their metrics. `timeout`
     /// is the time limit for finding out whether the cluster can be reached.
-    pub fn new(client: ClusterClient, http: V2Client, prefix: &str, timeout: Duration) -> Source {
+    pub fn new(client: ClusterClient, http: HttpClient, prefix: &str, timeout: Duration) -> Source {
         // A member that is cut off then refuses calls, and the next one is asked.
         let client = client.requiring_leader();
         let (first_key, range_end) = with_prefix(prefix.to_owned().into());

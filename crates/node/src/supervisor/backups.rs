@@ -194,7 +194,8 @@ impl Supervisor {
 
     /// Notes that there are no more steps, so that the others do not wait for this member.
     pub(crate) fn note_stop(&mut self) {
-        let standing_by = self.backups.iter_mut().filter(|it| it.role == BackupRole::Standby);
+        let standing_by =
+            self.backups.iter_mut().filter(|target| target.role == BackupRole::Standby);
         standing_by.for_each(|target| target.role = BackupRole::Unable);
     }
 
@@ -210,7 +211,7 @@ impl Supervisor {
             });
             let others: Vec<_> = others.collect();
             let none_can =
-                !others.is_empty() && others.iter().all(|it| it.role == BackupRole::Unable);
+                !others.is_empty() && others.iter().all(|other| other.role == BackupRole::Unable);
             if seen.has_leader && none_can {
                 // All may have just started.
                 target.ready_at = now;
@@ -247,7 +248,7 @@ struct OtherRole {
 
 impl BackupTarget {
     fn update_health(&mut self, now: Duration, seen: &Observations<'_>, others: &[OtherRole]) {
-        let reported = others.iter().filter(|_| self.is_shared).map(|it| it.restorable_index);
+        let reported = others.iter().filter(|_| self.is_shared).map(|other| other.restorable_index);
         let restorable_index = reported.fold(self.own_index, Option::max);
         let is_restorable = |index: u64| restorable_index >= Some(index);
         self.waiting.retain(|(index, _)| !is_restorable(*index));
@@ -265,7 +266,7 @@ impl BackupTarget {
         let waited = oldest.map_or(Duration::ZERO, |(_, since)| now - *since);
         let overdue = waited.saturating_sub(self.log_interval);
         let reported_history =
-            others.iter().filter(|_| self.is_shared).filter_map(|it| it.history).max();
+            others.iter().filter(|_| self.is_shared).filter_map(|other| other.history).max();
         self.health = BackupHealth { restorable_index, overdue, reported_history };
         if self.progress_at.is_none() || self.waiting.is_empty() || self.uploads_since.is_none() {
             self.progress_at = Some(now);
@@ -301,7 +302,7 @@ impl BackupTarget {
         if let Some(oldest) = oldest {
             return matches!(self.role, BackupRole::Shipping(since) if (since, id) < oldest);
         }
-        let is_next = others.iter().all(|it| it.role != BackupRole::Standby || it.id > id);
+        let is_next = others.iter().all(|other| other.role != BackupRole::Standby || other.id > id);
         let may_begin = self.role == BackupRole::Standby && now >= self.last_seen + QUIET_TIME;
         self.uploads_since.is_some() || (is_next && may_begin)
     }
@@ -353,13 +354,14 @@ mod tests {
                 self.seconds += 1;
                 let now = Duration::from_secs(self.seconds);
                 for id in [1, 3] {
-                    let report = roles.iter().find(|it| it.0 == id).map(|(_, role)| PeerReport {
-                        backups: ["place", "own"].map(|it| (it.to_owned(), *role)).into(),
-                        restorable_indexes: ["place", "own"]
-                            .map(|it| (it.to_owned(), self.reported_index))
-                            .into(),
-                        ..PeerReport::default()
-                    });
+                    let report =
+                        roles.iter().find(|entry| entry.0 == id).map(|(_, role)| PeerReport {
+                            backups: ["place", "own"].map(|place| (place.to_owned(), *role)).into(),
+                            restorable_indexes: ["place", "own"]
+                                .map(|place| (place.to_owned(), self.reported_index))
+                                .into(),
+                            ..PeerReport::default()
+                        });
                     self.supervisor.note_report(now, id, report);
                 }
                 let seen = Observations {

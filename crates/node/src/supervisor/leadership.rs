@@ -116,7 +116,8 @@ impl Supervisor {
     ) -> Vec<LeaderAction> {
         let is_disk_stalled = seen.disk == DiskState::Stalled && self.settings.slow_leader_transfer;
         let finding = self.syncs.observe(now, seen.log, is_disk_stalled);
-        let mut actions = Vec::from_iter(finding.and_then(|it| self.act_on(it, now, seen)));
+        let mut actions =
+            Vec::from_iter(finding.and_then(|finding| self.act_on(finding, now, seen)));
         let is_due = self.last_check.is_none_or(|(time, _)| now >= time + CHECK_INTERVAL);
         if seen.leads && is_due && actions.is_empty() {
             actions = self.check_peers(now, seen);
@@ -133,7 +134,8 @@ impl Supervisor {
     ) -> Option<u64> {
         let mut members = (seen.members)();
         members.retain(|member| member.id != leaving && member.connected_for.is_some());
-        choose_successor(self.candidates(&members, self.needed_index, now, seen)).map(|it| it.id)
+        choose_successor(self.candidates(&members, self.needed_index, now, seen))
+            .map(|candidate| candidate.id)
     }
 
     fn act_on(
@@ -190,12 +192,14 @@ impl Supervisor {
         let own_priority = Some(self.settings.priority);
         let may_hand_over = seen.disk != DiskState::Healthy
             || self.syncs.is_slow(now)
-            || candidates.iter().any(|it| it.priority.is_some() && it.priority != own_priority);
-        let connected = candidates.iter().filter(|it| it.connected_for.is_some());
-        let asked = connected.filter(|it| may_hand_over || it.priority.is_none());
-        let mut actions: Vec<_> = asked.map(|it| LeaderAction::Ask(it.id)).collect();
+            || candidates.iter().any(|candidate| {
+                candidate.priority.is_some() && candidate.priority != own_priority
+            });
+        let connected = candidates.iter().filter(|candidate| candidate.connected_for.is_some());
+        let asked = connected.filter(|candidate| may_hand_over || candidate.priority.is_none());
+        let mut actions: Vec<_> = asked.map(|candidate| LeaderAction::Ask(candidate.id)).collect();
 
-        candidates.retain(|it| it.priority > own_priority);
+        candidates.retain(|candidate| candidate.priority > own_priority);
         actions.extend(self.follow_priorities(candidates, now));
         actions
     }
@@ -206,16 +210,17 @@ impl Supervisor {
         preferred: Vec<Candidate>,
         now: Duration,
     ) -> Option<LeaderAction> {
-        let is_ready = |it: &&Candidate| {
-            self.peers.has_been_ready_for(READY_TIME, it.id, now)
-                && !self.peers.was_chosen_within(TRANSFER_PAUSE, it.id, now)
-                && !self.peers.was_elected_within(TRANSFER_PAUSE, it.id, now)
+        let is_ready = |candidate: &&Candidate| {
+            self.peers.has_been_ready_for(READY_TIME, candidate.id, now)
+                && !self.peers.was_chosen_within(TRANSFER_PAUSE, candidate.id, now)
+                && !self.peers.was_elected_within(TRANSFER_PAUSE, candidate.id, now)
         };
         if let Some(best) = choose_successor(preferred.iter().filter(is_ready).copied()) {
             return Some(self.transfer(best.id, Reason::Priority, now));
         }
         // A member that has just started is always behind.
-        let best = choose_successor(preferred).filter(|it| it.connected_for >= Some(READY_TIME))?;
+        let best = choose_successor(preferred)
+            .filter(|candidate| candidate.connected_for >= Some(READY_TIME))?;
         self.wait(best.id, Reason::Priority, best.obstacle?, now)
     }
 

@@ -233,7 +233,8 @@ impl Rejoin {
     pub fn note_members(&mut self, list: &MemberList, own_id: MemberId) {
         // Until a new member has caught up, its list is empty or outdated.
         if self.known_urls.is_empty() || list.has(own_id) {
-            self.known_urls = list.members.iter().flat_map(|it| it.peer_urls.clone()).collect();
+            self.known_urls =
+                list.members.iter().flat_map(|member| member.peer_urls.clone()).collect();
         }
     }
 
@@ -465,7 +466,8 @@ impl Rejoin {
     fn is_removal_void(&mut self, policy: &Policy, answers: &Answers) -> bool {
         let loss = self.marker.as_ref().and_then(Marker::loss).filter(|_| self.is_removed);
         let Some(id) = loss.and_then(|loss| loss.id) else { return false };
-        let of_others = answers.at_urls.iter().filter(|it| !policy.peer_urls.contains(&it.url));
+        let of_others =
+            answers.at_urls.iter().filter(|answer| !policy.peer_urls.contains(&answer.url));
         self.removal_evidence.note(MemberId(id), &Vec::from_iter(of_others))
     }
 
@@ -512,8 +514,10 @@ impl Rejoin {
     fn note_list(&mut self, policy: &Policy, list: &MemberList) -> Result<(), Fatal> {
         // A member that has waited for a learner's place would otherwise add itself in the middle
         // of a scale-down, and stay behind when it is switched off.
-        let is_other_learner = |it: &&Member| it.is_learner && Some(it.id) != self.own_id;
-        if self.last_list.members.iter().filter(is_other_learner).any(|it| !list.has(it.id)) {
+        let is_other_learner =
+            |member: &&Member| member.is_learner && Some(member.id) != self.own_id;
+        if self.last_list.members.iter().filter(is_other_learner).any(|member| !list.has(member.id))
+        {
             self.delayed_until = self.environment.clock.now() + self.options.rejoin.delay;
         }
         let entry = list.member_at(&policy.peer_urls);
@@ -550,7 +554,7 @@ impl Rejoin {
     /// Deletes the marker of a member that has caught up and has its final role, and all old copies
     /// but the newest. Returns whether the member has replaced itself.
     pub fn finish(&mut self) -> Result<bool, Fatal> {
-        let Some(marker) = self.marker.clone().filter(|it| it.retired().is_none()) else {
+        let Some(marker) = self.marker.clone().filter(|marker| marker.retired().is_none()) else {
             return Ok(false);
         };
         self.files.delete_older_copies(marker.time)?;

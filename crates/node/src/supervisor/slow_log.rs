@@ -118,14 +118,16 @@ impl SyncComparison {
         }
         let begins = muting.is_none();
         // After a failed election, it serves reads for a while before the next attempt.
-        let is_over = |it: &Muting| it.election_at.is_some_and(|at| now >= at + self.stall * 3);
-        self.muting = Some(muting.filter(|it| !is_over(it)).unwrap_or_default());
+        let is_over =
+            |muting: &Muting| muting.election_at.is_some_and(|at| now >= at + self.stall * 3);
+        self.muting = Some(muting.filter(|muting| !is_over(muting)).unwrap_or_default());
         finding.filter(|_| begins)
     }
 
     /// Returns whether the last sync was slow, or the current one is.
     pub(super) fn is_slow(&self, now: Duration) -> bool {
-        self.slow.is_some() || self.sample.is_some_and(|it| now >= it.appended + self.stall / 4)
+        self.slow.is_some()
+            || self.sample.is_some_and(|sample| now >= sample.appended + self.stall / 4)
     }
 
     pub(super) fn is_muted(&self, now: Duration, synced: impl FnOnce() -> Option<u64>) -> bool {

@@ -93,7 +93,9 @@ fn reported_obstacle(id: u64, report: &PeerReport, needs: &Requirements<'_>) -> 
     });
     let is_slow = report.sync_duration.is_some_and(|sync| may_look_slow(sync, needs.sync_duration));
     let of_disk = [(report.declines, Obstacle::Declines), (is_slow, Obstacle::SlowSyncs)];
-    missed.chain(of_disk.into_iter().filter_map(|(applies, it)| applies.then_some(it))).max()
+    missed
+        .chain(of_disk.into_iter().filter_map(|(applies, problem)| applies.then_some(problem)))
+        .max()
 }
 
 /// Returns the connected candidate with the least obstacle. Among equal ones it takes the highest
@@ -101,7 +103,13 @@ fn reported_obstacle(id: u64, report: &PeerReport, needs: &Requirements<'_>) -> 
 pub(super) fn choose_successor(
     candidates: impl IntoIterator<Item = Candidate>,
 ) -> Option<Candidate> {
-    candidates.into_iter().max_by_key(|it| {
-        (it.connected_for.is_some(), Reverse(it.obstacle), it.priority, it.connected_for, it.id)
+    candidates.into_iter().max_by_key(|candidate| {
+        (
+            candidate.connected_for.is_some(),
+            Reverse(candidate.obstacle),
+            candidate.priority,
+            candidate.connected_for,
+            candidate.id,
+        )
     })
 }

@@ -71,7 +71,7 @@ pub(super) enum DiscoveryError {
 
 /// Builds the client's TLS settings. As in etcd, an endpoint without a scheme is dialled with TLS
 /// if any TLS option is set, whatever `--discovery-insecure-transport` says.
-pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> {
+pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::DialOptions, String> {
     let info = TlsInfo {
         cert_file: config.cert.clone(),
         key_file: config.key.clone(),
@@ -81,7 +81,7 @@ pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::Tls, String> 
     };
     let by_default = !config.insecure_transport || info != TlsInfo::default();
     let client = ClientTls::new(&info, &["h2"]).map_err(|error| error.to_string())?;
-    Ok(client::Tls {
+    Ok(client::DialOptions {
         client: Some(client),
         by_default,
         proxies: Proxies::for_grpc(),

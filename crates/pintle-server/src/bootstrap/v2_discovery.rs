@@ -6,7 +6,7 @@
 //!   URL/ID              name=url,name=url of a member
 //! ```
 
-use client::{Tls, V2Client, V2Error, V2Event, V2Node, V2Options, V2Response};
+use client::{DialOptions, HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
 use config::V2DiscoveryConfig;
 use http::Method;
 use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
@@ -27,7 +27,7 @@ const HISTORY_CLEARED: u32 = 401;
 
 /// A client of the discovery service.
 pub(super) struct V2DiscoveryClient {
-    client: V2Client,
+    client: HttpClient,
     /// The URL without its path.
     server: String,
     /// The path of the URL.
@@ -52,8 +52,9 @@ impl V2DiscoveryClient {
             let url = net::loggable_proxy_url(&config.proxy);
             tracing::info!("proxy-url" = url, "running proxy with discovery");
         }
-        let tls = Tls { client: Some(tls), by_default: false, proxies, remote_address: None };
-        let client = V2Client::new(vec![server.to_owned()], V2Options { tls, user: None });
+        let tls =
+            DialOptions { client: Some(tls), by_default: false, proxies, remote_address: None };
+        let client = HttpClient::new(vec![server.to_owned()], HttpOptions { tls, user: None });
         let client = client.map_err(|error| invalid(&error.to_string()))?;
         let directory = urltext::clean_path(&path).into_owned();
         let own_key = urltext::clean_path(&format!("{directory}/{id}")).into_owned();

@@ -59,7 +59,7 @@ impl Admin {
             keepalive_timeout: Duration::ZERO,
             user: None,
             // No proxy: one that is set for backups or discovery may not reach the client URLs.
-            tls: client::Tls { client: tls.ok(), ..client::Tls::default() },
+            tls: client::DialOptions { client: tls.ok(), ..client::DialOptions::default() },
         };
         let has_client_tls = config.advertise.client.iter().any(|url| url.scheme().is_secure());
         let user = config.healing.user.clone();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cli::Flags;
-use client::{ChannelOptions, Tls};
+use client::{ChannelOptions, DialOptions};
 use net::{ClientTls, DnsLookup, TlsInfo};
 
 use crate::command::{CommandError, srv_endpoints};
@@ -51,7 +51,7 @@ fn client_tls_info(flags: &Flags) -> TlsInfo {
 
 /// Returns the TLS settings. Refuses a client certificate with a common name: members may take it
 /// for a user name, and then all clients of the proxy would act as that user.
-fn tls(flags: &Flags) -> Result<Tls, CommandError> {
+fn tls(flags: &Flags) -> Result<DialOptions, CommandError> {
     let info = client_tls_info(flags);
     let by_default =
         !info.is_empty() || !info.trusted_ca_file.is_empty() || info.insecure_skip_verify;
@@ -73,7 +73,7 @@ fn tls(flags: &Flags) -> Result<Tls, CommandError> {
     if by_default {
         tracing::info!("tls-info" = %info, "gRPC proxy client TLS");
     }
-    Ok(Tls {
+    Ok(DialOptions {
         client: Some(client),
         by_default,
         proxies: net::Proxies::for_grpc(),

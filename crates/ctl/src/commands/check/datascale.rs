@@ -1,5 +1,5 @@
 use cli::{FlagKind, flag};
-use client::{V2Client, V2Options};
+use client::{HttpClient, HttpOptions};
 use diagnose::Metrics;
 use http::Method;
 
@@ -77,8 +77,8 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 /// Returns the memory of the server at the first endpoint, in bytes. `when` is for the error text.
 async fn read_memory(context: &mut Context, when: &str) -> Result<f64, Error> {
     let endpoint = context.endpoints().await?.into_iter().take(1).collect();
-    let options = V2Options { tls: context.http_tls(true).await?, ..V2Options::default() };
-    let reply = match V2Client::new(endpoint, options) {
+    let options = HttpOptions { tls: context.http_tls(true).await?, ..HttpOptions::default() };
+    let reply = match HttpClient::new(endpoint, options) {
         Ok(client) => client.send(Method::GET, "/metrics", &[]).await,
         Err(error) => Err(error),
     };

@@ -111,9 +111,11 @@ impl Answer {
 
 /// Returns whether all other voters list an id. Fewer may have been removed together with it.
 pub(super) fn all_voters_list(answers: &[Answer], id: MemberId) -> bool {
-    let listing = || answers.iter().filter(|it| it.list.as_ref().is_some_and(|list| list.has(id)));
-    let agrees =
-        |voter: &Member| voter.id == id || listing().any(|it| voter.peer_urls.contains(&it.url));
+    let listing =
+        || answers.iter().filter(|answer| answer.list.as_ref().is_some_and(|list| list.has(id)));
+    let agrees = |voter: &Member| {
+        voter.id == id || listing().any(|answer| voter.peer_urls.contains(&answer.url))
+    };
     listing().flat_map(|answer| &answer.list).any(|list| list.voters().all(agrees))
 }
 
@@ -165,7 +167,8 @@ pub fn choose_cluster<'a>(
 ///
 /// If a member of the own cluster runs, the other one is the stranger.
 pub(super) fn other_cluster(answers: &[Answer], cluster_id: u64, urls: &[String]) -> Option<u64> {
-    let lists = answers.iter().filter_map(|it| it.list.as_ref()).filter(|list| list.has_served());
+    let lists =
+        answers.iter().filter_map(|answer| answer.list.as_ref()).filter(|list| list.has_served());
     let (own, others): (Vec<_>, Vec<_>) = lists.partition(|list| list.cluster_id == cluster_id);
     let other = others.into_iter().find(|list| list.member_at(urls).is_none());
     other.filter(|_| own.is_empty()).map(|list| list.cluster_id)
@@ -251,13 +254,21 @@ impl Answers {
         let own = list.member_at(own_urls);
         let others = || list.members.iter().filter(|member| Some(*member) != own);
         let learners: Vec<_> = others().filter(|member| member.is_learner).collect();
-        let limit_at = |urls| self.status_at(urls).map(|it| it.max_learners);
+        let limit_at = |urls| self.status_at(urls).map(|status| status.max_learners);
         let has_answered = |member: &Member| self.at(&member.peer_urls).next().is_some();
-        let remembered = self.voter_statuses(list).filter_map(|it| it.voters_max_learners).min();
+        let remembered =
+            self.voter_statuses(list).filter_map(|status| status.voters_max_learners).min();
         let limits: Vec<_> = others()
             .filter(|member| has_answered(member) || !member.is_learner)
-            .map(|it| {
-                (it, if has_answered(it) { limit_at(it.peer_urls.as_slice()) } else { remembered })
+            .map(|member| {
+                (
+                    member,
+                    if has_answered(member) {
+                        limit_at(member.peer_urls.as_slice())
+                    } else {
+                        remembered
+                    },
+                )
             })
             .collect();
         let lowest = limits.iter().filter_map(|(_, limit)| *limit).chain(limit_at(own_urls)).min();
@@ -273,7 +284,7 @@ impl Answers {
             _ => return Ok(()),
         };
         let learners: Vec<_> =
-            learners.iter().map(|it| format!("{} {:?}", it.id, it.name)).collect();
+            learners.iter().map(|learner| format!("{} {:?}", learner.id, learner.name)).collect();
         Err(format!(
             "there is no place for a learner: {cause}, and the learners are [{}]. {remedy}, or \
              promote or remove a learner with `pintle member`",

@@ -151,14 +151,16 @@ pub enum NotReplaceable {
 /// Checks that a member that runs could replace itself if it lost its data now. It takes the same
 /// decision as then, from the answers that it gets now.
 pub fn check_replaceable(policy: &Policy, answers: &Answers) -> Result<(), NotReplaceable> {
-    let list = &answers.quorum.as_ref().map_err(|it| NotReplaceable::NoQuorum(it.clone()))?.list;
+    let list =
+        &answers.quorum.as_ref().map_err(|reason| NotReplaceable::NoQuorum(reason.clone()))?.list;
     let own = list.member_at(&policy.peer_urls);
     if list.voters().filter(|voter| Some(*voter) != own).count() < quorum(list.voters().count()) {
         return Err(NotReplaceable::TooFewVoters);
     }
     // It would wait then, and so list no members.
     let mut answers = answers.clone();
-    let own_answers = answers.at_urls.iter_mut().filter(|it| policy.peer_urls.contains(&it.url));
+    let own_answers =
+        answers.at_urls.iter_mut().filter(|answer| policy.peer_urls.contains(&answer.url));
     own_answers.for_each(|answer| answer.list = None);
     let local = Local { may_replace: true, ..Local::default() };
     match decide(policy, &local, &answers) {
@@ -192,7 +194,7 @@ impl Round<'_> {
         self.check_may_join(list)?;
         let entry = list.member_at(peer_urls);
         if let Some(namesake) =
-            list.members.iter().find(|it| it.name == *name && Some(*it) != entry)
+            list.members.iter().find(|other| other.name == *name && Some(*other) != entry)
         {
             return Err(Action::Refuse(format!(
                 "the name {name:?} is in use by the member {} at {}: set another --name, or remove \
@@ -266,7 +268,8 @@ impl Round<'_> {
     /// that waits to replace itself counts too, because it may need the place of this learner.
     fn check_voters_for_addition(&self, list: &MemberList) -> Result<(), Action> {
         let voters = list.voters().count();
-        let answering = list.voters().filter(|it| self.answers.at(&it.peer_urls).next().is_some());
+        let answering =
+            list.voters().filter(|voter| self.answers.at(&voter.peer_urls).next().is_some());
         let has_enough = voters == 1 || answering.count() >= quorum(voters + 1);
         if has_enough || !self.local.is_strict {
             return Ok(());
@@ -420,7 +423,7 @@ impl Round<'_> {
     /// may be off when further ones are added, and would reject them later.
     fn check_own_limit(&self, list: &MemberList) -> Result<(), Action> {
         let own = self.answers.status_at(&self.policy.peer_urls);
-        let lowest = self.answers.voter_statuses(list).map(|it| it.max_learners).min();
+        let lowest = self.answers.voter_statuses(list).map(|status| status.max_learners).min();
         match own.map(|own| own.max_learners).zip(lowest) {
             Some((own, lowest)) if own < lowest => Err(Action::Wait(format!(
                 "this member would stay a learner with --max-learners={own}, but the voters have \
@@ -432,7 +435,9 @@ impl Round<'_> {
 
     /// Checks that a new member that will stay a learner leaves a place for one that heals.
     fn check_spare_place(&self, list: &MemberList) -> Result<(), Action> {
-        if !self.local.may_replace && !self.answers.voter_statuses(list).any(|it| it.auto_rejoin) {
+        if !self.local.may_replace
+            && !self.answers.voter_statuses(list).any(|status| status.auto_rejoin)
+        {
             return Ok(());
         }
         self.answers.check_learner_places(list, &self.policy.peer_urls, 2).map_err(|reason| {
@@ -471,7 +476,8 @@ impl Round<'_> {
     fn take(&self, entry: &Member, quorum: &Quorum) -> Decision {
         self.check_unused(entry, quorum)?;
         // Others may have joined in the same moment, so that this one has got the last place.
-        let is_first_id = self.local.marker.is_none_or(|it| it.stage == Stage::Joining(None));
+        let is_first_id =
+            self.local.marker.is_none_or(|marker| marker.stage == Stage::Joining(None));
         let is_new = self.local.has_added && is_first_id && entry.is_learner;
         if is_new
             && self.stays_learner(&quorum.list)
@@ -542,9 +548,10 @@ impl Round<'_> {
         let waits = |member: &Member| {
             let answers = || self.answers.at(&member.peer_urls);
             answers().next().is_some()
-                && answers().all(|it| it.status.is_some() && it.list.is_none())
+                && answers().all(|answer| answer.status.is_some() && answer.list.is_none())
         };
-        let may_run = |id| quorum.list.members.iter().any(|it| it.id == id && !waits(it));
+        let may_run =
+            |id| quorum.list.members.iter().any(|member| member.id == id && !waits(member));
         let may_send_data = |id: &&MemberId| id.0 == 0 || may_run(**id);
         match quorum.corrupt.iter().find(may_send_data) {
             Some(id) => Err(Action::Wait(format!(

@@ -73,7 +73,8 @@ impl Promotion {
         confirmed: &MemberList,
     ) -> Result<(), PromotionDelay> {
         let roles = |list: &MemberList| {
-            let mut roles: Vec<_> = list.members.iter().map(|it| (it.id, it.is_learner)).collect();
+            let mut roles: Vec<_> =
+                list.members.iter().map(|member| (member.id, member.is_learner)).collect();
             roles.sort_unstable();
             roles
         };
@@ -91,7 +92,8 @@ impl Promotion {
             let answer = answers.iter().find(|answer| member.peer_urls.contains(&answer.url));
             answer.is_none_or(|answer| answer.status.as_ref().is_some_and(is_first))
         };
-        let rivals = confirmed.members.iter().filter(|it| it.is_learner && it.id != self.id);
+        let rivals =
+            confirmed.members.iter().filter(|member| member.is_learner && member.id != self.id);
         let taken = rivals.filter(goes_first).count() + count_unlisted_voters(answers, confirmed);
         match taken < self.free_votes(confirmed) {
             true => Ok(()),
@@ -147,9 +149,9 @@ mod tests {
                 let wants_vote = |other: usize| !matches!(steps[other], Next::Done);
                 steps[at] = match &steps[at] {
                     Next::Ask if promotion.is_needless(&list) => Next::Done,
-                    Next::Ask => {
-                        Next::Confirm((0..count).map(|it| answer(it, wants_vote(it))).collect())
-                    }
+                    Next::Ask => Next::Confirm(
+                        (0..count).map(|number| answer(number, wants_vote(number))).collect(),
+                    ),
                     Next::Confirm(answers) => match promotion.check_turn(&list, answers, &list) {
                         Ok(()) => Next::Promote,
                         Err(_) => Next::Ask,

@@ -24,17 +24,17 @@ impl RemovalEvidence {
     /// Notes the answers of the other members. Returns whether the removal is void: all who have
     /// confirmed it answer, and none of them does so any more.
     pub(super) fn note(&mut self, id: MemberId, answers: &[&Answer]) -> bool {
-        let confirming: Vec<_> = answers.iter().filter(|it| confirms(it, id)).collect();
+        let confirming: Vec<_> = answers.iter().filter(|answer| confirms(answer, id)).collect();
         for answer @ Answer { url, list, .. } in confirming.iter().copied() {
             let is_peer_url =
-                list.iter().any(|it| it.member_at(std::slice::from_ref(url)).is_some());
+                list.iter().any(|other| other.member_at(std::slice::from_ref(url)).is_some());
             self.confirmers.extend(is_peer_url.then(|| url.clone()));
             self.is_committed |= has_seen_commit(answer, id);
         }
         let has_answered = |url: &String| answers.iter().any(|answer| answer.url == *url);
         let lists_id = |answer: &&Answer| answer.list.iter().any(|list| list.has(id));
         let is_empty =
-            |answer: &&Answer| answer.status.iter().any(|it| it.state == DataState::Empty);
+            |answer: &&Answer| answer.status.iter().any(|status| status.state == DataState::Empty);
         let is_fresh = !self.was_cleared || !self.confirmers.is_empty();
         let is_unconfirmed = confirming.is_empty() && self.confirmers.iter().all(has_answered);
         let is_listed_again = !self.confirmers.is_empty() && answers.iter().any(lists_id);
@@ -55,9 +55,10 @@ impl RemovalEvidence {
 
 /// A learner that has only replayed a removal adds nothing to the answers of its voters.
 fn confirms(answer: &Answer, id: MemberId) -> bool {
-    let entry = answer.list.as_ref().and_then(|it| it.member_at(std::slice::from_ref(&answer.url)));
+    let entry =
+        answer.list.as_ref().and_then(|list| list.member_at(std::slice::from_ref(&answer.url)));
     answer.serves_without(id)
-        && (entry.is_none_or(|it| !it.is_learner) || has_seen_commit(answer, id))
+        && (entry.is_none_or(|own| !own.is_learner) || has_seen_commit(answer, id))
 }
 
 fn has_seen_commit(answer: &Answer, id: MemberId) -> bool {

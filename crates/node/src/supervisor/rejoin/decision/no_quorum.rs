@@ -50,7 +50,9 @@ impl Round<'_> {
             let mut answers = self.answers.at(&member.peer_urls).peekable();
             if answers.peek().is_none() {
                 silent.push(member.name.as_str());
-            } else if let Some(objection) = answers.find_map(|it| self.objection(it, no_quorum)) {
+            } else if let Some(objection) =
+                answers.find_map(|answer| self.objection(answer, no_quorum))
+            {
                 return Err(format!("{} {objection}{advice}", member.name));
             }
         }
@@ -68,7 +70,8 @@ impl Round<'_> {
                 self.policy.peer_urls.join(",")
             ));
         }
-        let mut statuses = members.iter().filter_map(|it| self.answers.status_at(&it.peer_urls));
+        let mut statuses =
+            members.iter().filter_map(|member| self.answers.status_at(&member.peer_urls));
         let listens = |status: &PeerStatus| {
             status.state == DataState::Listening && status.process_id != self.policy.process_id
         };
@@ -82,7 +85,7 @@ impl Round<'_> {
     fn advice(&self) -> &'static str {
         let has_quorum = self.answers.lists().any(|list| self.answers.show_quorum_of(list));
         let has_no_data = |member: &Member| {
-            let mut statuses = self.answers.at(&member.peer_urls).flat_map(|it| &it.status);
+            let mut statuses = self.answers.at(&member.peer_urls).flat_map(|answer| &answer.status);
             statuses.any(|status| status.state != DataState::Member)
         };
         let initial = self.policy.initial_members.as_ref();
@@ -94,7 +97,8 @@ impl Round<'_> {
                     and the others need its vote, start it with that disk. If a member was forced \
                     by mistake, wipe that one and restart this one";
         }
-        let mut entries = self.answers.lists().flat_map(|it| it.member_at(&self.policy.peer_urls));
+        let mut entries =
+            self.answers.lists().flat_map(|list| list.member_at(&self.policy.peer_urls));
         let is_unused_voter = entries.any(|entry| !entry.is_learner && !entry.is_started());
         if is_unused_voter || self.local.unserved_id.is_some() {
             return ". If this member was added or promoted by hand, the others need its vote, and \
@@ -119,9 +123,10 @@ impl Round<'_> {
         self.answers.at_urls.iter().find_map(|answer| {
             let list = answer.list.as_ref().filter(|list| list.has_served())?;
             let entry = list.member_at(own_urls).filter(|entry| !entry.is_learner)?;
-            let is_from_voter = list.voters().any(|it| it.peer_urls.contains(&answer.url));
-            let mut entries = self.answers.lists().filter_map(|it| it.member_at(own_urls));
-            let has_served = entries.any(|it| it.id == entry.id && !it.client_urls.is_empty());
+            let is_from_voter = list.voters().any(|voter| voter.peer_urls.contains(&answer.url));
+            let mut entries = self.answers.lists().filter_map(|list| list.member_at(own_urls));
+            let has_served =
+                entries.any(|member| member.id == entry.id && !member.client_urls.is_empty());
             let is_second = list.voters().count() == 2;
             let has_its_entries = self.local.unserved_id.map_or(is_second, |id| id == entry.id.0);
             let is_new = retired.is_none_or(|loss| loss.id != Some(entry.id.0));

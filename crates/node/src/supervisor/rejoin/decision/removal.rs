@@ -46,7 +46,7 @@ impl Round<'_> {
         let mut foundings = self.answers.at_urls.iter().filter_map(|answer| {
             // A later member can have a record that the founders lack, because they ran etcd.
             let counts = own.is_some() && may_be_member(&answer.url);
-            let status = answer.status.as_ref().filter(|it| it.is_founder || counts)?;
+            let status = answer.status.as_ref().filter(|status| status.is_founder || counts)?;
             Some((&answer.url, status.founding.as_ref()?))
         });
         match foundings.find(|(_, theirs)| is_other(theirs)).filter(|_| self.local.has_files) {
