@@ -70,14 +70,13 @@ fn own_program(package: &str, variable: &str) -> PathBuf {
     let target = profile.parent().expect("the profile is in the target directory");
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["build", "--quiet", "-p", package, "--target-dir"]).arg(target);
+    command.args(["build", "--bin", package, "--target-dir"]).arg(target);
     match profile.file_name().and_then(|name| name.to_str()) {
-        Some("debug") | None => {}
-        Some(name) => {
-            command.args(["--profile", name]);
-        }
-    }
+        // With a test among its targets, cargo selects the features that `cargo test` has built.
+        Some("debug") | None => command.args(["--workspace", "--test", "program"]),
+        Some(name) => command.args(["-p", package, "--profile", name]),
+    };
     let status = command.current_dir(workspace_root()).status().expect("cargo can be started");
-    assert!(status.success(), "cargo build -p {package}: {status}");
+    assert!(status.success(), "cargo build --bin {package}: {status}");
     profile.join(package)
 }
