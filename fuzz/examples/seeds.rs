@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, SimDisk};
 use fuzz::put_chunk;
-use proto::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{self as pb, compare};
-use proto::{membershippb, mvccpb, raftpb, walpb};
-use state::Member;
+use pintle_env::{Disk, SimDisk};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{self as pb, compare};
+use pintle_proto::{membershippb, mvccpb, raftpb, walpb};
+use pintle_state::Member;
 
 fn main() {
     kv();
@@ -103,7 +103,7 @@ fn wal() {
 
 fn member() -> Member {
     Member {
-        id: state::MemberId(0x8e9e_05c5_2164_694d),
+        id: pintle_state::MemberId(0x8e9e_05c5_2164_694d),
         name: "default".to_owned(),
         peer_urls: vec!["http://localhost:2380".to_owned()],
         client_urls: vec!["http://localhost:2379".to_owned()],
@@ -113,11 +113,11 @@ fn member() -> Member {
 
 /// Returns the data of a snapshot: the key tree of the v2 API with a member and a key.
 fn v2_tree() -> Vec<u8> {
-    let mut store = v2store::Store::new(10);
+    let mut store = pintle_v2store::Store::new(10);
     let attributes = r#"{"peerURLs":["http://a:1"]}"#;
     store.replace_cluster_files([("/0/members/1/raftAttributes", attributes)]);
-    let (ttl, now) = (v2store::Ttl::default(), v2store::UnixTime(0));
-    store.set("/1/k", v2store::NewNode::File("v"), ttl, now).expect("a new key");
+    let (ttl, now) = (pintle_v2store::Ttl::default(), pintle_v2store::UnixTime(0));
+    store.set("/1/k", pintle_v2store::NewNode::File("v"), ttl, now).expect("a new key");
     store.snapshot().encode()
 }
 
@@ -131,14 +131,14 @@ fn snap() {
     let data = Some(Bytes::from(v2_tree()));
     let snapshot = raftpb::Snapshot { data, metadata: Some(metadata) };
     save("snap", 0, &snapshot.encode_to_vec());
-    save("snap", 1, &wal::snap::encode(&snapshot));
+    save("snap", 1, &pintle_wal::snap::encode(&snapshot));
 }
 
 fn members() {
     save("members", 0, &member().to_json());
-    save("members", 1, &state::conf_state_to_json(&conf_state()));
+    save("members", 1, &pintle_state::conf_state_to_json(&conf_state()));
     let context =
-        state::ConfChangeContext { member: member(), is_promote: true, max_learners: None };
+        pintle_state::ConfChangeContext { member: member(), is_promote: true, max_learners: None };
     save("members", 2, &context.to_json());
 }
 
@@ -231,7 +231,7 @@ fn requests() {
 fn http2() {
     let mut head = Vec::new();
     for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", "/a.B/C")] {
-        http2::encode(&mut head, name.as_bytes(), value.as_bytes());
+        pintle_http2::encode(&mut head, name.as_bytes(), value.as_bytes());
     }
     let mut input = vec![0xff, 0];
     let frame = |input: &mut Vec<u8>, kind, flags, stream, payload: &[u8]| {
@@ -342,8 +342,9 @@ fn db() {
     for (number, keys) in [0, 3, 300].into_iter().enumerate() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let path = Path::new("/db");
-        let options = bolt::Options { page_size: 1024, grow_bytes: 0, ..Default::default() };
-        let db = bolt::Db::open(Arc::clone(&disk), path, options).expect("a new db file is valid");
+        let options = pintle_bolt::Options { page_size: 1024, grow_bytes: 0, ..Default::default() };
+        let db = pintle_bolt::Db::open(Arc::clone(&disk), path, options)
+            .expect("a new db file is valid");
         let mut tx = db.write();
         for bucket in [&b"key"[..], b"meta"] {
             tx.create_bucket(bucket).expect("the bucket is new");
@@ -355,7 +356,7 @@ fn db() {
         }
         tx.commit().expect("the simulated disk does not fail");
         drop(db);
-        let file = disk.open(path, env::Access::Read).expect("the db file exists");
+        let file = disk.open(path, pintle_env::Access::Read).expect("the db file exists");
         let mut image = vec![
             0;
             usize::try_from(file.len().expect("the file has a length"))
@@ -507,10 +508,10 @@ fn v2store() {
         pb::Request { recursive: Some(true), ..request("DELETE", "/1/a", "") },
         pb::Request { time: Some(6), ..request("SYNC", "", "") },
     ];
-    let mut store = v2store::Store::new(10);
+    let mut store = pintle_v2store::Store::new(10);
     let mut input = Vec::new();
     for request in &requests {
-        let _ = store.apply(request, v2store::UnixTime(1));
+        let _ = store.apply(request, pintle_v2store::UnixTime(1));
         put_chunk(&mut input, &request.encode_to_vec());
     }
     for (number, snapshot) in [Vec::new(), store.snapshot().encode()].iter().enumerate() {

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, SimDisk};
 use fuzz::take_chunk;
 use libfuzzer_sys::fuzz_target;
-use mvcc::{Backend, CompactionProgress, KeyRange, Range};
-use proto::etcdserverpb::AlarmType;
-use state::{Effect, EntryId, EntryRequest, Options, QuotaBytes, State};
-use v2store::UnixTime;
+use pintle_env::{Disk, SimDisk};
+use pintle_mvcc::{Backend, CompactionProgress, KeyRange, Range};
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_state::{Effect, EntryId, EntryRequest, Options, QuotaBytes, State};
+use pintle_v2store::UnixTime;
 
 fuzz_target!(|data: &[u8]| {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
@@ -50,14 +50,15 @@ fuzz_target!(|data: &[u8]| {
 });
 
 fn open(disk: &Arc<dyn Disk>) -> State {
-    let options = bolt::Options { grow_bytes: 0, cache_bytes: 1 << 20, ..Default::default() };
+    let options =
+        pintle_bolt::Options { grow_bytes: 0, cache_bytes: 1 << 20, ..Default::default() };
     let backend =
         Backend::open(Arc::clone(disk), Path::new("/db"), options).expect("a new db file is valid");
     let quota = QuotaBytes::from_flag(1 << 20);
     State::open(backend, Options { quota, ..Options::default() }).expect("a new db file is valid")
 }
 
-fn run_compaction(mut job: mvcc::CompactJob) {
+fn run_compaction(mut job: pintle_mvcc::CompactJob) {
     for _ in 0..1000 {
         // It may wait forever for an earlier compaction, which this limit has interrupted.
         match job.step(10) {

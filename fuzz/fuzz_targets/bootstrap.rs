@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Access, Clock, Disk, ManualClock, SimDisk};
 use fuzz::{take_byte, take_chunk, wal_segment};
 use libfuzzer_sys::fuzz_target;
-use node::{Bootstrap, Environment, Options, Stepped};
-use proto::etcdserverpb::{InternalRaftRequest, Metadata, PutRequest};
-use proto::{Message, raftpb, walpb};
-use state::Member;
+use pintle_env::{Access, Clock, Disk, ManualClock, SimDisk};
+use pintle_node::{Bootstrap, Environment, Options, Stepped};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Metadata, PutRequest};
+use pintle_proto::{Message, raftpb, walpb};
+use pintle_state::Member;
 
 const URL: &str = "http://localhost:2380";
 
@@ -41,8 +41,8 @@ fuzz_target!(|data: &[u8]| {
 /// Returns the first records of a WAL, an optional entry that adds this member to the cluster, and
 /// the records from the input.
 fn records(rest: &mut &[u8]) -> Vec<(u8, Vec<u8>)> {
-    let id = state::member_id(&[URL.to_owned()], "", None);
-    let cluster_id = Some(state::cluster_id([id]));
+    let id = pintle_state::member_id(&[URL.to_owned()], "", None);
+    let cluster_id = Some(pintle_state::cluster_id([id]));
     let metadata = Metadata { node_id: Some(id.0), cluster_id };
     let no_snapshot = walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None };
     let mut records =
@@ -106,7 +106,7 @@ fn run_member(disk: &Arc<dyn Disk>, clock: &ManualClock) -> Option<u64> {
         if member.seal() {
             member.commit_sealed().ok()?;
         }
-        while member.step_compaction(100).ok()? == Some(mvcc::CompactionProgress::More) {}
+        while member.step_compaction(100).ok()? == Some(pintle_mvcc::CompactionProgress::More) {}
     }
     let index = member.applied().index;
     member.close().ok()?;

@@ -7,15 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, SimDisk};
 use fuzz::{take_byte, take_chunk};
 use libfuzzer_sys::fuzz_target;
-use mvcc::Backend;
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_env::{Disk, SimDisk};
+use pintle_mvcc::Backend;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest, TxnRequest,
 };
-use state::{EntryId, EntryRequest, Options, State};
+use pintle_state::{EntryId, EntryRequest, Options, State};
 
 #[path = "../../crates/api/src/service/checks.rs"]
 mod checks;
@@ -26,7 +26,8 @@ mod status;
 
 fuzz_target!(|data: &[u8]| {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-    let options = bolt::Options { grow_bytes: 0, cache_bytes: 1 << 20, ..Default::default() };
+    let options =
+        pintle_bolt::Options { grow_bytes: 0, cache_bytes: 1 << 20, ..Default::default() };
     let backend = Backend::open(disk, Path::new("/db"), options).expect("a new db file is valid");
     let mut state = State::open(backend, Options::default()).expect("a new db file is valid");
     let mut rest = data;

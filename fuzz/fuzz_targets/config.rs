@@ -1,10 +1,10 @@
 //! Reads a config file with any content, checks it, and converts it to the options of a member.
 #![no_main]
 
-use config::check::check;
-use config::options::{OPTIONS, config_file};
-use config::{MemberConfig, data_dir, initial_cluster, log_options};
 use libfuzzer_sys::fuzz_target;
+use pintle_config::check::check;
+use pintle_config::options::{OPTIONS, config_file};
+use pintle_config::{MemberConfig, data_dir, initial_cluster, log_options};
 
 fuzz_target!(|bytes: &[u8]| {
     let settings = config_file::read(bytes);

@@ -7,10 +7,10 @@
 use std::ops::Bound::Unbounded;
 use std::path::Path;
 
-use bolt::{Db, Options, ReadTx};
 use bytes::Bytes;
 use fuzz::{disk_with, set_meta_checksums, take_byte};
 use libfuzzer_sys::fuzz_target;
+use pintle_bolt::{Db, Options, ReadTx};
 
 /// The size of extended files, which end with zeros.
 const FILE_BYTES: usize = 64 << 10;
@@ -67,7 +67,7 @@ fn read_all(tx: &ReadTx) {
     std::hint::black_box(count);
 }
 
-fn write(db: &Db) -> Result<(), bolt::Error> {
+fn write(db: &Db) -> Result<(), pintle_bolt::Error> {
     let names = db.read().buckets()?;
     let mut tx = db.write();
     for name in names.iter().take(4) {

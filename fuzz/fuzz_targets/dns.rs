@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "only the messages of this file are used")]
 
 use libfuzzer_sys::fuzz_target;
-use net::SrvRecord;
+use pintle_net::SrvRecord;
 
 /// The value from the crate `net`, which `message` uses.
 const UDP_BYTES: u16 = 1232;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
 use fuzz::{take_byte, take_chunk};
-use http2::{Config, Connection, ErrorCode, Event, PREFACE, StreamKey};
 use libfuzzer_sys::fuzz_target;
+use pintle_http2::{Config, Connection, ErrorCode, Event, PREFACE, StreamKey};
 
 const FRAME_HEADER: usize = 9;
 

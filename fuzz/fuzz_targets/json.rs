@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use proto::json::{Escaping, Scanner, json_to_wire, method, wire_to_json};
+use pintle_proto::json::{Escaping, Scanner, json_to_wire, method, wire_to_json};
 
 /// The methods, one of which the first byte selects.
 const CALLS: [&str; 6] = [

@@ -1,12 +1,12 @@
-//! Compares `mvcc::KvFields::parse` with the general decoder of protobuf.
+//! Compares `pintle_mvcc::KvFields::parse` with the general decoder of protobuf.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use proto::Message as _;
-use proto::mvccpb::KeyValue;
+use pintle_proto::Message as _;
+use pintle_proto::mvccpb::KeyValue;
 
 fuzz_target!(|data: &[u8]| {
-    let parsed = mvcc::KvFields::parse(data);
+    let parsed = pintle_mvcc::KvFields::parse(data);
     let Ok(decoded) = KeyValue::decode(data) else { return };
     let fields = parsed.expect("accepted by the general decoder");
     assert_eq!(fields.key, decoded.key);

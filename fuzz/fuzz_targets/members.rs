@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use state::{ConfChangeContext, Member, conf_state_from_json, conf_state_to_json};
+use pintle_state::{ConfChangeContext, Member, conf_state_from_json, conf_state_to_json};
 
 fuzz_target!(|data: &[u8]| {
     if let Ok(member) = Member::from_json(data) {

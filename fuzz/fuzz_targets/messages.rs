@@ -8,16 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock, Disk, ManualClock, SimDisk};
 use fuzz::{take_byte, take_chunk};
 use libfuzzer_sys::fuzz_target;
-use node::{
+use pintle_env::{Clock, Disk, ManualClock, SimDisk};
+use pintle_node::{
     Bootstrap, DbSnapshot, Environment, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
     PeerResponse, PeerTransport, PeerVersion, SnapshotMessage, Stepped,
 };
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
-use proto::raftpb::Message;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
+use pintle_proto::raftpb::Message;
 
 const MEMBERS: [(&str, [&str; 1]); 3] =
     [("m0", ["http://m0:2380"]), ("m1", ["http://m1:2380"]), ("m2", ["http://m2:2380"])];
@@ -39,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
 fn run_steps(member: &mut Stepped, clock: &ManualClock, mut rest: &[u8]) -> Option<()> {
     let peers = [1, 2].map(|index: usize| {
         let (_, urls) = MEMBERS[index];
-        state::member_id(&urls.map(str::to_owned), "fuzz", None).0
+        pintle_state::member_id(&urls.map(str::to_owned), "fuzz", None).0
     });
     for _ in 0..STEPS {
         if rest.is_empty() {

@@ -3,8 +3,8 @@
 
 use fuzz::take_byte;
 use libfuzzer_sys::fuzz_target;
-use proto::Message;
-use proto::etcdserverpb as pb;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb as pb;
 
 fuzz_target!(|data: &[u8]| {
     let mut rest = data;
@@ -26,15 +26,15 @@ fuzz_target!(|data: &[u8]| {
         check_round_trip::<pb::InternalRaftRequest>,
         check_round_trip::<pb::Metadata>,
         check_round_trip::<pb::Request>,
-        check_round_trip::<proto::health::HealthCheckRequest>,
-        check_round_trip::<proto::raftpb::Entry>,
-        check_round_trip::<proto::raftpb::HardState>,
-        check_round_trip::<proto::raftpb::ConfChange>,
-        check_round_trip::<proto::raftpb::Snapshot>,
-        check_round_trip::<proto::raftpb::Message>,
-        check_round_trip::<proto::authpb::User>,
-        check_round_trip::<proto::authpb::Role>,
-        check_round_trip::<proto::leasepb::Lease>,
+        check_round_trip::<pintle_proto::health::HealthCheckRequest>,
+        check_round_trip::<pintle_proto::raftpb::Entry>,
+        check_round_trip::<pintle_proto::raftpb::HardState>,
+        check_round_trip::<pintle_proto::raftpb::ConfChange>,
+        check_round_trip::<pintle_proto::raftpb::Snapshot>,
+        check_round_trip::<pintle_proto::raftpb::Message>,
+        check_round_trip::<pintle_proto::authpb::User>,
+        check_round_trip::<pintle_proto::authpb::Role>,
+        check_round_trip::<pintle_proto::leasepb::Lease>,
     ];
     checks[usize::from(take_byte(&mut rest)) % checks.len()](rest);
 });

@@ -3,25 +3,27 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use proto::{Message as _, snappb};
-use v2store::Store;
+use pintle_proto::{Message as _, snappb};
+use pintle_v2store::Store;
 
 fuzz_target!(|data: &[u8]| {
     // Without a checksum, there must only be no panic.
-    let _ = wal::snap::decode(Bytes::copy_from_slice(data));
+    let _ = pintle_wal::snap::decode(Bytes::copy_from_slice(data));
     let with_checksum = snappb::Snapshot {
         crc: Some(crc32c::crc32c(data)),
         data: Some(Bytes::copy_from_slice(data)),
     };
-    let Ok(snapshot) = wal::snap::decode(with_checksum.encode_to_vec().into()) else { return };
-    let decoded = wal::snap::decode(wal::snap::encode(&snapshot).into());
+    let Ok(snapshot) = pintle_wal::snap::decode(with_checksum.encode_to_vec().into()) else {
+        return;
+    };
+    let decoded = pintle_wal::snap::decode(pintle_wal::snap::encode(&snapshot).into());
     // An empty encoding is rejected.
     if snapshot.encoded_len() > 0 {
         assert_eq!(decoded.expect("our own encoding is valid"), snapshot);
     }
-    if let Ok(tree) = v2store::Snapshot::decode(snapshot.data()) {
+    if let Ok(tree) = pintle_v2store::Snapshot::decode(snapshot.data()) {
         let mut store = Store::new(10);
         store.restore(tree);
-        let _ = state::read_membership(&store.reader());
+        let _ = pintle_state::read_membership(&store.reader());
     }
 });

@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use fuzz::take_byte;
 use libfuzzer_sys::fuzz_target;
-use proto::raftpb::Message;
+use pintle_proto::raftpb::Message;
 
 #[path = "../../crates/peer/src/codec.rs"]
 mod codec;

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use net::{InitialCluster, Url, check_advertised, check_bindable, parse_urls};
+use pintle_net::{InitialCluster, Url, check_advertised, check_bindable, parse_urls};
 
 fuzz_target!(|text: &str| {
     if let Ok(url) = Url::parse(text) {

@@ -3,9 +3,9 @@
 
 use fuzz::take_chunk;
 use libfuzzer_sys::fuzz_target;
-use proto::Message;
-use proto::etcdserverpb::Request;
-use v2store::{Snapshot, Store, UnixTime};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::Request;
+use pintle_v2store::{Snapshot, Store, UnixTime};
 
 fuzz_target!(|data: &[u8]| {
     let mut rest = data;

@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use fuzz::{take_byte, take_chunk, wal_segment};
 use libfuzzer_sys::fuzz_target;
-use wal::{Decoder, SnapshotId, read_from};
+use pintle_wal::{Decoder, SnapshotId, read_from};
 
 fuzz_target!(|data: &[u8]| {
     let mut rest = data;

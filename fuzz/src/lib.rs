@@ -12,8 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Access, Disk, SimDisk};
-use proto::{Message, walpb};
+use pintle_env::{Access, Disk, SimDisk};
+use pintle_proto::{Message, walpb};
 
 /// Removes the first byte and returns it, or returns 0 if there is none.
 pub fn take_byte(rest: &mut &[u8]) -> u8 {

@@ -10,11 +10,11 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
-use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
-use proto::v3lockpb::{LockRequest, UnlockRequest};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use pintle_proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest, ResignRequest};
+use pintle_proto::v3lockpb::{LockRequest, UnlockRequest};
 use serde_json::{Value, json};
 
 use crate::status::{Code, Status};
@@ -231,7 +231,9 @@ fn add_txn_keys(txn: &TxnRequest, keys: &mut Vec<KeyRange>) {
             Some(Request::RequestRange(range)) => keys.push(range_keys(range)),
             Some(Request::RequestPut(put)) => keys.push(KeyRange::single(&put.key)),
             Some(Request::RequestDeleteRange(delete)) => keys.push(delete_keys(delete)),
-            Some(Request::RequestTxn(nested)) => proto::descend(|| add_txn_keys(nested, keys)),
+            Some(Request::RequestTxn(nested)) => {
+                pintle_proto::descend(|| add_txn_keys(nested, keys))
+            }
             None => {}
         }
     }
@@ -269,7 +271,7 @@ fn format_line(call: &AuditedCall<'_>, keys: &[KeyRange], lost: u64) -> AuditLin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::etcdserverpb::RequestOp;
+    use pintle_proto::etcdserverpb::RequestOp;
 
     fn call<'a>(method: &'static str, request: &'a Bytes) -> AuditedCall<'a> {
         AuditedCall {

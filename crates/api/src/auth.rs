@@ -24,10 +24,10 @@ mod watch_permission;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node::{AuthInfo, Error, Node, Rejected, RequiredPermission};
-use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
+use pintle_node::{AuthInfo, Error, Node, Rejected, RequiredPermission};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
+use pintle_state::Reply;
 use sha2::{Digest as _, Sha256};
-use state::Reply;
 
 use crate::rpc::{Caller, Credentials};
 use crate::status::Status;

@@ -1,8 +1,8 @@
 //! Protobuf encoder for replies. It copies stored `KeyValue`s, which are encoded already.
 
 use bytes::Bytes;
+use pintle_proto::etcdserverpb::ResponseHeader;
 use prost::encoding::encoded_len_varint;
-use proto::etcdserverpb::ResponseHeader;
 
 const VARINT: u64 = 0;
 const BYTES: u64 = 2;
@@ -118,9 +118,9 @@ pub(crate) fn header_len(header: &ResponseHeader) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use proto::Message as _;
-    use proto::etcdserverpb::RangeResponse;
-    use proto::mvccpb::KeyValue;
+    use pintle_proto::Message as _;
+    use pintle_proto::etcdserverpb::RangeResponse;
+    use pintle_proto::mvccpb::KeyValue;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use state::Rejected;
+use pintle_state::Rejected;
 
 use crate::status::{Code, Status};
 
@@ -143,46 +143,46 @@ pub fn asks_for_login(cancel_reason: &str) -> bool {
     TOKEN_ERRORS.iter().any(|status| cancel_reason.ends_with(&*status.message))
 }
 
-impl From<node::Error> for Status {
-    fn from(error: node::Error) -> Self {
+impl From<pintle_node::Error> for Status {
+    fn from(error: pintle_node::Error) -> Self {
         match error {
-            node::Error::Rejected(rejected) => from_rejected(rejected),
-            node::Error::InvalidAuthToken => INVALID_AUTH_TOKEN,
-            node::Error::TooLarge => REQUEST_TOO_LARGE,
-            node::Error::TooManyRequests => TOO_MANY_REQUESTS,
-            node::Error::NoLeader => NO_LEADER,
-            node::Error::Stopped => STOPPED,
-            node::Error::Timeout => TIMEOUT,
-            node::Error::NeverProposed => DEADLINE_EXCEEDED,
-            node::Error::LeaderLost => LEADER_LOST,
-            node::Error::NotPrimary => NOT_PRIMARY,
-            node::Error::NotLeader => NOT_LEADER,
-            node::Error::BadTransferee => BAD_TRANSFEREE,
-            node::Error::TransferTimeout => TRANSFER_TIMEOUT,
-            node::Error::NotEnoughStarted => NOT_ENOUGH_STARTED,
-            node::Error::Unhealthy => UNHEALTHY,
-            node::Error::LearnerNotReady => LEARNER_NOT_READY,
-            node::Error::Refused(text) => Self::new(Code::Unknown, text),
-            node::Error::Malformed(_) | node::Error::Inconsistent(_) => {
+            pintle_node::Error::Rejected(rejected) => from_rejected(rejected),
+            pintle_node::Error::InvalidAuthToken => INVALID_AUTH_TOKEN,
+            pintle_node::Error::TooLarge => REQUEST_TOO_LARGE,
+            pintle_node::Error::TooManyRequests => TOO_MANY_REQUESTS,
+            pintle_node::Error::NoLeader => NO_LEADER,
+            pintle_node::Error::Stopped => STOPPED,
+            pintle_node::Error::Timeout => TIMEOUT,
+            pintle_node::Error::NeverProposed => DEADLINE_EXCEEDED,
+            pintle_node::Error::LeaderLost => LEADER_LOST,
+            pintle_node::Error::NotPrimary => NOT_PRIMARY,
+            pintle_node::Error::NotLeader => NOT_LEADER,
+            pintle_node::Error::BadTransferee => BAD_TRANSFEREE,
+            pintle_node::Error::TransferTimeout => TRANSFER_TIMEOUT,
+            pintle_node::Error::NotEnoughStarted => NOT_ENOUGH_STARTED,
+            pintle_node::Error::Unhealthy => UNHEALTHY,
+            pintle_node::Error::LearnerNotReady => LEARNER_NOT_READY,
+            pintle_node::Error::Refused(text) => Self::new(Code::Unknown, text),
+            pintle_node::Error::Malformed(_) | pintle_node::Error::Inconsistent(_) => {
                 Self::new(Code::Unknown, error.to_string())
             }
-            node::Error::Compacted => COMPACTED,
-            node::Error::FutureRevision => FUTURE_REVISION,
-            node::Error::DowngradeVersion => DOWNGRADE_VERSION,
-            node::Error::DowngradeTarget => DOWNGRADE_TARGET,
-            node::Error::DowngradeUnderWay => DOWNGRADE_IN_PROGRESS,
-            node::Error::NoDowngrade => NO_DOWNGRADE,
-            node::Error::NoClusterVersion => NO_CLUSTER_VERSION,
-            node::Error::OlderMembers { .. }
-            | node::Error::LowerLearnerLimit { .. }
-            | node::Error::UnknownLearnerLimit { .. }
-            | node::Error::MemberTooOld(_)
-            | node::Error::TxnHarmsEtcd { .. }
-            | node::Error::V2Unsupported { .. } => {
+            pintle_node::Error::Compacted => COMPACTED,
+            pintle_node::Error::FutureRevision => FUTURE_REVISION,
+            pintle_node::Error::DowngradeVersion => DOWNGRADE_VERSION,
+            pintle_node::Error::DowngradeTarget => DOWNGRADE_TARGET,
+            pintle_node::Error::DowngradeUnderWay => DOWNGRADE_IN_PROGRESS,
+            pintle_node::Error::NoDowngrade => NO_DOWNGRADE,
+            pintle_node::Error::NoClusterVersion => NO_CLUSTER_VERSION,
+            pintle_node::Error::OlderMembers { .. }
+            | pintle_node::Error::LowerLearnerLimit { .. }
+            | pintle_node::Error::UnknownLearnerLimit { .. }
+            | pintle_node::Error::MemberTooOld(_)
+            | pintle_node::Error::TxnHarmsEtcd { .. }
+            | pintle_node::Error::V2Unsupported { .. } => {
                 Self::new(Code::FailedPrecondition, format!("etcdserver: {error}"))
             }
-            node::Error::UnknownMethod => UNKNOWN_METHOD,
-            node::Error::Storage(text) => Self::new(Code::Unknown, text),
+            pintle_node::Error::UnknownMethod => UNKNOWN_METHOD,
+            pintle_node::Error::Storage(text) => Self::new(Code::Unknown, text),
         }
     }
 }

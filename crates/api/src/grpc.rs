@@ -1,7 +1,8 @@
 //! gRPC over the crate `http2`, with one task per connection.
 //!
 //! ```text
-//!   socket -> connection (the loop) -> http2::Connection -> call -> handlers of the rpc table
+//!   socket -> connection (the loop) -> pintle_http2::Connection -> call -> handlers of the rpc
+//!   table
 //!                  ^                                         |
 //!                  '------- calls (those to poll) <----------'
 //! ```

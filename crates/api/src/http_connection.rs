@@ -38,7 +38,7 @@ pub(crate) async fn serve<IO, H: Host>(
     let Ok(Ok(mut first_bytes)) = timeout(HEADER_TIMEOUT, read_first_bytes(&mut io)).await else {
         return;
     };
-    if first_bytes.starts_with(http2::PREFACE) {
+    if first_bytes.starts_with(pintle_http2::PREFACE) {
         // Boxed, because it is larger than the rest: many HTTP/1 clients only wait for an event.
         Box::pin(async move {
             let held = grpc::hold_back(&mut io, &mut first_bytes, host.moves_clients());
@@ -61,8 +61,10 @@ pub(crate) async fn serve<IO, H: Host>(
 
 /// Reads until the bytes are the HTTP/2 preface or differ from it.
 async fn read_first_bytes(io: &mut (impl AsyncRead + Unpin)) -> io::Result<BytesMut> {
-    let mut first_bytes = BytesMut::with_capacity(http2::PREFACE.len());
-    while first_bytes.len() < http2::PREFACE.len() && http2::PREFACE.starts_with(&first_bytes) {
+    let mut first_bytes = BytesMut::with_capacity(pintle_http2::PREFACE.len());
+    while first_bytes.len() < pintle_http2::PREFACE.len()
+        && pintle_http2::PREFACE.starts_with(&first_bytes)
+    {
         if io.read_buf(&mut first_bytes).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

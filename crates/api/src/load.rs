@@ -12,8 +12,8 @@ mod table;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use proto::key_range::prefix_at_depth;
-use proto::pintlepb::Load;
+use pintle_proto::key_range::prefix_at_depth;
+use pintle_proto::pintlepb::Load;
 
 use crate::client_id::ClientId;
 

@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use http::header::{ALLOW, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
-use node::Node;
+use pintle_node::Node;
 use prometheus::Registry;
 
 pub use access::Access;

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::Node;
+use pintle_node::Node;
 
 use crate::audit::AuditSlot;
 use crate::auth::Authorizer;

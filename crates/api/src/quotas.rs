@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{KeyRange, Reader, Usage};
-use node::{Node, RequiredPermission};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest};
+use pintle_mvcc::{KeyRange, Reader, Usage};
+use pintle_node::{Node, RequiredPermission};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest};
 use tokio::time::Instant;
 
 use crate::auth::Authorizer;
@@ -59,8 +59,8 @@ pub(crate) struct Reservation<'a> {
 
 impl Reservation<'_> {
     /// Frees the space if the write has a known result.
-    pub(crate) fn end(mut self, error: Option<&node::Error>) {
-        if !matches!(error, Some(node::Error::Timeout | node::Error::LeaderLost)) {
+    pub(crate) fn end(mut self, error: Option<&pintle_node::Error>) {
+        if !matches!(error, Some(pintle_node::Error::Timeout | pintle_node::Error::LeaderLost)) {
             self.costs.drain(..).for_each(|it| self.quotas.ledger().release(&it.prefix, it.added));
         }
     }
@@ -154,7 +154,7 @@ impl Quotas {
         authorizer: &Authorizer,
         caller: &Caller,
         request: &InternalRaftRequest,
-    ) -> Result<(), node::Error> {
+    ) -> Result<(), pintle_node::Error> {
         let put =
             request.put.clone().map(|put| RequestOp { request: Some(Request::RequestPut(put)) });
         let of_put = TxnRequest { success: Vec::from_iter(put), ..TxnRequest::default() };
@@ -228,7 +228,11 @@ impl Quotas {
     }
 
     /// Updates the accounts of these prefixes.
-    async fn measure(&self, rules: &Arc<QuotaRules>, costs: &[Cost]) -> Result<(), node::Error> {
+    async fn measure(
+        &self,
+        rules: &Arc<QuotaRules>,
+        costs: &[Cost],
+    ) -> Result<(), pintle_node::Error> {
         let asked_at = Instant::now();
         for Cost { prefix, .. } in costs {
             let is_recent =
@@ -282,7 +286,9 @@ fn update_account(
 }
 
 /// Returns the message for the usage of a prefix.
-pub(crate) fn usage_message((prefix, usage): (Bytes, Usage)) -> proto::pintlepb::PrefixUsage {
+pub(crate) fn usage_message(
+    (prefix, usage): (Bytes, Usage),
+) -> pintle_proto::pintlepb::PrefixUsage {
     let Usage { keys, bytes, history_bytes } = usage;
-    proto::pintlepb::PrefixUsage { prefix, keys, bytes, history_bytes }
+    pintle_proto::pintlepb::PrefixUsage { prefix, keys, bytes, history_bytes }
 }

@@ -3,14 +3,14 @@
 mod parts;
 
 use bytes::Bytes;
-use mvcc::RangeSize;
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_mvcc::RangeSize;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     AlarmResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserGetResponse, AuthUserListResponse, AuthenticateResponse, CompactionResponse,
     LeaseGrantResponse, LeaseRevokeResponse, ResponseHeader,
 };
-use state::{AuthReply, DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
+use pintle_state::{AuthReply, DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
 
 use crate::encode::{Encoder, field_len};
 
@@ -98,7 +98,7 @@ fn txn_rows_size(reply: &TxnReply) -> RangeSize {
         OpReply::Range(reply) => size_of_rows(&reply.kvs),
         OpReply::Put(reply) => size_of_rows(reply.prev_kv.as_slice()),
         OpReply::DeleteRange(reply) => size_of_rows(&reply.prev_kvs),
-        OpReply::Txn(reply) => proto::descend(|| txn_rows_size(reply)),
+        OpReply::Txn(reply) => pintle_proto::descend(|| txn_rows_size(reply)),
         OpReply::Empty => RangeSize::default(),
     };
     reply.responses.iter().fold(RangeSize::default(), |sum, op| sum + op_rows_size(op))
@@ -166,7 +166,9 @@ fn response_op(op: &OpReply) -> Bytes {
         OpReply::Range(reply) => (1, range(revision_header(reply.revision), reply)),
         OpReply::Put(reply) => (2, put(revision_header(reply.revision), reply)),
         OpReply::DeleteRange(reply) => (3, delete_range(revision_header(reply.revision), reply)),
-        OpReply::Txn(reply) => (4, proto::descend(|| txn(revision_header(reply.revision), reply))),
+        OpReply::Txn(reply) => {
+            (4, pintle_proto::descend(|| txn(revision_header(reply.revision), reply)))
+        }
         OpReply::Empty => return Bytes::new(),
     };
     let mut encoder = Encoder::with_capacity(field_len(message.len()));
@@ -176,9 +178,9 @@ fn response_op(op: &OpReply) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::response_op::Response;
-    use proto::etcdserverpb::{PutResponse, RangeResponse, ResponseOp, TxnResponse};
-    use proto::mvccpb::KeyValue;
+    use pintle_proto::etcdserverpb::response_op::Response;
+    use pintle_proto::etcdserverpb::{PutResponse, RangeResponse, ResponseOp, TxnResponse};
+    use pintle_proto::mvccpb::KeyValue;
 
     use super::*;
 

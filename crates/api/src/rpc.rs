@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::RangeRequest;
+use pintle_proto::opentelemetry::KeyValue;
 use prometheus::Registry;
-use proto::Message as _;
-use proto::etcdserverpb::RangeRequest;
-use proto::opentelemetry::KeyValue;
 
 use crate::budget::{Account, RequestTurn, SMALL_BYTES};
 use crate::metrics::{RpcFamilies, RpcMetrics};

@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use net::{
+use pintle_net::{
     AcceptedStream, BoundSocket, Connection, ConnectionLimit, Listener, LocalAddress, Security,
 };
-use node::BlockingPool;
+use pintle_node::BlockingPool;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -124,7 +124,7 @@ impl<H: Host> Server<H> {
                 host.run_thread(&Arc::new(runtime), async { drop(worker.await) });
             }
         };
-        self.threads.push(env::spawn_thread(name, run)?);
+        self.threads.push(pintle_env::spawn_thread(name, run)?);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         self.workers.push(Worker { inbox, runtime: runtime.handle().clone() });
         // The thread waits for it.
@@ -215,7 +215,7 @@ fn start_task<H: Host>(
                 let _ = workers[next_worker].try_send(task);
                 next_worker = (next_worker + 1) % workers.len();
             };
-            running.spawn(net::accept_loop(listener, stopped, serve, |_| {}));
+            running.spawn(pintle_net::accept_loop(listener, stopped, serve, |_| {}));
         }
         Task::Serve { connection, config } => {
             let Connection { stream, peer } = connection;

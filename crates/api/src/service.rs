@@ -23,8 +23,8 @@ mod watch;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use node::Node;
-use proto::Message;
+use pintle_node::Node;
+use pintle_proto::Message;
 use tokio::sync::watch::Sender;
 
 use crate::auth::{Auth, Authorizer};

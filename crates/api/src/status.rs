@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-pub use proto::Code;
+pub use pintle_proto::Code;
 
 /// The error of a call, as the client gets it.
 #[derive(Debug, Clone, PartialEq, Eq)]

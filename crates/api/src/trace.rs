@@ -11,12 +11,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, TxnRequest, WatchCreateRequest};
-use proto::opentelemetry::any_value::Value;
-use proto::opentelemetry::span::{Event, SpanKind};
-use proto::opentelemetry::status::StatusCode;
-use proto::opentelemetry::{self as otel, AnyValue, KeyValue};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
+    DeleteRangeRequest, RangeRequest, TxnRequest, WatchCreateRequest,
+};
+use pintle_proto::opentelemetry::any_value::Value;
+use pintle_proto::opentelemetry::span::{Event, SpanKind};
+use pintle_proto::opentelemetry::status::StatusCode;
+use pintle_proto::opentelemetry::{self as otel, AnyValue, KeyValue};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -335,7 +337,7 @@ pub(crate) fn txn_attributes(txn: &TxnRequest) -> Vec<KeyValue> {
         count("compare_len", txn.compare.len()),
         count("success_len", txn.success.len()),
         count("failure_len", txn.failure.len()),
-        flag("read_only", state::is_read_only(txn)),
+        flag("read_only", pintle_state::is_read_only(txn)),
     ]
 }
 

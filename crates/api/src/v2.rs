@@ -29,13 +29,13 @@ mod tests;
 use std::sync::Arc;
 
 use http::{Response, StatusCode};
-use node::Node;
+use pintle_node::Node;
+use pintle_urltext::unescape_valid;
+use pintle_v2store::auth::Reply;
+use pintle_v2store::{HttpRequest, KeysRequest, RejectedRequest};
 use prometheus::Registry;
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Mutex, Semaphore};
-use urltext::unescape_valid;
-use v2store::auth::Reply;
-use v2store::{HttpRequest, KeysRequest, RejectedRequest};
 
 use crate::audit::AuditSlot;
 use crate::auth::Auth;

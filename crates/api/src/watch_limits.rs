@@ -175,7 +175,7 @@ impl Drop for CountedStream {
 
 #[cfg(test)]
 mod tests {
-    use env::Random;
+    use pintle_env::Random;
 
     use super::*;
 

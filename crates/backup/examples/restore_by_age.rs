@@ -16,13 +16,17 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{Buffer, Identity, Keys, Merging, Shipper, ShipperOptions, Store, Target, Visitor};
 use bytes::Bytes;
-use env::{Clock as _, ManualClock, Random, RealClock, SimDisk};
-use proto::Message as _;
-use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest, PutRequest, RequestHeader};
-use proto::raftpb::{ConfState, Entry};
-use state::{Image, SnapshotInfo, State};
+use pintle_backup::{
+    Buffer, Identity, Keys, Merging, Shipper, ShipperOptions, Store, Target, Visitor,
+};
+use pintle_env::{Clock as _, ManualClock, Random, RealClock, SimDisk};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
+    CompactionRequest, InternalRaftRequest, PutRequest, RequestHeader,
+};
+use pintle_proto::raftpb::{ConfState, Entry};
+use pintle_state::{Image, SnapshotInfo, State};
 
 const DAY: u64 = 86_400;
 /// The time from the last takeover to the disaster: half of the intervals of bases and of merges.
@@ -59,19 +63,20 @@ fn main() -> Result<()> {
 
 fn fill(bucket: &Arc<Bucket>, days: u64) -> Result<()> {
     let disk = Arc::new(SimDisk::new(0));
-    let backend = mvcc::Backend::open(disk, Path::new("/db"), bolt::Options::default())?;
-    let mut member = Member(State::open(backend, state::Options::default())?);
+    let backend =
+        pintle_mvcc::Backend::open(disk, Path::new("/db"), pintle_bolt::Options::default())?;
+    let mut member = Member(State::open(backend, pintle_state::Options::default())?);
     member.0.set_conf_state(ConfState::default());
     let (clock, store) =
         (ManualClock::default(), Store::new(Arc::clone(bucket) as _, Keys::default()));
     let buffer = Buffer::new(Arc::new(clock.clone()), 64 << 20);
-    let mut tap = backup::tap(vec![buffer.clone()], member.0.views());
+    let mut tap = pintle_backup::tap(vec![buffer.clone()], member.0.views());
     let options = ShipperOptions {
         identity: Identity::default(),
         log_interval: Duration::from_secs(1),
         full_interval: Duration::from_secs(6 * 3600),
         max_log_bytes: 1 << 30,
-        object_bytes: backup::object_bytes(),
+        object_bytes: pintle_backup::object_bytes(),
         merging: Merging { max_count: 600, uses_windows: true, deletes: true },
         spool: None,
         label: None,
@@ -104,7 +109,7 @@ impl Member {
         let data = Some(request.encode_to_vec().into());
         let entry = Entry { index: Some(index), term: Some(1), r#type: Some(0), data };
         if let Some(mut job) = self.0.apply_stored(&entry)? {
-            while job.step(10_000)? == mvcc::CompactionProgress::More {}
+            while job.step(10_000)? == pintle_mvcc::CompactionProgress::More {}
             self.0.seal();
             self.0.views().backend.commit_sealed()?;
         }
@@ -112,7 +117,7 @@ impl Member {
     }
 }
 
-impl backup::Member for Member {
+impl pintle_backup::Member for Member {
     fn applied(&self) -> u64 {
         self.0.applied().index
     }

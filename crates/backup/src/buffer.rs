@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use env::Clock;
-use proto::raftpb::{Entry, EntryType};
-use state::{State, Views};
+use pintle_env::Clock;
+use pintle_proto::raftpb::{Entry, EntryType};
+use pintle_state::{State, Views};
 
 use crate::UnixMillis;
 use crate::secrets::without_secrets;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Access, Disk};
+use pintle_env::{Access, Disk};
 
 use crate::{Target, Visitor};
 

@@ -99,16 +99,16 @@ pub enum Error {
     File { path: PathBuf, source: io::Error },
     /// The db file of a base cannot be opened.
     #[error(transparent)]
-    Open(#[from] bolt::OpenError),
+    Open(#[from] pintle_bolt::OpenError),
     /// A db file cannot be read or written.
     #[error(transparent)]
-    Db(#[from] bolt::Error),
+    Db(#[from] pintle_bolt::Error),
     /// The keys of a db file cannot be read.
     #[error(transparent)]
-    Keys(#[from] mvcc::Error),
+    Keys(#[from] pintle_mvcc::Error),
     /// A state cannot be loaded, or an entry cannot be applied.
     #[error(transparent)]
-    State(#[from] state::Error),
+    State(#[from] pintle_state::Error),
 }
 
 impl Error {

@@ -13,8 +13,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use datadir::{MemberDir, OwnFile};
-use env::Disk;
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::Disk;
 
 use crate::facts::Fact;
 use crate::{Catalog, Directory, HistoryEnd, HistoryId, Origin, Run, Store, Target as _};

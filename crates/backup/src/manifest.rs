@@ -43,15 +43,15 @@ impl Manifest {
     }
 
     /// Returns the options for a replay, which has no quota and keeps no values in memory.
-    pub(crate) fn state_options(&self) -> state::Options {
-        state::Options {
+    pub(crate) fn state_options(&self) -> pintle_state::Options {
+        pintle_state::Options {
             min_lease_ttl: self.min_lease_ttl,
             max_learners: self.max_learners,
             persist_checkpoints: self.persist_checkpoints,
             v2_history_len: self.v2_history_len,
-            quota: state::QuotaBytes::from_flag(-1),
-            store: mvcc::Options::without_values(),
-            ..state::Options::default()
+            quota: pintle_state::QuotaBytes::from_flag(-1),
+            store: pintle_mvcc::Options::without_values(),
+            ..pintle_state::Options::default()
         }
     }
 }

@@ -312,10 +312,10 @@ fn describe_ends(routes: &[&Route]) -> Vec<String> {
 
 /// Returns the last restorable point before this one, and the first one after it.
 fn nearest(routes: &[&Route], point: Point) -> Vec<Position> {
-    let offset = |point: &Position| match point {
-        Point::Newest => i128::from(it.time.0) - i128::from(u64::MAX),
-        Point::Revision(revision) => i128::from(it.revision) - i128::from(revision),
-        Point::Time(time) => i128::from(it.time.0) - i128::from(time.0),
+    let offset = |position: &Position| match point {
+        Point::Newest => i128::from(position.time.0) - i128::from(u64::MAX),
+        Point::Revision(revision) => i128::from(position.revision) - i128::from(revision),
+        Point::Time(time) => i128::from(position.time.0) - i128::from(time.0),
     };
     let points = || routes.iter().flat_map(|route| [route.base.position, route.end]);
     let before = points().filter(|point| offset(point) < 0).max_by_key(offset);

@@ -4,12 +4,12 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Access, BulkWriter, Disk};
-use mvcc::Bucket;
-use mvcc::{Backend, CompactJob, CompactionProgress};
-use proto::Message as _;
-use proto::raftpb::Snapshot;
-use state::{ReplayedState, State};
+use pintle_env::{Access, BulkWriter, Disk};
+use pintle_mvcc::Bucket;
+use pintle_mvcc::{Backend, CompactJob, CompactionProgress};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::Snapshot;
+use pintle_state::{ReplayedState, State};
 
 use crate::manifest::Manifest;
 use crate::store::{MAX_OBJECT_BYTES, read_each};
@@ -50,11 +50,11 @@ impl<'a> Replay<'a> {
         let manifest = Manifest::read(store, &plan.base)?;
         let total = manifest.parts() + plan.segments.len() as u64;
         let snapshot = download(store, &plan.base, &manifest, db, &|done| progress(done, total))?;
-        let options = bolt::Options {
+        let options = pintle_bolt::Options {
             grow_bytes: 0,
             no_sync: db.is_scratch,
-            free_pages: bolt::FreePageSearch::Branches,
-            ..bolt::Options::default()
+            free_pages: pintle_bolt::FreePageSearch::Branches,
+            ..pintle_bolt::Options::default()
         };
         let backend = Backend::open(Arc::clone(db.disk), db.path, options)?;
         if db.is_scratch {
@@ -145,7 +145,7 @@ impl<'a> Replay<'a> {
     }
 
     fn commit_if_due(&mut self) -> Result<(), Error> {
-        if self.state.views().backend.pending().bytes >= env::bulk_buffer_bytes() {
+        if self.state.views().backend.pending().bytes >= pintle_env::bulk_buffer_bytes() {
             self.commit()?;
         }
         Ok(())

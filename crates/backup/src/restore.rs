@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use datadir::MemberDir;
-use state::State;
+use pintle_datadir::MemberDir;
+use pintle_state::State;
 
 use crate::{
     Catalog, DbFile, Error, HistoryId, Identity, Plan, Point, Position, Progress, Replay, Routes,

@@ -1,10 +1,10 @@
 //! Keeps tokens and plain passwords, which the log of a member has, out of backups.
 
 use bytes::Bytes;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader};
+use pintle_state::Auth;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader};
-use state::Auth;
 
 /// The fields of `InternalRaftRequest` that log in, add a user, and change a password.
 const SECRET_FIELDS: [u32; 3] = [1012, 1100, 1103];
@@ -15,7 +15,7 @@ pub(crate) fn without_secrets(data: &Bytes, auth: &Auth, has_changed: bool) -> O
     if !has_secret_field(data) {
         return None;
     }
-    let mut request = proto::stored::decode_request(data).ok()?;
+    let mut request = pintle_proto::stored::decode_request(data).ok()?;
     let (name, password, hash) =
         match (&mut request.auth_user_add, &mut request.auth_user_change_password) {
             (Some(add), _) if has_changed => {
@@ -29,7 +29,7 @@ pub(crate) fn without_secrets(data: &Bytes, auth: &Auth, has_changed: bool) -> O
             }
         };
     let mut stored = Vec::new();
-    proto::json::encode_base64(&auth.stored_password(name), &mut stored);
+    pintle_proto::json::encode_base64(&auth.stored_password(name), &mut stored);
     (*password, *hash) = (String::new(), String::from_utf8_lossy(&stored).into_owned());
     Some(request.encode_to_vec().into())
 }

@@ -6,7 +6,7 @@
 use std::sync::PoisonError;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use proto::raftpb::{Entry, EntryType};
+use pintle_proto::raftpb::{Entry, EntryType};
 
 use crate::listing::list_log;
 use crate::{Error, Position, SegmentName, Store, UnixMillis};

@@ -14,8 +14,8 @@ mod merge;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use env::Random;
-use state::Image;
+use pintle_env::Random;
+use pintle_state::Image;
 
 use crate::facts::Fact;
 use crate::store::Sealed;

@@ -151,7 +151,7 @@ impl Store {
 
 /// Returns the size of the content of new objects that the memory limit allows.
 pub fn object_bytes() -> NonZeroU64 {
-    let bytes = NonZeroU64::new(env::bulk_buffer_bytes() as u64 / 2);
+    let bytes = NonZeroU64::new(pintle_env::bulk_buffer_bytes() as u64 / 2);
     bytes.expect("a buffer is not empty").min(MAX_OBJECT_BYTES)
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn read_each<Name: Sync, Content: Send>(
     read: impl Fn(&Name) -> Result<Content, Error> + Sync,
     mut take: impl FnMut(usize, Content) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let parallel = parallel_reads(object_bytes, env::memory_limit());
+    let parallel = parallel_reads(object_bytes, pintle_env::memory_limit());
     std::thread::scope(|scope| {
         let read = &read;
         let start = |name| std::thread::Builder::new().spawn_scoped(scope, move || read(name));

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use env::{Clock, Disk, ManualClock, Random, SimDisk};
-use mvcc::Backend;
-use proto::Message as _;
-use proto::etcdserverpb::{
+use pintle_env::{Clock, Disk, ManualClock, Random, SimDisk};
+use pintle_mvcc::Backend;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
     AuthUserAddRequest, AuthUserChangePasswordRequest, CompactionRequest,
     InternalAuthenticateRequest, InternalRaftRequest, PutRequest, RequestHeader,
 };
-use proto::raftpb::{ConfState, Entry};
-use state::{Image, SnapshotInfo, State};
+use pintle_proto::raftpb::{ConfState, Entry};
+use pintle_state::{Image, SnapshotInfo, State};
 
 use super::*;
 
@@ -82,7 +82,7 @@ impl Place {
     fn start(&mut self, cluster_id: u64, name: u64) -> Cluster {
         let backend =
             Backend::open(Arc::new(SimDisk::new(1)), Path::new("/db"), Default::default());
-        let mut state = State::open(backend.unwrap(), state::Options::default()).unwrap();
+        let mut state = State::open(backend.unwrap(), pintle_state::Options::default()).unwrap();
         state.set_conf_state(ConfState::default());
         let (clock, tap) = (Arc::clone(&self.clock), Box::new(|_, _: &State| {}));
         let mut cluster = Cluster { state, name, clock, tap, shipper: None };
@@ -145,7 +145,7 @@ impl Place {
         let state = self.restore(point, run).map_err(|error| error.to_string())?;
         let reader = &state.views().reader;
         let kv = reader.kv_at(b"key", reader.current_revision()).unwrap().unwrap();
-        Ok((reader.current_revision(), mvcc::KvFields::parse(&kv).unwrap().value[0].into()))
+        Ok((reader.current_revision(), pintle_mvcc::KvFields::parse(&kv).unwrap().value[0].into()))
     }
 
     fn problems(&self) -> Vec<String> {
@@ -194,7 +194,7 @@ impl Cluster {
         let data = Some(InternalRaftRequest { header, ..request }.encode_to_vec().into());
         let entry = Entry { index: Some(index), term: Some(1), r#type: Some(0), data };
         if let Some(mut job) = self.state.apply_stored(&entry).unwrap() {
-            while job.step(1000).unwrap() != mvcc::CompactionProgress::Done {}
+            while job.step(1000).unwrap() != pintle_mvcc::CompactionProgress::Done {}
         }
         (self.tap)(entry, &self.state);
     }
@@ -303,7 +303,7 @@ fn no_base_is_pruned_if_the_one_that_replaces_it_is_damaged() {
     let mut place = Place::new();
     place.start(1, 1).work(20);
     let part = place.catalog().runs[0].bases.iter().nth_back(1).unwrap().part(0);
-    let file = place.disk.open(&Path::new("/backup").join(&part), env::Access::ReadWrite);
+    let file = place.disk.open(&Path::new("/backup").join(&part), pintle_env::Access::ReadWrite);
     file.unwrap().write_all_at(b"flip", 20).unwrap();
     assert_eq!(place.expired(1, 1, 0).unwrap_err().bad_object(), Some(&*part));
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use mvcc::Bucket;
+use pintle_mvcc::Bucket;
+use pintle_state::State;
+use pintle_v2store::UnixTime;
 use sha2::{Digest as _, Sha256};
-use state::State;
-use v2store::UnixTime;
 
 use crate::names::Name;
 use crate::{

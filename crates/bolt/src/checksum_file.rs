@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
-use env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File};
 
 use crate::meta::Meta;
 

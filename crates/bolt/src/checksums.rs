@@ -14,7 +14,7 @@ use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::Disk;
+use pintle_env::Disk;
 
 use crate::checksum_file::{self, ChecksumFile, Commit, Runs, UNKNOWN};
 use crate::cursor::{Cursor, Direction, LookupResult, PageOrNode, find};
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn each_single_flipped_bit_is_repaired_and_no_pair() {
         let mut original = vec![0; 1024];
-        env::Random::new(1).fill(&mut original);
+        pintle_env::Random::new(1).fill(&mut original);
         let expected = checksum(&original);
         for bit in 0..original.len() * 8 {
             let mut page = original.clone();

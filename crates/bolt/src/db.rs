@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use env::Disk;
+use pintle_env::Disk;
 
 use crate::freelist::Freelist;
 use crate::meta::Meta;
@@ -47,7 +47,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             page_size: 4096,
-            cache_bytes: env::bulk_buffer_bytes(),
+            cache_bytes: pintle_env::bulk_buffer_bytes(),
             grow_bytes: 16 << 20,
             no_sync: false,
             free_pages: FreePageSearch::AllPages,

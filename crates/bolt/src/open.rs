@@ -2,7 +2,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File};
 
 use crate::bytes_at::u64_at;
 use crate::cache::PageCache;

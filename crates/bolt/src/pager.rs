@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use env::File;
+use pintle_env::File;
 
 use crate::Error;
 use crate::bytes_at::u32_at;

@@ -150,7 +150,7 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use env::{Access, Disk, Random, SimDisk};
+    use pintle_env::{Access, Disk, Random, SimDisk};
 
     use crate::meta::{Meta, NO_FREELIST};
     use crate::page::{

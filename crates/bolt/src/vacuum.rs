@@ -23,8 +23,8 @@ pub struct VacuumStep {
 }
 
 impl Db {
-    /// Returns whether another program has the file open ([`env::File::is_open_elsewhere`]). The
-    /// pages that it has yet to read survive one step of [`Db::vacuum`], but no second one.
+    /// Returns whether another program has the file open ([`pintle_env::File::is_open_elsewhere`]).
+    /// The pages that it has yet to read survive one step of [`Db::vacuum`], but no second one.
     pub fn is_open_elsewhere(&self) -> bool {
         self.shared.pager.file.is_open_elsewhere()
     }
@@ -103,7 +103,7 @@ impl WriteTx {
     /// pages in memory, and a leaf with large values has megabytes of overflow pages.
     fn keep_within_memory(&self, mut pages: PagesById) -> Result<PagesById, Error> {
         let pager = &self.shared.pager;
-        let mut room = pager.pages_for(env::bulk_buffer_bytes());
+        let mut room = pager.pages_for(pintle_env::bulk_buffer_bytes());
         if pages
             .keys()
             .next()

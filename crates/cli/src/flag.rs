@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use goformat::{GoDuration, ParseNumberError, parse_bool, parse_int, parse_uint};
+use pintle_goformat::{GoDuration, ParseNumberError, parse_bool, parse_int, parse_uint};
 
 use crate::os_text::NOT_UTF8;
 

@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
 use http::HeaderMap;
-use proto::Code;
+use pintle_proto::Code;
 
 use crate::channel::LearnerRetry;
 use crate::{ChannelOptions, ConnectionProblems, Error};
@@ -193,7 +193,7 @@ fn parse_status(headers: &HeaderMap) -> Option<Result<(), Error>> {
     if code == Code::Ok {
         return Some(Ok(()));
     }
-    let message = urltext::unescape_valid(text("grpc-message").unwrap_or_default());
+    let message = pintle_urltext::unescape_valid(text("grpc-message").unwrap_or_default());
     let message = String::from_utf8_lossy(&message).into_owned();
     Some(Err(Error::Status { code, message }))
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse};
-use proto::rpc::Method;
-use proto::{Message, Rpc};
+use pintle_proto::etcdserverpb::{
+    AuthenticateRequest, AuthenticateResponse, RangeRequest, RangeResponse,
+};
+use pintle_proto::rpc::Method;
+use pintle_proto::{Message, Rpc};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -281,7 +283,7 @@ mod tests {
             let mut errors = [TOKEN_ERRORS.as_slice(), &[permission_denied]].concat();
             errors.retain(|&message| {
                 login.can_resolve(&Error::Status {
-                    code: proto::Code::InvalidArgument,
+                    code: pintle_proto::Code::InvalidArgument,
                     message: message.to_owned(),
                 })
             });

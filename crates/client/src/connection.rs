@@ -11,7 +11,7 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use h2::{Ping, PingPong};
 use http::{HeaderValue, Request};
-use net::{LocalDialer, Stream};
+use pintle_net::{LocalDialer, Stream};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 
@@ -186,7 +186,7 @@ async fn http2_handshake(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .enable_push(false);
     if insists {
-        builder.max_header_list_size(net::INSISTING_HEADER_LIST_SIZE);
+        builder.max_header_list_size(pintle_net::INSISTING_HEADER_LIST_SIZE);
     }
     if needs_settings {
         // The server's settings replace this.

@@ -1,4 +1,4 @@
-use net::Url;
+use pintle_net::Url;
 
 use crate::Error;
 

@@ -1,4 +1,4 @@
-use proto::Code;
+use pintle_proto::Code;
 
 /// An error of a call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

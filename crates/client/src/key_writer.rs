@@ -5,14 +5,14 @@
 
 use std::collections::HashMap;
 
-use proto::Code;
-use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     Compare, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 use tokio::sync::Mutex;
 
 use crate::{ClusterClient, Error};

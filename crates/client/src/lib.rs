@@ -8,7 +8,7 @@
 //! typed requests, authentication and deadlines, and [`Watcher`] a watch that outlasts its
 //! connection. [`HttpClient`] makes requests to the v2 API, and fetches metrics.
 //!
-//! The type of a request determines its method and the type of its reply ([`proto::Rpc`]).
+//! The type of a request determines its method and the type of its reply ([`pintle_proto::Rpc`]).
 //!
 //! Invariants:
 //!

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::{ClientTls, Dialer, Proxies};
+use pintle_net::{ClientTls, Dialer, Proxies};
 
 use crate::endpoint::Endpoint;
 use crate::{ChannelOptions, ConnectionProblems};

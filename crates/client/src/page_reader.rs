@@ -1,10 +1,10 @@
 //! Reads a range in pages whose size adapts to the values.
 
 use bytes::Bytes;
-use proto::Code;
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::key_range::key_after;
-use proto::mvccpb::KeyValue;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use pintle_proto::key_range::key_after;
+use pintle_proto::mvccpb::KeyValue;
 
 use crate::{ClusterClient, Error};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::WatchCreateRequest;
-use proto::mvccpb::Event;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::mvccpb::Event;
 use tokio::time::{Instant, timeout};
 
 use crate::{ClusterClient, Error, Watcher, cancel_reason};

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Request, Response};
-use proto::Code;
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_proto::Code;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     AuthenticateResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
     WatchResponse,
 };
-use proto::mvccpb::{Event, KeyValue};
+use pintle_proto::mvccpb::{Event, KeyValue};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -177,7 +177,7 @@ async fn returns_status_errors_and_keeps_the_connection() {
 
 #[tokio::test]
 async fn tries_the_next_endpoint_after_a_failure() {
-    let nowhere = format!("127.0.0.1:{}", testkit::free_port());
+    let nowhere = format!("127.0.0.1:{}", pintle_testkit::free_port());
     let (failing, first) = bind().await;
     let (good, second) = bind().await;
     let servers = [
@@ -438,7 +438,7 @@ async fn retries_repeatable_calls_whose_message_was_not_sent() {
 
 #[tokio::test]
 async fn balances_calls_over_reachable_endpoints() {
-    let nowhere = format!("127.0.0.1:{}", testkit::free_port());
+    let nowhere = format!("127.0.0.1:{}", pintle_testkit::free_port());
     let (one, other) = (server_that_fails_first(0).await, server_that_fails_first(0).await);
     let channel = channel(&[nowhere.clone(), one.0.clone(), other.0.clone()]);
     let metadata = Metadata::default();

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method};
-use net::LocalDialer;
-use proto::json::encode_base64;
+use pintle_net::LocalDialer;
+use pintle_proto::json::encode_base64;
 
 pub use response::{V2Error, V2Event, V2Node, V2Response};
 
@@ -295,7 +295,7 @@ impl Request {
 
 /// Percent-encodes all characters that mean something in a part of a URL, except those in `kept`.
 fn encode(text: &str, kept: &[u8]) -> String {
-    urltext::percent_encode(text, |byte| {
+    pintle_urltext::percent_encode(text, |byte| {
         byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || kept.contains(&byte)
     })
 }

@@ -1,10 +1,12 @@
 use std::time::Duration;
 
-use proto::Code;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
-use proto::mvccpb::Event;
-use proto::rpc;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
+    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
+use pintle_proto::mvccpb::Event;
+use pintle_proto::rpc;
 use tokio::time::sleep;
 
 use crate::{ClusterClient, Error, Stream};
@@ -31,7 +33,7 @@ impl Watcher {
 
     /// Creates a watch of all keys with a prefix.
     pub fn of_prefix(client: ClusterClient, prefix: String, start_revision: i64) -> Watcher {
-        let (key, range_end) = proto::key_range::with_prefix(prefix.into());
+        let (key, range_end) = pintle_proto::key_range::with_prefix(prefix.into());
         let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         Watcher::new(client, request)
     }

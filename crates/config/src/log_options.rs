@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use goformat::quoted;
-use logging::{Format, JOURNAL, Level, LogConfig, Rotation};
+use pintle_goformat::quoted;
+use pintle_logging::{Format, JOURNAL, Level, LogConfig, Rotation};
 use serde_json::error::Category;
 use serde_json::{Map, Value as Json};
 

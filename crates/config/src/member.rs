@@ -17,9 +17,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use logging::Rotation;
-use net::{InitialCluster, SocketOptions, Url};
-use node::{CompactionOptions, RaftOptions, StorageOptions};
+use pintle_logging::Rotation;
+use pintle_net::{InitialCluster, SocketOptions, Url};
+use pintle_node::{CompactionOptions, RaftOptions, StorageOptions};
 
 use crate::log_options::parse_rotation;
 use crate::options::feature_gates::FeatureGates;
@@ -58,7 +58,7 @@ pub struct MemberConfig {
     pub storage: StorageOptions,
     pub bootstrap_defrag_threshold_megabytes: u64,
     pub limits: Limits,
-    pub keepalive: api::Keepalive,
+    pub keepalive: pintle_api::Keepalive,
     pub compaction: CompactionOptions,
     pub checks: PeriodicChecks,
     pub http: Http,
@@ -82,8 +82,8 @@ pub struct MemberConfig {
     pub hold_cpu: bool,
     /// Lock the process's memory so that it is not swapped out.
     pub memory_mlock: bool,
-    pub protections: node::Protections,
-    pub client_limits: api::ClientLimits,
+    pub protections: pintle_node::Protections,
+    pub client_limits: pintle_api::ClientLimits,
     pub memory: MemoryBudget,
 }
 
@@ -212,7 +212,7 @@ impl BootstrapConfig {
     }
 
     /// Parses the initial members.
-    pub fn members(&self) -> Result<InitialCluster, net::UrlError> {
+    pub fn members(&self) -> Result<InitialCluster, pintle_net::UrlError> {
         InitialCluster::parse(&self.initial_cluster)
     }
 }
@@ -293,7 +293,7 @@ impl MemberConfig {
         let wal_dir = settings.path("wal-dir");
         let quota_file = settings.path("quota-file");
         let (listen, advertise) = (listen(settings), advertise(settings, host));
-        let memory = MemoryBudget::new(settings, env::memory_limit());
+        let memory = MemoryBudget::new(settings, pintle_env::memory_limit());
         Ok(MemberConfig {
             data_dir: data_dir(settings),
             wal_dir: (!wal_dir.is_empty()).then(|| wal_dir.into()),
@@ -341,7 +341,7 @@ impl MemberConfig {
 
     /// Returns the directory of snapshots, the db file and, by default, the WAL.
     pub fn member_dir(&self) -> PathBuf {
-        self.data_dir.join(datadir::MEMBER)
+        self.data_dir.join(pintle_datadir::MEMBER)
     }
 
     /// Returns the address from which other members are dialled, if the feature gate is on and an
@@ -353,7 +353,7 @@ impl MemberConfig {
 
     /// Returns the WAL directory.
     pub fn wal_path(&self) -> PathBuf {
-        datadir::MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref())
+        pintle_datadir::MemberDir::of(&self.data_dir).wal_dir(self.wal_dir.as_deref())
     }
 }
 
@@ -549,9 +549,9 @@ fn limits(settings: &Settings) -> Limits {
     }
 }
 
-fn keepalive(settings: &Settings) -> api::Keepalive {
+fn keepalive(settings: &Settings) -> pintle_api::Keepalive {
     let time = |name| settings.duration(name).to_std();
-    api::Keepalive {
+    pintle_api::Keepalive {
         min_time: time("grpc-keepalive-min-time"),
         interval: time("grpc-keepalive-interval"),
         timeout: time("grpc-keepalive-timeout"),

@@ -1,6 +1,6 @@
 //! The file of `--quota-file`.
 
-use api::{QuotaLimits, QuotaRules};
+use pintle_api::{QuotaLimits, QuotaRules};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
@@ -44,7 +44,8 @@ pub fn parse(bytes: &[u8]) -> Result<QuotaRules, Finding> {
         if bytes.is_none() && keys.is_none() && history_bytes.is_none() {
             return Err(problem(&prefix, "the rule needs bytes, keys or history-bytes"));
         }
-        let size = |value| limit(value, goformat::parse_bytes, "write a size like 500MB or 1.5GiB");
+        let size =
+            |value| limit(value, pintle_goformat::parse_bytes, "write a size like 500MB or 1.5GiB");
         let limits = QuotaLimits {
             bytes: size(bytes)?,
             keys: limit(keys, parse_count, "write a number of keys like 500000 or 500k")?,
@@ -57,7 +58,7 @@ pub fn parse(bytes: &[u8]) -> Result<QuotaRules, Finding> {
 }
 
 fn parse_count(text: &str) -> Option<u64> {
-    goformat::parse_bytes(text).filter(|_| !text.contains(['b', 'B', 'i']))
+    pintle_goformat::parse_bytes(text).filter(|_| !text.contains(['b', 'B', 'i']))
 }
 
 fn limit(

@@ -3,7 +3,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use goformat::os_error_text;
+use pintle_goformat::os_error_text;
 
 use crate::options::environment::{self, Notice};
 use crate::options::{Finding, Settings, config_file, loggable, old_settings};
@@ -85,8 +85,9 @@ impl Sources {
 /// Returns the errors in the options of the member and of its log.
 pub(crate) fn problems(settings: &Settings) -> Vec<String> {
     let log = log_options::read(settings).map_err(|problem| problem.text);
-    let log =
-        log.and_then(|config| logging::check_writable(&config).map_err(|error| error.to_string()));
+    let log = log.and_then(|config| {
+        pintle_logging::check_writable(&config).map_err(|error| error.to_string())
+    });
     let problems = member::check::check(settings).problems.into_iter();
     problems.map(|problem| problem.text).chain(log.err()).collect()
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use client::Error as CallError;
-use diagnose::{MAX_BACKUP_OVERDUE_SECONDS, Metrics};
-use env::{Clock as _, RealClock};
 use futures_util::future::join_all;
-use proto::pintlepb::{BackupListRequest, BackupRange, BackupTime};
+use pintle_client::Error as CallError;
+use pintle_diagnose::{MAX_BACKUP_OVERDUE_SECONDS, Metrics};
+use pintle_env::{Clock as _, RealClock};
+use pintle_proto::pintlepb::{BackupListRequest, BackupRange, BackupTime};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

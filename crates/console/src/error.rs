@@ -1,8 +1,8 @@
 //! The errors of calls. A page decides by their kind what to offer.
 
-use client::{Error as CallError, V2Error};
 use http::StatusCode;
-use proto::Code;
+use pintle_client::{Error as CallError, V2Error};
+use pintle_proto::Code;
 use serde::Serialize;
 
 /// Error codes of the v2 API.

@@ -1,8 +1,8 @@
 //! The JSON forms of bytes, revisions and ids. JavaScript would round numbers above 2^53.
 
 use bytes::Bytes;
-use print::Printable;
-use proto::json::{Alphabet, decode_base64, encode_base64};
+use pintle_print::Printable;
+use pintle_proto::json::{Alphabet, decode_base64, encode_base64};
 use serde::Deserialize;
 
 /// Bytes, in base64.

@@ -138,11 +138,11 @@ pub(crate) async fn delete(session: &Session<'_>, arguments: Arguments) -> Resul
 
 /// Returns a value with its YAML, if it is JSON or an object of Kubernetes.
 fn describe_value(value: &Bytes, revision: i64) -> Value {
-    let object = print::kubernetes::to_yaml(value);
+    let object = pintle_print::kubernetes::to_yaml(value);
     json!({
         "value": base64(value),
         "revision": revision.to_string(),
         "is_kubernetes": object.is_some(),
-        "yaml": object.or_else(|| print::kubernetes::json_to_yaml(value)),
+        "yaml": object.or_else(|| pintle_print::kubernetes::json_to_yaml(value)),
     })
 }

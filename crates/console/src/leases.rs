@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use client::ClusterClient;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{
+use pintle_client::ClusterClient;
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::{
     LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RangeRequest,
 };
-use proto::key_range;
+use pintle_proto::key_range;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -79,7 +79,7 @@ fn read_leases(
     client: &ClusterClient,
     ids: Vec<u64>,
     keys: bool,
-) -> impl Stream<Item = Result<LeaseTimeToLiveResponse, client::Error>> + Unpin + Send {
+) -> impl Stream<Item = Result<LeaseTimeToLiveResponse, pintle_client::Error>> + Unpin + Send {
     let read = move |id: u64| async move {
         client.read(&LeaseTimeToLiveRequest { id: id as i64, keys }).await
     };

@@ -52,7 +52,7 @@ pub use session::Visitor;
 #[derive(Debug)]
 pub struct Options {
     /// The way to the cluster. Each browser can log in with its user or token.
-    pub connector: client::Connector,
+    pub connector: pintle_client::Connector,
     pub allows_writes: bool,
     /// The names that a `Host` header may have, beside `localhost` and IP addresses. They are also
     /// the names of proxies that an `Origin` header may have.
@@ -72,7 +72,7 @@ pub struct Console {
 
 impl Console {
     /// Creates a console whose connections run on the current runtime.
-    pub fn new(options: Options) -> Result<Self, client::Error> {
+    pub fn new(options: Options) -> Result<Self, pintle_client::Error> {
         let Options { connector, allows_writes, host_names, secret, cluster_name } = options;
         let guard = Guard { host_names, secret };
         Ok(Self { guard, cluster: Cluster::new(connector, allows_writes, cluster_name)? })

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use client::{ClusterClient, Error as CallError, HttpClient, HttpOptions};
-use diagnose::{Checks, Metrics};
-use env::{Clock as _, RealClock};
 use futures_util::future::join_all;
 use http::Method;
-use print::finding::Findings;
-use print::top::{ClusterLoad, Order, Top};
-use proto::Code;
-use proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use proto::pintlepb::TopRequest;
+use pintle_client::{ClusterClient, Error as CallError, HttpClient, HttpOptions};
+use pintle_diagnose::{Checks, Metrics};
+use pintle_env::{Clock as _, RealClock};
+use pintle_print::finding::Findings;
+use pintle_print::top::{ClusterLoad, Order, Top};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
+use pintle_proto::pintlepb::TopRequest;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
@@ -55,7 +55,7 @@ async fn find_obstacle(session: &Session<'_>) -> Option<String> {
     ))
 }
 
-fn http_client(session: &Session<'_>, url: &str) -> Result<HttpClient, client::V2Error> {
+fn http_client(session: &Session<'_>, url: &str) -> Result<HttpClient, pintle_client::V2Error> {
     let options = HttpOptions { tls: session.connector.http_tls.clone(), ..HttpOptions::default() };
     Ok(HttpClient::new(vec![url.to_owned()], options)?.with_response_timeout(MEMBER_TIMEOUT))
 }
@@ -133,7 +133,7 @@ fn describe_status(id: u64, status: &StatusResponse, metrics: &Metrics) -> Value
         let is_failing = is_set("pintle_backup_failing") || is_set("pintle_backup_unreadable");
         let is_disputed = is_set("pintle_backup_disputed");
         let overdue = highest("pintle_backup_overdue_seconds").unwrap_or_default();
-        let is_behind = overdue > diagnose::MAX_BACKUP_OVERDUE_SECONDS;
+        let is_behind = overdue > pintle_diagnose::MAX_BACKUP_OVERDUE_SECONDS;
         json!({
             "age": age,
             "is_failing": is_failing,
@@ -189,9 +189,10 @@ pub(crate) async fn findings(session: &Session<'_>) -> Result<Value, Error> {
     if let Some(obstacle) = find_obstacle(session).await {
         return Err(Error::new(Kind::Refused, obstacle));
     }
-    let cluster = diagnose::examine(&session.connector, DIAGNOSIS_TIMEOUT, Checks::default()).await;
+    let cluster =
+        pintle_diagnose::examine(&session.connector, DIAGNOSIS_TIMEOUT, Checks::default()).await;
     let cluster = cluster.map_err(|error| Error::new(Kind::Refused, error.to_string()))?;
-    Ok(as_value(&Findings::new(diagnose::findings(&cluster))))
+    Ok(as_value(&Findings::new(pintle_diagnose::findings(&cluster))))
 }
 
 /// The call `top`, which takes [`TOP_INTERVAL`].

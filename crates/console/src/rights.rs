@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use client::Error as CallError;
-use proto::Code;
-use proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use pintle_client::Error as CallError;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

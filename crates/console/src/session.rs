@@ -3,11 +3,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Channel, ChannelOptions, ClusterClient, Connector, HttpClient, HttpOptions, User};
 use http::Method;
-use net::LocalDialer;
-use proto::Code;
-use proto::etcdserverpb::AuthenticateRequest;
+use pintle_client::{
+    Channel, ChannelOptions, ClusterClient, Connector, HttpClient, HttpOptions, User,
+};
+use pintle_net::LocalDialer;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::AuthenticateRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -98,7 +100,7 @@ impl Cluster {
         mut connector: Connector,
         allows_writes: bool,
         name: Option<String>,
-    ) -> Result<Self, client::Error> {
+    ) -> Result<Self, pintle_client::Error> {
         connector.options.max_receive_bytes = MAX_REPLY_BYTES;
         let channel = Channel::new(connector.options.clone())?;
         Ok(Self {
@@ -222,7 +224,7 @@ impl Session<'_> {
         let client = client.with_call_timeout(Some(TIMEOUT));
         let token = match client.read(&AuthenticateRequest { name: name.clone(), password }).await {
             // Auth is off. etcd 3.4 refuses an invalid token even then.
-            Err(client::Error::Status { code: Code::FailedPrecondition, message })
+            Err(pintle_client::Error::Status { code: Code::FailedPrecondition, message })
                 if is_own_user && message == AUTH_NOT_ENABLED =>
             {
                 // Once auth is on, the certificate would count for a session without a token.

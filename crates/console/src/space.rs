@@ -1,8 +1,8 @@
 //! The sizes and quotas of prefixes. The member checks which of them the user may read.
 
-use client::Error as CallError;
-use proto::Code;
-use proto::pintlepb::{QuotasRequest, UsageRequest};
+use pintle_client::Error as CallError;
+use pintle_proto::Code;
+use pintle_proto::pintlepb::{QuotasRequest, UsageRequest};
 use serde::Deserialize;
 use serde_json::Value;
 

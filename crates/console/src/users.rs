@@ -1,9 +1,9 @@
 //! Users and roles, as far as the user may read them.
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::authpb::Permission;
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::{
+use pintle_proto::authpb::Permission;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::{
     AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
     AuthUserListRequest,
 };

@@ -40,7 +40,7 @@ mod words;
 
 use std::pin::Pin;
 
-use cli::program::Program;
+use pintle_cli::program::Program;
 
 pub(crate) use version::VERSION;
 
@@ -63,7 +63,7 @@ use crate::{Context, Error};
 ///     ..Command::EMPTY
 /// };
 /// ```
-pub(crate) type Command = cli::program::Command<Run>;
+pub(crate) type Command = pintle_cli::program::Command<Run>;
 
 /// The function that runs a command.
 pub(crate) type Run =

@@ -3,10 +3,10 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::time::Duration;
 
-use cli::Flags;
-use cli::program::Arguments;
-use client::{ClusterClient, Connector, DialOptions, User};
-use print::{Printable, Style};
+use pintle_cli::Flags;
+use pintle_cli::program::Arguments;
+use pintle_client::{ClusterClient, Connector, DialOptions, User};
+use pintle_print::{Printable, Style};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ pub(crate) struct Context {
     /// The start of a line of standard input, if reading it was interrupted.
     partial_line: Vec<u8>,
     line_number: usize,
-    pub(crate) connection_problems: client::ConnectionProblems,
+    pub(crate) connection_problems: pintle_client::ConnectionProblems,
 }
 
 impl Context {
@@ -50,7 +50,7 @@ impl Context {
             stored_context: None,
             partial_line: Vec::new(),
             line_number: 0,
-            connection_problems: client::ConnectionProblems::default(),
+            connection_problems: pintle_client::ConnectionProblems::default(),
         }
     }
 
@@ -150,7 +150,7 @@ impl Context {
     /// Returns the endpoints from the flags; at least one.
     pub(crate) async fn endpoints(&mut self) -> Result<Vec<String>, Error> {
         match self.settings().await?.endpoints.as_slice() {
-            [] => Err(Error::bad_connection(client::Error::no_endpoints().to_string())),
+            [] => Err(Error::bad_connection(pintle_client::Error::no_endpoints().to_string())),
             endpoints => Ok(endpoints.to_vec()),
         }
     }

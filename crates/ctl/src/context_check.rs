@@ -3,8 +3,8 @@
 //! Cluster IDs cannot decide this: clusters with the same configuration have the same one, and
 //! asking for it would send the context's password to the other cluster.
 
-use client::{endpoint_url, split_endpoints};
-use proto::etcdserverpb::MemberListRequest;
+use pintle_client::{endpoint_url, split_endpoints};
+use pintle_proto::etcdserverpb::MemberListRequest;
 
 use crate::contexts::{AppliedContext, text_of};
 use crate::environment::variable_name;

@@ -15,7 +15,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use cli::{Flags, did_you_mean};
+use pintle_cli::{Flags, did_you_mean};
 use serde::{Deserialize, Serialize};
 
 use crate::global_flags::GLOBAL_FLAGS;
@@ -54,7 +54,7 @@ impl Contexts {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Contexts { path, ..Contexts::default() });
             }
-            Err(error) => return Err(failed(&path, goformat::os_error_text(&error))),
+            Err(error) => return Err(failed(&path, pintle_goformat::os_error_text(&error))),
         };
         let text = String::from_utf8(text).map_err(|_| failed(&path, "save it as UTF-8"))?;
         let mut contexts = Contexts::parse(&text).map_err(|error| failed(&path, error))?;
@@ -106,7 +106,7 @@ impl Contexts {
         let text =
             serde_saphyr::to_string(self).map_err(|error| Error::failed(error.to_string()))?;
         replace_file(&self.path, &format!("{TITLE}\n{text}"))
-            .map_err(|error| failed(&self.path, goformat::os_error_text(&error)))
+            .map_err(|error| failed(&self.path, pintle_goformat::os_error_text(&error)))
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use cli::Flags;
-use goformat::quoted;
+use pintle_cli::Flags;
+use pintle_goformat::quoted;
 
 use crate::Error;
 use crate::global_flags::GLOBAL_FLAGS;

@@ -37,7 +37,7 @@ impl Error {
     }
 
     /// The authentication failed: 2 for all commands, as with etcdctl.
-    pub(crate) fn login_failed(error: client::Error) -> Error {
+    pub(crate) fn login_failed(error: pintle_client::Error) -> Error {
         Error::bad_connection(Error::from(error).text)
     }
 
@@ -62,15 +62,15 @@ impl Error {
     }
 }
 
-impl From<client::Error> for Error {
-    fn from(error: client::Error) -> Error {
-        let is_lost = matches!(error, client::Error::Lost(_));
+impl From<pintle_client::Error> for Error {
+    fn from(error: pintle_client::Error) -> Error {
+        let is_lost = matches!(error, pintle_client::Error::Lost(_));
         Error { is_lost, ..Error::failed(error.to_string()) }
     }
 }
 
-impl From<print::Unsupported> for Error {
-    fn from(error: print::Unsupported) -> Error {
+impl From<pintle_print::Unsupported> for Error {
+    fn from(error: pintle_print::Unsupported) -> Error {
         Error::bad_feature(error.to_string())
     }
 }
@@ -80,7 +80,7 @@ impl From<io::Error> for Error {
         match error.kind() {
             // The reader of the output has all that it wants, as in `etcdctl get ... | head`.
             io::ErrorKind::BrokenPipe => Error::with_code(SIGPIPE, ""),
-            _ => Error::failed(goformat::os_error_text(&error)),
+            _ => Error::failed(pintle_goformat::os_error_text(&error)),
         }
     }
 }

@@ -1,4 +1,4 @@
-use cli::{Flag, FlagKind, flag};
+use pintle_cli::{Flag, FlagKind, flag};
 
 /// The flags of the table that etcdctl does not have.
 pub(crate) const OWN_FLAGS: [&str; 2] = ["context", "decode"];

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
-use cli::program::Arguments;
+use pintle_cli::program::Arguments;
 use tokio::time::timeout;
 
 use crate::{Context, Error};

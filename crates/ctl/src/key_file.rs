@@ -18,8 +18,8 @@ mod tests;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use proto::etcdserverpb::PutRequest;
-use proto::mvccpb::KeyValue;
+use pintle_proto::etcdserverpb::PutRequest;
+use pintle_proto::mvccpb::KeyValue;
 pub(crate) use reader::read;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 //!                                          |
 //!                          run(&mut Context) --ClusterClient--> cluster
 //!                                          |
-//!                          print::Printable --Style--> standard output
+//!                          pintle_print::Printable --Style--> standard output
 //! ```
 //!
 //! To add a command, write a constant of type `Command` and an async function that takes a

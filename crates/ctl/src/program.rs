@@ -2,7 +2,7 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use cli::program::{Request, Topic};
+use pintle_cli::program::{Request, Topic};
 
 use crate::commands::{PROGRAM, Run};
 use crate::{Context, Error, Streams, v2, waiting_members};
@@ -56,7 +56,7 @@ fn report(context: &mut Context, error: &Error) {
     let advice =
         |text: &str| if waiting.is_empty() { format!("; check {text}") } else { String::new() };
     let source = advice(context.address_source());
-    problems.retain(|problem| matches!(problem, client::Error::Unreachable { .. }));
+    problems.retain(|problem| matches!(problem, pintle_client::Error::Unreachable { .. }));
     let mut lines: Vec<_> = problems.iter().map(|problem| format!("{problem}{source}")).collect();
     if error.is_lost {
         lines

@@ -81,7 +81,7 @@ pub(crate) fn check_argument_count(arguments: &[OsString]) -> Result<(), String>
     match arguments.get(2) {
         Some(word) if word != "#" => Err(format!(
             "too many arguments, from {} on; put quotes around a key or value with spaces",
-            print::text::quote(word.as_encoded_bytes())
+            pintle_print::text::quote(word.as_encoded_bytes())
         )),
         _ => Ok(()),
     }

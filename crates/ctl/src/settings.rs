@@ -1,11 +1,11 @@
 use std::time::Duration;
 
-use cli::Flags;
-use client::{
+use pintle_cli::Flags;
+use pintle_client::{
     Channel, ChannelOptions, ClusterClient, Connector, DialOptions, User, split_endpoints,
 };
-use net::{ClientTls, Proxies, TlsInfo};
-use print::{Decode, Format, Style};
+use pintle_net::{ClientTls, Proxies, TlsInfo};
+use pintle_print::{Decode, Format, Style};
 
 use crate::{Context, Error, srv_endpoints};
 

@@ -1,6 +1,6 @@
 //! Endpoints from DNS SRV records.
 
-use net::{SrvRecord, SrvResolver};
+use pintle_net::{SrvRecord, SrvResolver};
 
 use crate::{Context, Error};
 

@@ -50,7 +50,7 @@ fn run(words: &[&str], variables: &[(&str, &str)], input: &'static str) -> (u8, 
         errors: Box::new(errors.clone()),
     };
     let code = run_with(&words, variables, streams);
-    (code, testkit::without_descriptions(&output.text()), errors.text())
+    (code, pintle_testkit::without_descriptions(&output.text()), errors.text())
 }
 
 #[test]

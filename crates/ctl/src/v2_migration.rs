@@ -7,8 +7,8 @@ use std::ffi::OsString;
 use std::io::{Write as _, stdout};
 use std::process::ExitCode;
 
-use cli::Flags;
-use mirror::v2::Migration;
+use pintle_cli::Flags;
+use pintle_mirror::v2::Migration;
 
 pub use self::flags::COMMAND;
 use self::report::{format_comparison, format_preview, new_report};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use client::{HttpClient, HttpOptions};
 use http::Method;
+use pintle_client::{HttpClient, HttpOptions};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use client::ClusterClient;
-use print::finding::Finding;
-use proto::etcdserverpb::{
+use pintle_client::ClusterClient;
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::{
     AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest, AuthUserListRequest,
 };
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use print::finding::Finding;
+use pintle_print::finding::Finding;
 
 use crate::Cluster;
 

@@ -1,7 +1,7 @@
 //! Certificates that expire soon or lack a name, and TLS files that are not in use.
 
-use net::{CertificateInfo, OutdatedReason, Url};
-use print::finding::Finding;
+use pintle_net::{CertificateInfo, OutdatedReason, Url};
+use pintle_print::finding::Finding;
 
 use crate::Cluster;
 

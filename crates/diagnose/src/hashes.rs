@@ -3,11 +3,11 @@
 //! The revision to compare is the highest that any member has shown. After a linearizable read
 //! every member must have it, and their hashes must be equal if their last compaction is the same.
 
-use client::{ClusterClient, Error as CallError};
-use print::finding::Finding;
-use proto::Code;
-use proto::etcdserverpb::{HashKvRequest, RangeRequest};
-use proto::key_range;
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_print::finding::Finding;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{HashKvRequest, RangeRequest};
+use pintle_proto::key_range;
 use tokio::time::Instant;
 
 use crate::probe::{NOT_ALLOWED, ask_each, reason};

@@ -5,11 +5,11 @@
 //! size. For etcd it is estimated. The client's deadline limits the time.
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError};
-use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::key_range;
-use proto::pintlepb::UsageRequest;
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use pintle_proto::key_range;
+use pintle_proto::pintlepb::UsageRequest;
 
 /// The number of prefixes that are examined.
 const MAX_PREFIXES: usize = 200;
@@ -32,7 +32,7 @@ pub(crate) async fn examine(client: &ClusterClient, is_pintle: bool) -> Option<(
         let size = first.key.len() + first.value.len();
         let limit = (SAMPLE_BYTES / size.max(1)).clamp(MIN_SAMPLE, MAX_SAMPLE);
         let prefix = Bytes::copy_from_slice(prefix_of(&first.key));
-        let end = proto::prefix_end(&prefix);
+        let end = pintle_proto::prefix_end(&prefix);
         let Ok(sample) = read(client, prefix.clone(), end.clone(), limit).await else { break };
         usage.unseen_keys = count.saturating_sub(sample.count.unsigned_abs());
         let request =
@@ -73,7 +73,7 @@ fn add(usage: &mut KeyUsage, prefix: Bytes, sample: &RangeResponse, exact_bytes:
 
 #[cfg(test)]
 mod tests {
-    use proto::mvccpb::KeyValue;
+    use pintle_proto::mvccpb::KeyValue;
 
     use super::*;
 

@@ -29,10 +29,10 @@ pub mod v2_keys;
 
 use std::collections::HashSet;
 
-use net::CertificateInfo;
-use print::finding::Finding;
-use print::key_usage::KeyUsage;
-use proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
+use pintle_net::CertificateInfo;
+use pintle_print::finding::Finding;
+use pintle_print::key_usage::KeyUsage;
+use pintle_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
 use access::Access;
 pub use backups::MAX_BACKUP_OVERDUE_SECONDS;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use goformat::GoDuration;
-use print::finding::Finding;
-use proto::etcdserverpb::{Member, StatusResponse};
+use pintle_goformat::GoDuration;
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::{Member, StatusResponse};
 
 use crate::{Cluster, EndpointState, remedies};
 
@@ -223,7 +223,7 @@ fn peer_url_mismatch(cluster: &Cluster, member: &Member) -> Option<Finding> {
     let advertised = reports.find(|urls| !urls.is_empty())?;
     let advertised: Vec<_> = advertised.into_iter().map(str::to_owned).collect();
     // A report lasts for some seconds after `member update`.
-    if net::have_common_url(&advertised, &member.peer_urls) {
+    if pintle_net::have_common_url(&advertised, &member.peer_urls) {
         return None;
     }
     let (advertised, listed) = (advertised.join(","), member.peer_urls.join(","));

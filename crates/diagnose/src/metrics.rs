@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::HttpClient;
 use http::Method;
+use pintle_client::HttpClient;
 
 /// A histogram with fewer values tells nothing about the slowest percent.
 const MIN_COUNT: f64 = 100.0;

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use client::{ClusterClient, Error as CallError};
-use goformat::human_bytes;
-use print::finding::Finding;
-use print::text::quote;
-use proto::Code;
-use proto::etcdserverpb::AlarmType;
-use proto::pintlepb::{PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest};
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_goformat::human_bytes;
+use pintle_print::finding::Finding;
+use pintle_print::text::quote;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_proto::pintlepb::{
+    PrefixQuota, PrefixUsage, QuotasRequest, QuotasResponse, UsageRequest,
+};
 use tokio::time::Instant;
 
 use crate::Cluster;

@@ -6,12 +6,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use client::{ClusterClient, Connector, DialOptions, Error as CallError, HttpClient, HttpOptions};
-use env::{Clock as _, RealClock};
-use net::CertificateInfo;
-use proto::Code;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_client::{
+    ClusterClient, Connector, DialOptions, Error as CallError, HttpClient, HttpOptions,
+};
+use pintle_env::{Clock as _, RealClock};
+use pintle_net::CertificateInfo;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, LeaseLeasesRequest, Member, MemberListRequest, RangeRequest, StatusRequest,
     StatusResponse,
 };
@@ -263,7 +265,7 @@ async fn add_shared_state(cluster: &mut Cluster, client: &ClusterClient, with_ke
 
 /// Returns whether an endpoint is one of the member's client URLs, with or without the scheme.
 pub(crate) fn has_url(member: &Member, endpoint: &str) -> bool {
-    let address = |url: &str| client::endpoint_url(url).map(|url| url.address());
+    let address = |url: &str| pintle_client::endpoint_url(url).map(|url| url.address());
     member.client_urls.iter().any(|url| address(url) == address(endpoint))
 }
 
@@ -372,7 +374,7 @@ impl Prober {
     /// Connects, and adds time and certificate.
     async fn connect(&self, state: &mut EndpointState) -> Result<(), CallError> {
         let start = Instant::now();
-        let connecting = client::connect(&state.endpoint, &self.tls);
+        let connecting = pintle_client::connect(&state.endpoint, &self.tls);
         let result = timeout(self.dial_timeout, connecting).await;
         let result = result.unwrap_or(Err(CallError::Timeout));
         state.connect_time = start.elapsed();
@@ -388,7 +390,7 @@ impl Prober {
 
     /// Returns the certificate of a server, whether it is valid or not.
     async fn certificate(&self, endpoint: &str) -> Option<CertificateInfo> {
-        let connecting = client::connect(endpoint, &self.unverified_tls);
+        let connecting = pintle_client::connect(endpoint, &self.unverified_tls);
         timeout(self.dial_timeout, connecting).await.ok()?.ok()?.peer_certificate()
     }
 

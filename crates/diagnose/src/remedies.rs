@@ -2,7 +2,7 @@
 //!
 //! The guarantee: none removes a member that could hold the only copy of a write.
 
-use proto::etcdserverpb::AlarmType;
+use pintle_proto::etcdserverpb::AlarmType;
 
 use crate::hashes::Comparison;
 use crate::{Cluster, members};

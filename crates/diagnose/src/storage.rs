@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use goformat::human_bytes;
-use print::finding::Finding;
-use proto::etcdserverpb::{AlarmType, StatusResponse};
+use pintle_goformat::human_bytes;
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use crate::members::rounded;
 use crate::{Cluster, EndpointState, remedies};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use print::finding::{Finding, Severity};
-use proto::etcdserverpb::{AlarmMember, Member, ResponseHeader, StatusResponse};
+use pintle_print::finding::{Finding, Severity};
+use pintle_proto::etcdserverpb::{AlarmMember, Member, ResponseHeader, StatusResponse};
 
 use crate::hashes::{Comparison, Sample, compare};
 use crate::metrics::Metrics;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use client::{DialOptions, HttpClient, HttpOptions, V2Node, V2Response};
 use http::Method;
+use pintle_client::{DialOptions, HttpClient, HttpOptions, V2Node, V2Response};
 
 /// Returns the number of a member's v2 keys, without directories; `None` if it does not serve the
 /// v2 API, does not let guests read, or does not answer in time. All keys are transferred.

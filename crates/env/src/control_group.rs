@@ -122,7 +122,7 @@ fn mounts(root: &Path, controller: Option<&str>) -> Vec<Mount> {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
 

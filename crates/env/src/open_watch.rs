@@ -122,7 +122,7 @@ fn instance() -> MutexGuard<'static, Option<Inotify>> {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
     use crate::ManualClock;

@@ -223,7 +223,7 @@ impl File for RealFile {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
 

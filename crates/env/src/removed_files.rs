@@ -62,7 +62,7 @@ fn parent(path: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
     use crate::{RealDisk, SimDisk};

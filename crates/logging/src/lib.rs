@@ -36,7 +36,7 @@ mod terminal;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use env::Clock;
+use pintle_env::Clock;
 
 pub use config::{JOURNAL, LogConfig};
 pub use level::Level;

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use env::{Clock, RealClock};
-use goformat::{os_error_text, quoted};
+use pintle_env::{Clock, RealClock};
+use pintle_goformat::{os_error_text, quoted};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 

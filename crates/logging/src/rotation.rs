@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use env::Clock;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use pintle_env::Clock;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
@@ -266,7 +266,7 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("pintle-full-{}", std::process::id()));
         let path = directory.join("log");
         let rotation = Rotation { max_size_megabytes: 1, ..Rotation::default() };
-        let mut file = RotatingFile::new(&path, rotation, Arc::new(env::RealClock::new()));
+        let mut file = RotatingFile::new(&path, rotation, Arc::new(pintle_env::RealClock::new()));
         file.write(b"")?;
         // Writes fail, because the file is open for reading.
         file.open = Some((File::open(&path)?, 0));

@@ -40,7 +40,7 @@ impl Capture {
     pub fn start() -> Self {
         // With a single subscriber, a test on another thread could turn events off.
         LazyLock::force(&SILENT);
-        let (bytes, clock) = (Arc::default(), Arc::new(env::ManualClock::default()));
+        let (bytes, clock) = (Arc::default(), Arc::new(pintle_env::ManualClock::default()));
         let outputs = Outputs::memory(Arc::clone(&bytes));
         let logger = Logger::new(clock, Level::Info, Format::Json, outputs, TimeZone::UTC);
         let subscriber = tracing_subscriber::registry().with(ZapLayer::new(logger));

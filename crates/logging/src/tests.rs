@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::{Clock, ManualClock};
 use jiff::tz::{Offset, TimeZone};
+use pintle_env::{Clock, ManualClock};
 use tracing_subscriber::layer::SubscriberExt;
 
 use crate::layer::{ZapLayer, caller};

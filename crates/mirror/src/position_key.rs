@@ -5,10 +5,10 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error, has_revision};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error, has_revision};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 

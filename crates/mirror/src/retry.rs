@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::Error;
+use pintle_client::Error;
 
 /// Pause before a new attempt after a transient error.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
-use client::HttpClient;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::Method;
+use pintle_client::HttpClient;
 use tokio::time::timeout;
 
 /// The time to wait for further members once one has answered.

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use client::{ClusterClient, HttpClient, Options, V2Error};
+use pintle_client::{ClusterClient, HttpClient, Options, V2Error};
 
 use copier::Copier;
 pub use copier::{Comparison, Preview};
@@ -44,7 +44,7 @@ pub enum Failure {
     #[error("v2 keys: {0}")]
     Source(#[from] V2Error),
     #[error("v3 keys: {0}")]
-    Target(#[from] client::Error),
+    Target(#[from] pintle_client::Error),
     #[error("another process has taken over the migration")]
     TakenOver,
     #[error("the v3 cluster has lost the position of the migration")]

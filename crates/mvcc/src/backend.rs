@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use env::Disk;
+use pintle_env::Disk;
 
 pub use bucket::Bucket;
 pub(crate) use bucket::KEY_BUCKET;
@@ -49,7 +49,7 @@ pub struct Backend {
 #[derive(Debug)]
 struct Shared {
     buffers: RwLock<WriteBuffers>,
-    db: bolt::Db,
+    db: pintle_bolt::Db,
     /// Held during a commit.
     commit_lock: Mutex<()>,
     /// The number of sealed buffers committed to the db file.
@@ -106,36 +106,36 @@ impl Backend {
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
-        options: bolt::Options,
-    ) -> Result<Self, bolt::OpenError> {
+        options: pintle_bolt::Options,
+    ) -> Result<Self, pintle_bolt::OpenError> {
         Self::open_with(&*disk, path, options, None)
     }
 
-    /// Like [`Backend::open`], with checksums (see [`bolt::Db::open_with`]).
+    /// Like [`Backend::open`], with checksums (see [`pintle_bolt::Db::open_with`]).
     pub fn open_with(
         disk: &dyn Disk,
         path: &Path,
-        options: bolt::Options,
-        checksums: Option<bolt::ChecksumOptions>,
-    ) -> Result<Self, bolt::OpenError> {
-        let db = bolt::Db::open_with(disk, path, options, checksums)?;
+        options: pintle_bolt::Options,
+        checksums: Option<pintle_bolt::ChecksumOptions>,
+    ) -> Result<Self, pintle_bolt::OpenError> {
+        let db = pintle_bolt::Db::open_with(disk, path, options, checksums)?;
         create_buckets(&db)
-            .map_err(|source| bolt::OpenError::Unusable { path: path.to_owned(), source })?;
+            .map_err(|source| pintle_bolt::OpenError::Unusable { path: path.to_owned(), source })?;
         Ok(Self::new(db))
     }
 
     /// Opens a snapshot, or the db file of a stopped member, for reading only (see
-    /// [`bolt::Db::open_image`]). Writes stay in the buffers.
+    /// [`pintle_bolt::Db::open_image`]). Writes stay in the buffers.
     pub fn open_image(
         disk: &dyn Disk,
         path: &Path,
-        options: bolt::Options,
-        checksums: Option<bolt::ChecksumOptions>,
-    ) -> Result<Self, bolt::OpenError> {
-        Ok(Self::new(bolt::Db::open_image_with(disk, path, options, checksums)?.db()))
+        options: pintle_bolt::Options,
+        checksums: Option<pintle_bolt::ChecksumOptions>,
+    ) -> Result<Self, pintle_bolt::OpenError> {
+        Ok(Self::new(pintle_bolt::Db::open_image_with(disk, path, options, checksums)?.db()))
     }
 
-    fn new(db: bolt::Db) -> Self {
+    fn new(db: pintle_bolt::Db) -> Self {
         let buffers = RwLock::new(WriteBuffers::default());
         let (commit_lock, commits) = (Mutex::new(()), AtomicU64::new(0));
         let (is_growing, exempt_bytes, grown_bytes) = Default::default();
@@ -195,7 +195,7 @@ impl Backend {
 
     /// Commits the sealed buffer to the db file; returns `None` if there is none. After an error
     /// the buffer remains readable, and the call can be repeated.
-    pub fn commit_sealed(&self) -> Result<Option<bolt::CommitStats>, bolt::Error> {
+    pub fn commit_sealed(&self) -> Result<Option<pintle_bolt::CommitStats>, pintle_bolt::Error> {
         let _commit_lock = self.lock_commits();
         let Some(sealed) = self.buffers().sealed.clone() else { return Ok(None) };
         let mut tx = self.shared.db.write();
@@ -243,7 +243,7 @@ impl Backend {
     }
 
     /// Begins to fill the pages that compactions have left partly empty.
-    pub fn repack(&self) -> bolt::Repack {
+    pub fn repack(&self) -> pintle_bolt::Repack {
         // A defragmentation may extend the file for a while, which must not use up the quota.
         self.shared.is_growing.store(false, Ordering::Relaxed);
         self.shared.db.repack(KEY_BUCKET, RECORD_PAGE_FILL_PERCENT)
@@ -255,7 +255,7 @@ impl Backend {
     }
 
     /// Returns the value of a key.
-    pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, bolt::Error> {
+    pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, pintle_bolt::Error> {
         let tx = {
             let buffers = self.buffers();
             let buffered = buffers.newest_first().find_map(|buffer| buffer.get(bucket, key));
@@ -278,7 +278,7 @@ impl Backend {
         start: Bound<&[u8]>,
         end: Bound<&[u8]>,
         limit: usize,
-    ) -> Result<Vec<(Bytes, Bytes)>, bolt::Error> {
+    ) -> Result<Vec<(Bytes, Bytes)>, pintle_bolt::Error> {
         if is_inverted(start, end) {
             return Ok(Vec::new());
         }
@@ -346,13 +346,13 @@ impl Backend {
     }
 
     /// Opens a read transaction on the last commit of the db file.
-    pub fn snapshot(&self) -> bolt::ReadTx {
+    pub fn snapshot(&self) -> pintle_bolt::ReadTx {
         self.shared.db.read()
     }
 
     /// Returns the db file itself, for its size, vacuum and consistency check. Its buckets are
     /// written only by [`commit_sealed`](Self::commit_sealed).
-    pub fn db(&self) -> &bolt::Db {
+    pub fn db(&self) -> &pintle_bolt::Db {
         &self.shared.db
     }
 
@@ -379,7 +379,7 @@ impl WriteBuffers {
     }
 }
 
-fn create_buckets(db: &bolt::Db) -> Result<(), bolt::Error> {
+fn create_buckets(db: &pintle_bolt::Db) -> Result<(), pintle_bolt::Error> {
     let existing = db.read().buckets()?;
     let mut names = Bucket::ALL.map(Bucket::name).to_vec();
     names.push(KEY_BUCKET);

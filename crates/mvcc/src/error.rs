@@ -14,7 +14,7 @@ pub enum Error {
     Damaged(String),
     /// The db file could not be read or written.
     #[error(transparent)]
-    Db(#[from] bolt::Error),
+    Db(#[from] pintle_bolt::Error),
 }
 
 impl Error {

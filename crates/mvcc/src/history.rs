@@ -178,7 +178,7 @@ impl History for Reader {
     }
 
     fn cached_kv_at(&self, key: &[u8], main: i64) -> Option<Bytes> {
-        let read = env::with_read_timeout(Some(Duration::ZERO), || self.kv_at(key, main));
+        let read = pintle_env::with_read_timeout(Some(Duration::ZERO), || self.kv_at(key, main));
         // The record would keep its whole leaf in memory.
         Some(Bytes::copy_from_slice(&read.ok()??))
     }

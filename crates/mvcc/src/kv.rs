@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn random_bytes_are_parsed_or_rejected_without_panic() {
-        let mut random = env::Random::new(5);
+        let mut random = pintle_env::Random::new(5);
         for _ in 0..50_000 {
             let mut bytes = vec![0; random.index(24)];
             random.fill(&mut bytes);

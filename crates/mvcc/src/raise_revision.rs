@@ -44,7 +44,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use crate::{Backend, Error, Options, Store};
 
@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn a_raised_revision_is_the_current_one_and_older_ones_are_compacted() {
-        let options = bolt::Options { grow_bytes: 64 << 10, ..bolt::Options::default() };
+        let options =
+            pintle_bolt::Options { grow_bytes: 64 << 10, ..pintle_bolt::Options::default() };
         let backend = Backend::open(Arc::new(SimDisk::new(1)), Path::new("/db"), options);
         let backend = backend.expect("the db file can be created");
         assert_eq!(backend.latest_revision().expect("readable"), 0);

@@ -44,7 +44,7 @@ struct DecodedLeaf {
 
 #[derive(Debug, Clone, Copy)]
 struct LeafSummary {
-    extent: bolt::LeafExtent,
+    extent: pintle_bolt::LeafExtent,
     /// The first and the last revision; `None` for an empty leaf.
     revisions: Option<(Revision, Revision)>,
 }
@@ -90,7 +90,7 @@ pub(crate) fn restore(
 
 /// Reads and decodes leaves in several tasks, while another one passes the previous ones to `add`.
 fn read_leaves(
-    bucket: &bolt::Bucket,
+    bucket: &pintle_bolt::Bucket,
     ids: &[u64],
     keep_values_from: i64,
     options: Options,
@@ -98,7 +98,7 @@ fn read_leaves(
 ) -> Result<(), Error> {
     let read = |piece| {
         let mut leaves = Vec::new();
-        let decode = |leaf: bolt::Leaf<'_>| DecodedLeaf::new(leaf, keep_values_from);
+        let decode = |leaf: pintle_bolt::Leaf<'_>| DecodedLeaf::new(leaf, keep_values_from);
         bucket.read_piece(piece, |leaf| decode(leaf).map(|leaf| leaves.push(leaf))).map(|()| leaves)
     };
     let mut decoded: Vec<Vec<DecodedLeaf>> = Vec::new();
@@ -125,7 +125,7 @@ impl DecodedLeaf {
     ///
     /// An empty record is valid: `snapshot restore --bump-revision` writes one, and it decodes to
     /// the empty key.
-    fn new(leaf: bolt::Leaf<'_>, keep_values_from: i64) -> Result<Self, Error> {
+    fn new(leaf: pintle_bolt::Leaf<'_>, keep_values_from: i64) -> Result<Self, Error> {
         let mut records = Vec::with_capacity(leaf.pairs().size_hint().1.unwrap_or(0));
         let mut revisions = None;
         for (key, value) in leaf.pairs() {
@@ -197,7 +197,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use super::*;
     use crate::Store;

@@ -214,13 +214,14 @@ impl Pin {
 mod tests {
     use std::path::Path;
 
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use super::*;
     use crate::CompactionProgress;
 
     fn store_with_three_puts() -> Store {
-        let options = bolt::Options { grow_bytes: 64 << 10, ..bolt::Options::default() };
+        let options =
+            pintle_bolt::Options { grow_bytes: 64 << 10, ..pintle_bolt::Options::default() };
         let backend = Backend::open(Arc::new(SimDisk::new(1)), Path::new("/db"), options);
         let backend = backend.expect("the db file can be created");
         let mut store = Store::open(backend, Options::default()).expect("the store can be opened");

@@ -73,7 +73,7 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_connections_until_it_is_stopped() {
-        let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
+        let address = SocketAddr::from(([127, 0, 0, 1], pintle_testkit::free_port()));
         let socket = TcpListener::bind(address).await.expect("the address can be bound");
         let listener = Listener::from_tcp(socket, ConnectionLimit::Clients);
         let (connections, mut accepted) = mpsc::unbounded_channel();

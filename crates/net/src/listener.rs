@@ -41,7 +41,7 @@ pub struct SocketOptions {
 
 /// A URL that could not be bound.
 #[derive(Debug, thiserror::Error)]
-#[error("listen {network} {address}: bind: {}", goformat::os_error_text(reason))]
+#[error("listen {network} {address}: bind: {}", pintle_goformat::os_error_text(reason))]
 pub struct BindError {
     network: &'static str,
     address: String,
@@ -437,7 +437,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs IPv6"]
     async fn all_ipv4_addresses_include_ipv6() {
-        testkit::require("IPv6", std::net::TcpListener::bind("[::1]:0").is_ok());
+        pintle_testkit::require("IPv6", std::net::TcpListener::bind("[::1]:0").is_ok());
         let listener = listen("http://0.0.0.0:0");
         let port = tcp_address(&listener).port();
         assert!(TcpStream::connect(("::1", port)).await.is_ok());
@@ -452,7 +452,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_unix_socket_replaces_a_stale_file_and_removes_its_own() {
-        let directory = testkit::TempDir::new("unix");
+        let directory = pintle_testkit::TempDir::new("unix");
         let path = directory.join("socket");
         std::fs::write(&path, b"data").expect("the write succeeds");
         assert!(super::bind_unix(&path.to_string_lossy()).is_err() && path.is_file());

@@ -1,6 +1,6 @@
 //! Percent-encoding by the rules of Go's `net/url`.
 
-use urltext::{DecodedByte, percent_decode, percent_encode};
+use pintle_urltext::{DecodedByte, percent_decode, percent_encode};
 
 /// A part of a URL. Each has its own set of unescaped characters.
 #[derive(Debug, Clone, Copy, PartialEq)]

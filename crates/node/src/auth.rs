@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use state::{AuthInfo, RequiredPermission};
+use pintle_state::{AuthInfo, RequiredPermission};
 
 use crate::Error;
 use crate::context::Context;
@@ -27,7 +27,7 @@ impl<'a> Auth<'a> {
     }
 
     /// Returns the users and roles.
-    pub fn store(self) -> state::Auth {
+    pub fn store(self) -> pintle_state::Auth {
         self.driver.views().auth.clone()
     }
 

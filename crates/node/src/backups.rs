@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use state::{Image, Views};
+use pintle_state::{Image, Views};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::driver::Driver;

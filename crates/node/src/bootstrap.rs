@@ -7,13 +7,13 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use datadir::MemberDir;
-use env::{Random, RemovedFiles};
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use raft::{ConfState, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
-use state::{Member, ReplayedState, State};
-use wal::{RecoveredLog, SnapshotId, Wal};
+use pintle_datadir::MemberDir;
+use pintle_env::{Random, RemovedFiles};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_raft::{ConfState, LogIndex, MemStorage, NodeId, RawNode, SnapshotMeta};
+use pintle_state::{Member, ReplayedState, State};
+use pintle_wal::{RecoveredLog, SnapshotId, Wal};
 
 use crate::context::lessor::SharedLessor;
 use crate::context::member_status::MemberStatus;
@@ -77,7 +77,7 @@ pub(crate) fn bootstrap(
     environment: &Environment,
     options: &Options,
 ) -> Result<Bootstrapped, Fatal> {
-    bootstrap_with_segments(environment, options, wal::Options::default().segment_bytes)
+    bootstrap_with_segments(environment, options, pintle_wal::Options::default().segment_bytes)
 }
 
 /// The same as [`bootstrap`], with log segments of the given size.
@@ -159,7 +159,7 @@ impl Bootstrapper<'_> {
     /// Returns the newest snapshot of the log. With the v2 API or its keys, that is the newest one
     /// whose file is readable, because it has the only copy of keys whose log entries are gone. If
     /// there is none, this fails with `--enable-v2`, and otherwise also returns the reason.
-    fn find_snapshot(&self) -> Result<(SnapshotId, Option<wal::Error>), Fatal> {
+    fn find_snapshot(&self) -> Result<(SnapshotId, Option<pintle_wal::Error>), Fatal> {
         let disk = &*self.environment.disk;
         let newest = Wal::newest_snapshot(disk, &self.wal_dir)?;
         let needs_file = self.options.enable_v2 || v2_keys_marker::exists(disk, &self.member_dir);
@@ -171,7 +171,9 @@ impl Bootstrapper<'_> {
             Wal::valid_snapshots(disk, &self.wal_dir)?.iter().rev().map(SnapshotId::from)
         {
             let path = self.snapshot_path(snapshot);
-            let Err(error) = wal::snap::read(disk, &path) else { return Ok((snapshot, None)) };
+            let Err(error) = pintle_wal::snap::read(disk, &path) else {
+                return Ok((snapshot, None));
+            };
             tracing::warn!(path = %path.display(), %error, "cannot read a snapshot file");
             first_error.get_or_insert(error);
         }
@@ -182,7 +184,7 @@ impl Bootstrapper<'_> {
     }
 
     fn snapshot_path(&self, snapshot: SnapshotId) -> PathBuf {
-        self.snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index))
+        self.snap_dir.join(pintle_wal::snap::file_name(snapshot.term, snapshot.index))
     }
 
     /// Marks the keys of the v2 API in a snapshot file that another program has written, or records
@@ -218,7 +220,7 @@ impl Bootstrapper<'_> {
         if self.options.storage.no_fsync {
             return Ok(());
         }
-        for parent in names.into_iter().map(datadir::parent) {
+        for parent in names.into_iter().map(pintle_datadir::parent) {
             disk.sync_dir(parent).map_err(Fatal::io("sync", parent))?;
         }
         Ok(())
@@ -228,11 +230,11 @@ impl Bootstrapper<'_> {
     fn remove_leftovers(&self) {
         let disk = &*self.environment.disk;
         // They belong to a running member if the db file is locked, which `open_db` will report.
-        let db = disk.open(&self.member_dir.db(), env::Access::ReadWrite);
+        let db = disk.open(&self.member_dir.db(), pintle_env::Access::ReadWrite);
         if db.as_ref().is_ok_and(|db| db.try_lock_db().is_err()) {
             return;
         }
-        match wal::snap::remove_temporary_files(disk, &self.snap_dir) {
+        match pintle_wal::snap::remove_temporary_files(disk, &self.snap_dir) {
             Ok(removed) if removed.is_empty() => {}
             Ok(removed) => tracing::info!(files = ?removed, "removed temporary files"),
             Err(error) => tracing::warn!(error = %error, "failed to remove temporary files"),
@@ -249,14 +251,14 @@ impl Bootstrapper<'_> {
             && member_list::is_before_v3(&*self.environment.disk, &self.snap_dir, snapshot)
         {
             tracing::info!("the data directory is that of etcd 2, which has no db file");
-            state.apply_empty(state::EntryId { index: snapshot.index, term: snapshot.term });
+            state.apply_empty(pintle_state::EntryId { index: snapshot.index, term: snapshot.term });
             // etcd 3 does not start if the db file is older than the snapshot.
             state.seal();
-            state.views().backend.commit_sealed().map_err(mvcc::Error::from)?;
+            state.views().backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
             return Ok(state);
         }
         // The member has crashed after it received a db file and before it replaced its own.
-        let received = self.snap_dir.join(wal::snap::db_file_name(snapshot.index));
+        let received = self.snap_dir.join(pintle_wal::snap::db_file_name(snapshot.index));
         let disk = &*self.environment.disk;
         if !disk.exists(&received).map_err(Fatal::io("look for", &received))? {
             return Err(Fatal::DbBehindSnapshot {
@@ -296,7 +298,7 @@ impl Bootstrapper<'_> {
             Some(Bootstrap::New { members }) => {
                 let local_id = self.find_local_member(members)?.id.0;
                 (
-                    state::cluster_id(ids(members)),
+                    pintle_state::cluster_id(ids(members)),
                     local_id,
                     self.create_raft_group(local_id, members)?,
                 )
@@ -471,7 +473,7 @@ impl Bootstrapper<'_> {
         cluster_id: u64,
         member_id: u64,
     ) -> Result<(), Fatal> {
-        if local.id.0 == member_id && state::cluster_id(ids(members)) == cluster_id {
+        if local.id.0 == member_id && pintle_state::cluster_id(ids(members)) == cluster_id {
             return Ok(());
         }
         Err(Fatal::Bootstrap(format!(
@@ -498,14 +500,14 @@ impl Bootstrapper<'_> {
             storage.append([wire::entry_from_pb(entry?)?])?;
         }
         storage.set_hard_state(hard_state);
-        let config = raft::Config { applied, ..self.raft_config(id) };
+        let config = pintle_raft::Config { applied, ..self.raft_config(id) };
         Ok(RawNode::new(config, storage)?)
     }
 
-    fn raft_config(&self, id: NodeId) -> raft::Config {
-        let defaults = raft::Config::new(id);
+    fn raft_config(&self, id: NodeId) -> pintle_raft::Config {
+        let defaults = pintle_raft::Config::new(id);
         let inflight_bytes = NonZeroU64::new(LogMemory::new(self.options).kept_bytes);
-        raft::Config {
+        pintle_raft::Config {
             election_tick: self.options.raft.election_ticks,
             pre_vote: self.options.raft.pre_vote,
             // Half of etcd's jitter, so that a split vote is repeated soon.
@@ -532,8 +534,11 @@ impl Bootstrapper<'_> {
         }
     }
 
-    fn wal_options(&self) -> wal::Options {
-        wal::Options { sync: !self.options.storage.no_fsync, segment_bytes: self.segment_bytes }
+    fn wal_options(&self) -> pintle_wal::Options {
+        pintle_wal::Options {
+            sync: !self.options.storage.no_fsync,
+            segment_bytes: self.segment_bytes,
+        }
     }
 
     fn build(self, state: State, log: Log) -> Bootstrapped {
@@ -652,6 +657,6 @@ fn term_of(index: u64, snapshot: SnapshotId, recovered: &RecoveredLog) -> u64 {
     recovered.entries.term(index).unwrap_or(0)
 }
 
-fn ids(members: &[Member]) -> impl Iterator<Item = state::MemberId> {
+fn ids(members: &[Member]) -> impl Iterator<Item = pintle_state::MemberId> {
     members.iter().map(|member| member.id)
 }

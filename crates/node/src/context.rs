@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
-use datadir::MemberDir;
-use env::RemovedFiles;
+use pintle_datadir::MemberDir;
+use pintle_env::RemovedFiles;
 
 use crate::context::lessor::SharedLessor;
 use crate::context::member_status::MemberStatus;
@@ -107,7 +107,7 @@ impl Context {
     }
 
     /// Returns the status that other members ask for. A fresh cluster has never had a leader.
-    pub(crate) fn peer_status(&self, views: &state::Views, is_fresh: bool) -> PeerStatus {
+    pub(crate) fn peer_status(&self, views: &pintle_state::Views, is_fresh: bool) -> PeerStatus {
         let membership = views.members.membership();
         let voters = membership.voters().filter(|voter| voter.id.0 != self.member_id);
         let limits = voters.map(|voter| self.peers.learner_limits().get(&voter.id.0).copied());

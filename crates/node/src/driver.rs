@@ -15,8 +15,8 @@ pub(crate) mod workers;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use mvcc::Hub;
-use state::{V2Tree, Views};
+use pintle_mvcc::Hub;
+use pintle_state::{V2Tree, Views};
 use tokio::sync::Semaphore;
 
 use crate::context::Context;

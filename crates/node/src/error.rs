@@ -2,7 +2,7 @@ use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use state::{Rejected, Version};
+use pintle_state::{Rejected, Version};
 
 /// The error of a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +50,7 @@ pub enum Error {
     )]
     LowerLearnerLimit {
         /// The id of that member.
-        member: state::MemberId,
+        member: pintle_state::MemberId,
         /// Its `--max-learners`.
         limit: usize,
     },
@@ -62,7 +62,7 @@ pub enum Error {
     )]
     UnknownLearnerLimit {
         /// The id of that member.
-        member: state::MemberId,
+        member: pintle_state::MemberId,
     },
     /// The data of this member (its id in hexadecimal) differs from that of others.
     #[error("{0} found data inconsistency with peers")]
@@ -139,7 +139,7 @@ pub enum Error {
     )]
     TxnHarmsEtcd {
         /// The id of the member.
-        member: state::MemberId,
+        member: pintle_state::MemberId,
     },
     /// The request has no known kind.
     #[error("unknown method")]
@@ -152,15 +152,15 @@ pub enum Error {
     Storage(String),
 }
 
-impl From<mvcc::Error> for Error {
-    fn from(error: mvcc::Error) -> Self {
+impl From<pintle_mvcc::Error> for Error {
+    fn from(error: pintle_mvcc::Error) -> Self {
         match error {
-            mvcc::Error::Compacted => Self::Compacted,
-            mvcc::Error::FutureRevision => Self::FutureRevision,
+            pintle_mvcc::Error::Compacted => Self::Compacted,
+            pintle_mvcc::Error::FutureRevision => Self::FutureRevision,
             // The member is stopping, and with this error clients try another one.
-            mvcc::Error::Db(bolt::Error::Checksum { .. }) => Self::Stopped,
+            pintle_mvcc::Error::Db(pintle_bolt::Error::Checksum { .. }) => Self::Stopped,
             // The disk is stalled, and a client may repeat the read.
-            mvcc::Error::Db(bolt::Error::Io { source, .. })
+            pintle_mvcc::Error::Db(pintle_bolt::Error::Io { source, .. })
                 if source.kind() == std::io::ErrorKind::TimedOut =>
             {
                 Self::Timeout
@@ -175,16 +175,16 @@ impl From<mvcc::Error> for Error {
 pub enum Fatal {
     /// An error of the log or of a snapshot file.
     #[error(transparent)]
-    Wal(#[from] wal::Error),
+    Wal(#[from] pintle_wal::Error),
     /// An error of the state machine or its db file.
     #[error(transparent)]
-    State(#[from] state::Error),
+    State(#[from] pintle_state::Error),
     /// An error of the db file while it is committed, compacted or vacuumed.
     #[error(transparent)]
-    Storage(#[from] mvcc::Error),
+    Storage(#[from] pintle_mvcc::Error),
     /// An error while the db file was opened.
     #[error(transparent)]
-    Db(#[from] bolt::OpenError),
+    Db(#[from] pintle_bolt::OpenError),
     /// The db file does not match its checksums, or the keys of most other members.
     #[error(
         "the data in {0} is damaged: {what}. Nothing was deleted. `pintle check {0}` tells what \
@@ -200,19 +200,19 @@ pub enum Fatal {
     },
     /// Raft cannot start with these options or this log.
     #[error("raft: {0}")]
-    RaftStart(#[from] raft::StartError),
+    RaftStart(#[from] pintle_raft::StartError),
     /// Raft cannot continue.
     #[error("raft: {0}")]
-    RaftFailed(#[from] raft::Fatal),
+    RaftFailed(#[from] pintle_raft::Fatal),
     /// An error of raft's log in memory.
     #[error("raft: {0}")]
-    RaftStorage(#[from] raft::StorageError),
+    RaftStorage(#[from] pintle_raft::StorageError),
     /// An append or an apply was reported to raft out of order.
     #[error("raft: {0}")]
-    RaftOrder(#[from] raft::OutOfOrder),
+    RaftOrder(#[from] pintle_raft::OutOfOrder),
     /// Raft cannot apply a committed conf change.
     #[error("raft: {0}")]
-    ConfChange(#[from] raft::ConfChangeError),
+    ConfChange(#[from] pintle_raft::ConfChangeError),
     /// Raft has accepted a snapshot at this index, whose db file was not received.
     #[error("raft: a snapshot at index {0} without its db file")]
     SnapshotWithoutDb(u64),
@@ -251,7 +251,7 @@ pub enum Fatal {
          members are healthy, replace this one and keep its files; without --enable-v2 and the \
          file member/pintle/v2-keys, the member starts, and these keys are lost"
     )]
-    V2Snapshot(wal::Error),
+    V2Snapshot(pintle_wal::Error),
     /// There is a db file with data in this directory, but no log.
     #[error(
         "{} has a db file but no log. If a volume is missing, mount it. If the other members are \
@@ -277,7 +277,7 @@ pub enum Fatal {
         /// The index of the entry.
         index: u64,
         /// The problem with the entry.
-        reason: state::EntryError,
+        reason: pintle_state::EntryError,
     },
     /// The entry at this index changes several members at once, which etcd never proposes.
     #[error("cannot apply entry {0}: a conf change of several members")]
@@ -338,27 +338,31 @@ impl Fatal {
             | Self::DbWithoutLog(_)
             | Self::LogBehindDb { .. }
             | Self::Metadata(_)
-            | Self::State(state::Error::Record { .. }) => true,
-            Self::Storage(error) | Self::State(state::Error::Storage(error)) => error.is_damage(),
+            | Self::State(pintle_state::Error::Record { .. }) => true,
+            Self::Storage(error) | Self::State(pintle_state::Error::Storage(error)) => {
+                error.is_damage()
+            }
             Self::Db(error) => error.is_damage(),
-            Self::V2Snapshot(wal::Error::Io { source, .. }) => {
+            Self::V2Snapshot(pintle_wal::Error::Io { source, .. }) => {
                 source.kind() == std::io::ErrorKind::NotFound
             }
             Self::V2Snapshot(error) => matches!(
                 error,
-                wal::Error::EmptySnapshot | wal::Error::SnapshotCrc | wal::Error::SnapshotDecode(_)
+                pintle_wal::Error::EmptySnapshot
+                    | pintle_wal::Error::SnapshotCrc
+                    | pintle_wal::Error::SnapshotDecode(_)
             ),
             Self::Wal(error) => matches!(
                 error,
-                wal::Error::Crc { .. }
-                    | wal::Error::Decode { .. }
-                    | wal::Error::MissingSegment(_)
-                    | wal::Error::NoSegmentFor(_)
-                    | wal::Error::UnexpectedEof { .. }
-                    | wal::Error::MetadataConflict { .. }
-                    | wal::Error::SnapshotMismatch { .. }
-                    | wal::Error::SnapshotNotFound { .. }
-                    | wal::Error::EntriesMissing { .. }
+                pintle_wal::Error::Crc { .. }
+                    | pintle_wal::Error::Decode { .. }
+                    | pintle_wal::Error::MissingSegment(_)
+                    | pintle_wal::Error::NoSegmentFor(_)
+                    | pintle_wal::Error::UnexpectedEof { .. }
+                    | pintle_wal::Error::MetadataConflict { .. }
+                    | pintle_wal::Error::SnapshotMismatch { .. }
+                    | pintle_wal::Error::SnapshotNotFound { .. }
+                    | pintle_wal::Error::EntriesMissing { .. }
             ),
             _ => false,
         }

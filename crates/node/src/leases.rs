@@ -10,7 +10,7 @@
 //! Renewals are not in the log. The first guarantee holds because each new leader restarts all
 //! leases and adds an election timeout: a leader answers only if a quorum has confirmed it less
 //! than that long ago (`context::lessor`), and if no checkpoint would shorten the lease
-//! ([`state::LeaseExpiry`]).
+//! ([`pintle_state::LeaseExpiry`]).
 //!
 //! For the second, a renewal waits neither for other renewals nor for the disk, a forwarded one is
 //! repeated as soon as the leader changes (`context::forward`), and a leader that was out of reach
@@ -21,7 +21,7 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use state::LeaseId;
+use pintle_state::LeaseId;
 
 use crate::context::Context;
 use crate::context::lessor::Lessor;

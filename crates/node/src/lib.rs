@@ -69,7 +69,6 @@ pub use leases::Leases;
 pub use maintenance::Maintenance;
 pub use membership::Membership;
 pub use membership::cluster_version::Versions;
-pub use mvcc::HashKv;
 pub use node::Node;
 pub use observability::request_text::text;
 pub use options::{
@@ -78,10 +77,11 @@ pub use options::{
 };
 pub use peer_events::PeerEvents;
 pub use peer_events::incoming_snapshot::IncomingSnapshot;
+pub use pintle_mvcc::HashKv;
+pub use pintle_state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission};
 pub use raft_loop::{Tap, no_op_request};
 pub use reads::{RangeRead, Reads};
 pub use running::Running;
-pub use state::{AuthInfo, Image, Member, MemberId, Rejected, RequiredPermission};
 pub use status::Status;
 pub use stepped::{PendingRenewal, Stepped};
 pub use storage::db_snapshot::DbSnapshot;

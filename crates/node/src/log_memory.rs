@@ -1,6 +1,6 @@
 //! The limits of the log entries in memory, which are the same at a start as while a member runs.
 
-use raft::{LogIndex, MemStorage, Storage as _};
+use pintle_raft::{LogIndex, MemStorage, Storage as _};
 
 use crate::Options;
 use crate::wire::Payload;

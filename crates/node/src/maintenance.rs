@@ -7,7 +7,7 @@ mod quota_alarm;
 
 use std::sync::Arc;
 
-use mvcc::HashKv;
+use pintle_mvcc::HashKv;
 
 use crate::context::Context;
 use crate::driver::Driver;

@@ -8,9 +8,9 @@ mod no_leader_warning;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcdserverpb::Member as MemberPb;
-use raft::ConfChange;
-use state::{Member, MemberId};
+use pintle_proto::etcdserverpb::Member as MemberPb;
+use pintle_raft::ConfChange;
+use pintle_state::{Member, MemberId};
 use tokio::sync::oneshot;
 
 use crate::Error;
@@ -88,7 +88,7 @@ impl<'a> Membership<'a> {
         urls.sort();
         let now =
             i64::try_from(self.context.environment.clock.unix().as_secs()).unwrap_or(i64::MAX);
-        let id = state::member_id(&urls, "", Some(now));
+        let id = pintle_state::member_id(&urls, "", Some(now));
         let member = Member { id, peer_urls: urls, is_learner, ..Member::default() };
         if is_learner {
             version_compat::check_learner(self.driver.views().members.cluster_version())?;
@@ -143,7 +143,9 @@ impl<'a> Membership<'a> {
             |peers, leader| peers.promote(leader, id, token.clone()),
             |response| match response {
                 Ok(members) => Some(Ok(members)),
-                Err(PeerError::NotFound) => Some(Err(state::Rejected::MemberNotFound.into())),
+                Err(PeerError::NotFound) => {
+                    Some(Err(pintle_state::Rejected::MemberNotFound.into()))
+                }
                 Err(PeerError::Refused(text)) => Some(Err(promotion_error(&text))),
                 Err(PeerError::Timeout | PeerError::Unreachable(_)) => None,
             },
@@ -253,7 +255,7 @@ impl<'a> Membership<'a> {
     async fn check_promote(self, id: MemberId) -> Result<(), Error> {
         let indexes = self.driver.with_raft_loop(move |raft_loop| {
             let status = raft_loop.status();
-            if status.soft_state.role != raft::StateRole::Leader {
+            if status.soft_state.role != pintle_raft::StateRole::Leader {
                 return Err(Error::NotLeader);
             }
             let matched = |id: u64| {
@@ -264,7 +266,7 @@ impl<'a> Membership<'a> {
         });
         let (learner, own) = indexes.await??;
         let Some(learner) = learner else {
-            return Err(Error::Rejected(state::Rejected::MemberNotFound));
+            return Err(Error::Rejected(pintle_state::Rejected::MemberNotFound));
         };
         let percent = learner as f64 / own.max(1) as f64;
         if percent < LEARNER_READY_RATIO {
@@ -302,9 +304,9 @@ fn promotion_error(text: &str) -> Error {
     if text.contains("can only promote a learner member which is in sync with leader") {
         Error::LearnerNotReady
     } else if text.contains("can only promote a learner member") {
-        Error::Rejected(state::Rejected::MemberNotLearner)
+        Error::Rejected(pintle_state::Rejected::MemberNotLearner)
     } else {
-        let refused = [state::Rejected::PermissionDenied, state::Rejected::UserEmpty]
+        let refused = [pintle_state::Rejected::PermissionDenied, pintle_state::Rejected::UserEmpty]
             .map(Error::Rejected)
             .into_iter()
             .chain([Error::InvalidAuthToken])

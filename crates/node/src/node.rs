@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mvcc::Hub;
-use proto::etcdserverpb::{InternalRaftRequest, ResponseHeader};
-use state::Reply;
+use pintle_mvcc::Hub;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, ResponseHeader};
+use pintle_state::Reply;
 use tokio::runtime::Runtime;
 
 use crate::context::Context;

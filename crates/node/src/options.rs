@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, Disk};
-use state::Member;
-use v2store::UnixTime;
+use pintle_env::{Clock, Disk};
+use pintle_state::Member;
+use pintle_v2store::UnixTime;
 
 pub use groups::{
     AutoCompaction, CompactionOptions, Protections, RaftOptions, RejoinOptions, StorageOptions,
@@ -121,7 +121,7 @@ impl Bootstrap {
         let members = members.into_iter().map(|(name, urls)| {
             let mut peer_urls: Vec<String> = urls.into_iter().map(Into::into).collect();
             peer_urls.sort();
-            let id = state::member_id(&peer_urls, token, None);
+            let id = pintle_state::member_id(&peer_urls, token, None);
             Member { id, peer_urls, name: name.into(), ..Member::default() }
         });
         let mut members: Vec<_> = members.collect();
@@ -185,7 +185,7 @@ impl Options {
             simple_token_ttl: Some(Duration::from_secs(300)),
             recent_events_bytes: 2 << 20,
             enable_v2: false,
-            v2_history_len: v2store::DEFAULT_HISTORY_LEN,
+            v2_history_len: pintle_v2store::DEFAULT_HISTORY_LEN,
             process_id: 0,
             hold_cpu: false,
             raft: RaftOptions::default(),

@@ -4,8 +4,8 @@ pub(crate) mod incoming_snapshot;
 
 use std::sync::Arc;
 
-use proto::raftpb;
-use raft::NodeId;
+use pintle_proto::raftpb;
+use pintle_raft::NodeId;
 
 use crate::context::Context;
 use crate::driver::Driver;

@@ -39,12 +39,12 @@ mod v2;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Random;
-use mvcc::CompactJob;
-use raft::{
+use pintle_env::Random;
+use pintle_mvcc::CompactJob;
+use pintle_raft::{
     HardState, LogIndex, MemStorage, NodeId, RawNode, Ready, SoftState, StateRole, Storage as _,
 };
-use state::{Reply, State};
+use pintle_state::{Reply, State};
 
 use crate::Fatal;
 use crate::context::Context;
@@ -139,7 +139,7 @@ pub(crate) struct Flush {
     /// The number of commits after which the db file has everything applied before the flush.
     pub(crate) commits: u64,
     /// The db file that is flushed. A snapshot may replace it.
-    pub(crate) backend: mvcc::Backend,
+    pub(crate) backend: pintle_mvcc::Backend,
 }
 
 /// Work that a step leaves to other threads.
@@ -150,7 +150,7 @@ pub(crate) struct FollowUp {
     /// Compactions to run.
     pub(crate) compactions: Vec<CompactJob>,
     /// A log segment to prepare.
-    pub(crate) next_segment: Option<wal::NextSegmentJob>,
+    pub(crate) next_segment: Option<pintle_wal::NextSegmentJob>,
     /// Records to write to the log.
     pub(crate) log: Option<LogJob>,
     /// The file of a snapshot to write. [`Command::SnapshotWritten`] reports the end.
@@ -162,9 +162,9 @@ pub(crate) struct FollowUp {
     /// Old entries to read for other members.
     pub(crate) log_reads: Vec<LogReadJob>,
     /// A request to apply, for which all later entries wait.
-    pub(crate) long_apply: Option<state::LongApply>,
+    pub(crate) long_apply: Option<pintle_state::LongApply>,
     /// The new state, if a snapshot was installed.
-    pub(crate) replaced: Option<state::Views>,
+    pub(crate) replaced: Option<pintle_state::Views>,
 }
 
 /// Steps the raft node, the log and the state machine of a member.
@@ -173,8 +173,8 @@ pub(crate) struct RaftLoop {
     parts: Parts,
     options: RaftLoopOptions,
     ready: Ready<Payload>,
-    released: Vec<raft::Message<Payload>>,
-    outbox: Vec<proto::raftpb::Message>,
+    released: Vec<pintle_raft::Message<Payload>>,
+    outbox: Vec<pintle_proto::raftpb::Message>,
     follow_up: FollowUp,
     proposals: Proposals,
     batch: Batch,
@@ -512,9 +512,9 @@ impl RaftLoop {
         }
         let backend = self.parts.state.views().backend.clone();
         // First the sealed buffer, then the changes applied since.
-        backend.commit_sealed().map_err(mvcc::Error::from)?;
+        backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
         self.parts.state.seal();
-        backend.commit_sealed().map_err(mvcc::Error::from)?;
+        backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
         self.queue_append(&[]);
         self.write_now()?;
         let due = self.parts.snapshots.due_snapshot_at_stop(&self.parts.state);
@@ -567,7 +567,7 @@ impl RaftLoop {
         &self.parts.state
     }
 
-    pub(crate) fn status(&self) -> raft::Status<'_> {
+    pub(crate) fn status(&self) -> pintle_raft::Status<'_> {
         self.parts.raft.status()
     }
 
@@ -578,13 +578,13 @@ impl RaftLoop {
     }
 
     /// Returns a log entry if it is in memory.
-    pub(crate) fn log_entry(&self, index: u64) -> Option<proto::raftpb::Entry> {
+    pub(crate) fn log_entry(&self, index: u64) -> Option<pintle_proto::raftpb::Entry> {
         let mut found = Vec::new();
         let at = LogIndex(index);
         self.parts.raft.storage().entries(at..at.next(), u64::MAX, &mut found).ok()?;
         found.pop().map(|entry| {
             let (kind, data) = wire::entry_data(&entry.body);
-            proto::raftpb::Entry {
+            pintle_proto::raftpb::Entry {
                 r#type: Some(kind as i32),
                 term: Some(entry.id.term.0),
                 index: Some(entry.id.index.0),

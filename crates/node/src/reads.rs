@@ -4,10 +4,10 @@ mod running_read;
 
 use std::sync::Arc;
 
-use mvcc::{KeyRange, Range, RangeSize, Reader, RemainingRows};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
-use state::{RangeReply, TxnReply, Views};
+use pintle_mvcc::{KeyRange, Range, RangeSize, Reader, RemainingRows};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_state::{RangeReply, TxnReply, Views};
 
 use crate::Error;
 use crate::context::Context;
@@ -55,7 +55,7 @@ impl<'a> Reads<'a> {
         if request.range_end.is_empty() {
             return RangeSize::default();
         }
-        self.driver.views().reader.estimate_size(&state::to_mvcc_range(request))
+        self.driver.views().reader.estimate_size(&pintle_state::to_mvcc_range(request))
     }
 
     /// Estimates the rows in the reply to a delete. The index no longer has their memory then.
@@ -73,7 +73,7 @@ impl<'a> Reads<'a> {
         let size_of_op = |op: &RequestOp| match &op.request {
             Some(Request::RequestRange(range)) => self.size_of_range(range),
             Some(Request::RequestDeleteRange(delete)) => self.size_of_delete(delete),
-            Some(Request::RequestTxn(nested)) => proto::descend(|| self.size_of_txn(nested)),
+            Some(Request::RequestTxn(nested)) => pintle_proto::descend(|| self.size_of_txn(nested)),
             Some(Request::RequestPut(_)) | None => RangeSize::default(),
         };
         let [success, failure] = [&request.success, &request.failure]
@@ -118,7 +118,7 @@ impl<'a> Reads<'a> {
         size: RangeSize,
         max_bytes: usize,
     ) -> Result<RangeRead, Error> {
-        let range = state::to_mvcc_range(request);
+        let range = pintle_state::to_mvcc_range(request);
         let reader = self.driver.views().reader.clone();
         let is_short = is_short(reader.estimate_rows(&range, INLINE_ROWS), size);
         // The read counts itself: on a blocking thread, it goes on if the caller gives up.
@@ -150,7 +150,7 @@ impl<'a> Reads<'a> {
     ) -> Result<TxnReply, Error> {
         let mut read = RunningRead::new(self.driver, self.context, ReadRequest::Txn(request));
         let outcome = async {
-            read.confirm(state::is_serializable(request)).await?;
+            read.confirm(pintle_state::is_serializable(request)).await?;
             permit.await?;
             self.txn(request, size).await
         };
@@ -175,7 +175,7 @@ impl<'a> Reads<'a> {
 
 fn read_and_count(views: &Views, txn: &TxnRequest, metrics: &Metrics) -> Result<TxnReply, Error> {
     let reply = views.read_txn(txn).map_err(|error| match error {
-        state::Error::Storage(error) => Error::from(error),
+        pintle_state::Error::Storage(error) => Error::from(error),
         error => Error::Storage(error.to_string()),
     })??;
     KeyOpCounts::of_reads(txn, &reply).count(metrics);
@@ -200,7 +200,7 @@ fn rows_of_txn(reader: &Reader, txn: &TxnRequest) -> usize {
         .iter()
         .map(|compare| Range::of(KeyRange::new(compare.key.clone(), compare.range_end.clone())));
     let ranges = txn.success.iter().chain(&txn.failure).filter_map(|op| match &op.request {
-        Some(Request::RequestRange(range)) => Some(state::to_mvcc_range(range)),
+        Some(Request::RequestRange(range)) => Some(pintle_state::to_mvcc_range(range)),
         _ => None,
     });
     let mut rows: usize = 0;

@@ -7,10 +7,10 @@ mod threads;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::TimedDisk;
-use proto::etcdserverpb::InternalRaftRequest;
-use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use state::MemberId;
+use pintle_env::TimedDisk;
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use pintle_state::MemberId;
 use tokio::sync::watch;
 
 use crate::bootstrap::{Bootstrapped, bootstrap};

@@ -2,8 +2,10 @@
 
 mod gauges;
 
-use proto::etcdserverpb::{AlarmMember, AlarmType, DowngradeInfo, ResponseHeader, StatusResponse};
-use state::Views;
+use pintle_proto::etcdserverpb::{
+    AlarmMember, AlarmType, DowngradeInfo, ResponseHeader, StatusResponse,
+};
+use pintle_state::Views;
 use tokio::sync::watch;
 
 use crate::context::Context;

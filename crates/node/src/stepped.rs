@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::task::{self, Waker};
 use std::time::Duration;
 
-use mvcc::{CompactJob, CompactionProgress};
-use proto::etcdserverpb::InternalRaftRequest;
-use raft::NodeId;
-use state::{MemberChange, Reply};
+use pintle_mvcc::{CompactJob, CompactionProgress};
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_raft::NodeId;
+use pintle_state::{MemberChange, Reply};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
@@ -50,7 +50,7 @@ pub struct Stepped {
     own_read: Option<oneshot::Receiver<Result<(), Error>>>,
     pending_requests: BTreeMap<u64, oneshot::Receiver<Result<AppliedRequest, Error>>>,
     compactions: VecDeque<CompactJob>,
-    segments: VecDeque<wal::NextSegmentJob>,
+    segments: VecDeque<pintle_wal::NextSegmentJob>,
     /// The work of other threads that ends with a command, by the time at which it does.
     jobs: Vec<(Duration, Job)>,
     job_time: Duration,
@@ -116,7 +116,7 @@ impl Stepped {
             self.jobs.push((now + self.job_time, Box::new(|| Command::Applied(job.run().into()))));
         }
         if follow_up.replaced.is_some() {
-            save_checksums(self.views().backend.db()).map_err(mvcc::Error::from)?;
+            save_checksums(self.views().backend.db()).map_err(pintle_mvcc::Error::from)?;
             self.compactions.clear();
         }
         self.compactions.extend(follow_up.compactions);
@@ -170,20 +170,20 @@ impl Stepped {
 
     /// Commits the sealed buffer to the db file. Returns whether there was one.
     pub fn commit_sealed(&mut self) -> Result<bool, Fatal> {
-        let committed = self.views().backend.commit_sealed().map_err(mvcc::Error::from)?;
+        let committed = self.views().backend.commit_sealed().map_err(pintle_mvcc::Error::from)?;
         Ok(committed.is_some())
     }
 
     /// Runs a step of the vacuum if it is due. Returns whether it was.
     pub fn vacuum(&mut self, now: Duration) -> Result<bool, Fatal> {
         let backend = &self.raft_loop.state().views().backend;
-        Ok(self.vacuum.step(backend.db(), || now).map_err(mvcc::Error::from)?)
+        Ok(self.vacuum.step(backend.db(), || now).map_err(pintle_mvcc::Error::from)?)
     }
 
     /// Runs a step of the scrub if it is due.
     pub fn scrub(&mut self, now: Duration) -> Result<(), Fatal> {
         let db = self.raft_loop.state().views().backend.db();
-        Ok(self.scrub.step(db, now).map(drop).map_err(mvcc::Error::from)?)
+        Ok(self.scrub.step(db, now).map(drop).map_err(pintle_mvcc::Error::from)?)
     }
 
     /// Returns the error for damage that any reader has found. The next step fails with it.

@@ -31,9 +31,9 @@ pub(crate) use leadership::{LeaderAction, LeaderObservations, Reason};
 pub(crate) use peers::KnownMember;
 pub use peers::PeerReport;
 use peers::PeerTable;
+use pintle_state::Member;
 pub(crate) use slow_log::LogPositions;
 use slow_log::SyncComparison;
-use state::Member;
 
 use crate::Options;
 

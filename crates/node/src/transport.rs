@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::etcdserverpb::Member;
-use proto::raftpb;
+use pintle_proto::etcdserverpb::Member;
+use pintle_proto::raftpb;
 use tokio::sync::Notify;
 
 use crate::{AppendStats, DbSnapshot, HashKv, PeerReport, Question, SnapshotMessage};
@@ -31,8 +31,8 @@ pub struct Peer {
     pub is_learner: bool,
 }
 
-impl From<state::Member> for Peer {
-    fn from(member: state::Member) -> Self {
+impl From<pintle_state::Member> for Peer {
+    fn from(member: pintle_state::Member) -> Self {
         Self { id: member.id.0, urls: member.peer_urls, is_learner: member.is_learner }
     }
 }

@@ -3,9 +3,9 @@
 pub(crate) mod member_stats;
 mod support_check;
 
-use proto::etcdserverpb::{InternalRaftRequest, Request};
-use state::Reply;
-use v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request};
+use pintle_state::Reply;
+use pintle_v2store::{MemberState, Reader, Stats, UnixTime, WatchRequest, Watcher, WriteResult};
 
 use crate::Error;
 use crate::context::Context;
@@ -46,7 +46,7 @@ impl<'a> V2<'a> {
     }
 
     /// Begins a watch of the key tree of this member.
-    pub fn watch(self, request: WatchRequest<'_>) -> Result<Watcher, v2store::Error> {
+    pub fn watch(self, request: WatchRequest<'_>) -> Result<Watcher, pintle_v2store::Error> {
         self.context.metrics.v2().watch_requests.inc();
         self.driver.v2_tree.watch(request)
     }

@@ -7,9 +7,9 @@ pub(crate) mod version_compat;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb::InternalRaftRequest;
-use proto::{Message as _, raftpb};
-use raft::{
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_proto::{Message as _, raftpb};
+use pintle_raft::{
     ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfState, Entry,
     EntryBody, EntryId, HardState, LogIndex, NodeId, Term,
 };
@@ -26,7 +26,7 @@ pub(crate) struct Payload {
     pub(crate) request: Option<Arc<InternalRaftRequest>>,
 }
 
-impl raft::Payload for Payload {
+impl pintle_raft::Payload for Payload {
     fn size(&self) -> usize {
         self.encoded.len()
     }

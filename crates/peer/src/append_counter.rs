@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use node::{AppendRate, FollowerStats, Latency};
-use proto::raftpb::{Message, MessageType};
+use pintle_node::{AppendRate, FollowerStats, Latency};
+use pintle_proto::raftpb::{Message, MessageType};
 use tokio::time::Instant;
 
 /// Number of appends from which the rate is computed.
@@ -186,7 +186,7 @@ impl AppendCounter {
 
 #[cfg(test)]
 mod tests {
-    use proto::raftpb::Entry;
+    use pintle_proto::raftpb::Entry;
 
     use super::*;
 

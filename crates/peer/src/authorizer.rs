@@ -5,7 +5,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 
 /// The future result of an authorization.
-pub type AuthorizationFuture = Pin<Box<dyn Future<Output = Result<(), node::Error>> + Send>>;
+pub type AuthorizationFuture = Pin<Box<dyn Future<Output = Result<(), pintle_node::Error>> + Send>>;
 
 /// Checks the permissions of users whose requests arrive at a peer URL. This crate does not
 /// interpret tokens.

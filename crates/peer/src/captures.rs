@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use bytes::BytesMut;
-use proto::Message as _;
-use proto::raftpb::{Message, MessageType};
-use testkit::{ETCD_DATA, TempDir, unpack_fixture};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{Message, MessageType};
+use pintle_testkit::{ETCD_DATA, TempDir, unpack_fixture};
 
 use crate::codec::{Decoder, Encoder, StreamType};
 use crate::headers;

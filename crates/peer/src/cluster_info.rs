@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use http::{Method, Request};
-use proto::etcdserverpb::Member;
+use pintle_proto::etcdserverpb::Member;
 use serde::{Deserialize, Serialize};
 
 use crate::headers;

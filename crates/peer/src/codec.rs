@@ -1,8 +1,8 @@
 //! The two formats of messages in streams.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use proto::Message as _;
-use proto::raftpb::{Entry, Message, MessageType};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{Entry, Message, MessageType};
 
 /// Upper limit of a message's size. Larger messages are refused.
 const MAX_MESSAGE_BYTES: u64 = 512 << 20;
@@ -114,7 +114,7 @@ impl Encoder {
     }
 }
 
-fn put_with_length(message: &impl proto::Message, out: &mut BytesMut) {
+fn put_with_length(message: &impl pintle_proto::Message, out: &mut BytesMut) {
     let start = out.len();
     out.put_u64(0);
     message.encode(out).expect("the buffer grows");
@@ -286,7 +286,7 @@ fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(*bytes))
 }
 
-fn malformed(error: proto::DecodeError) -> CodecError {
+fn malformed(error: pintle_proto::DecodeError) -> CodecError {
     CodecError::Malformed(error.to_string())
 }
 

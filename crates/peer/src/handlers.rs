@@ -9,13 +9,13 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use node::{Node, PeerVersion};
-use proto::Message as _;
-use proto::etcdserverpb::{
+use pintle_node::{Node, PeerVersion};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveResponse, Member, ResponseHeader,
 };
-use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
-use proto::raftpb::Message;
+use pintle_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use pintle_proto::raftpb::Message;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Notify;
@@ -114,7 +114,7 @@ pub(crate) async fn handle(
         path if path.starts_with("/raft/stream/") => {
             let mut response = attach_stream(shared, &node, &request, close_connection);
             // etcd's members check the version before the status.
-            let version = HeaderValue::from_static(node::SERVER_VERSION);
+            let version = HeaderValue::from_static(pintle_node::SERVER_VERSION);
             response.headers_mut().insert(headers::SERVER_VERSION, version);
             response
         }
@@ -166,7 +166,7 @@ fn reject_request(shared: &Shared, headers: &HeaderMap, rejection: Rejection) ->
         tracing::warn!(
             "local-member-id" = format!("{:x}", shared.identity.member_id),
             "local-member-cluster-id" = format!("{:x}", shared.identity.cluster_id),
-            "local-member-server-version" = node::SERVER_VERSION,
+            "local-member-server-version" = pintle_node::SERVER_VERSION,
             "local-member-server-minimum-cluster-version" = headers::MIN_SUPPORTED_VERSION_TEXT,
             "remote-peer-server-name" = format!("{sender:x}"),
             "remote-peer-server-version" = header(&headers::SERVER_VERSION),
@@ -438,16 +438,16 @@ async fn promote_member(
     match result {
         Ok(members) => new_response(StatusCode::OK, "application/json", members_json(&members)),
         // The forwarding member compares these texts.
-        Err(node::Error::Rejected(node::Rejected::MemberNotFound)) => {
+        Err(pintle_node::Error::Rejected(pintle_node::Rejected::MemberNotFound)) => {
             error_response(StatusCode::NOT_FOUND, "membership: ID not found")
         }
-        Err(node::Error::Rejected(error @ node::Rejected::MemberNotLearner)) => {
+        Err(pintle_node::Error::Rejected(error @ pintle_node::Rejected::MemberNotLearner)) => {
             error_response(StatusCode::PRECONDITION_FAILED, &format!("membership: {error}"))
         }
-        Err(error @ node::Error::LearnerNotReady) => {
+        Err(error @ pintle_node::Error::LearnerNotReady) => {
             error_response(StatusCode::PRECONDITION_FAILED, &format!("etcdserver: {error}"))
         }
-        Err(node::Error::Timeout) => {
+        Err(pintle_node::Error::Timeout) => {
             error_response(StatusCode::REQUEST_TIMEOUT, "etcdserver: request timed out")
         }
         Err(error) => {
@@ -457,9 +457,9 @@ async fn promote_member(
 }
 
 /// Returns the response to a failed lease request.
-fn lease_error_response(error: &node::Error) -> HttpResponse {
+fn lease_error_response(error: &pintle_node::Error) -> HttpResponse {
     match error {
-        node::Error::Timeout => error_response(
+        pintle_node::Error::Timeout => error_response(
             StatusCode::REQUEST_TIMEOUT,
             "waiting for node to catch up its applied index has timed out",
         ),
@@ -536,7 +536,7 @@ async fn lease_time_to_live(
             new_response(StatusCode::OK, "application/protobuf", response.encode_to_vec())
         }
         Ok(None) => lease_not_found(),
-        Err(node::Error::NotPrimary) => {
+        Err(pintle_node::Error::NotPrimary) => {
             error_response(StatusCode::INTERNAL_SERVER_ERROR, "not a primary lessor")
         }
         Err(error) => lease_error_response(&error),

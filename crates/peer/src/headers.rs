@@ -1,8 +1,8 @@
 //! Headers of requests between members: sender, recipient, cluster and versions.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
-use node::MemberId;
-use node::rejoin::StreamRequest;
+use pintle_node::MemberId;
+use pintle_node::rejoin::StreamRequest;
 
 use crate::rejection::Rejection;
 
@@ -52,7 +52,7 @@ pub(crate) fn insert_identity(
 ) {
     insert_id(headers, SERVER_FROM, member_id);
     insert_id(headers, CLUSTER_ID, cluster_id);
-    headers.insert(SERVER_VERSION, HeaderValue::from_static(node::SERVER_VERSION));
+    headers.insert(SERVER_VERSION, HeaderValue::from_static(pintle_node::SERVER_VERSION));
     headers.insert(MIN_CLUSTER_VERSION, HeaderValue::from_static(MIN_SUPPORTED_VERSION_TEXT));
     if let Ok(urls) = HeaderValue::from_str(&urls.join(",")) {
         headers.insert(PEER_URLS, urls);
@@ -90,7 +90,7 @@ pub fn peer_urls(headers: &HeaderMap) -> Vec<String> {
 pub(crate) fn check_compatibility(headers: &HeaderMap, cluster_id: u64) -> Result<(), Rejection> {
     // etcd 2.0 does not send these headers.
     let version = |name| get_text(headers, name).map_or(Version::parse("2.0.0"), Version::parse);
-    let own = Version::parse(node::SERVER_VERSION);
+    let own = Version::parse(pintle_node::SERVER_VERSION);
     let is_compatible = match (version(&SERVER_VERSION), version(&MIN_CLUSTER_VERSION), own) {
         (Some(sender), Some(min_version), Some(own)) => {
             sender.major_minor() >= MIN_SUPPORTED_VERSION.major_minor()

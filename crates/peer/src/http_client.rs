@@ -12,8 +12,8 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-pub use net::Dialer;
-use net::Url;
+pub use pintle_net::Dialer;
+use pintle_net::Url;
 
 use crate::headers;
 use crate::write_timeout::WriteTimeoutStream;

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::{PeerError, PeerResponse};
-use proto::Message as _;
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use pintle_node::{PeerError, PeerResponse};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::http_client::MAX_IDLE_CONNECTIONS;

@@ -17,8 +17,8 @@
 //! All of this runs on its own thread, so that heartbeats never wait for clients.
 //!
 //! Invariants:
-//! - The methods of [`node::PeerTransport`] never block. Every queue has a bound; messages that do
-//!   not fit are dropped and reported.
+//! - The methods of [`pintle_node::PeerTransport`] never block. Every queue has a bound; messages
+//!   that do not fit are dropped and reported.
 //! - Only removed members receive the statuses 403 and 410: etcd's members stop for good when they
 //!   receive one. So does this member, if the response names its removal as the reason.
 //! - If the connection of an active stream breaks, this is reported at once, so that members that

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::rejoin::{DataState, Founding, PeerStatus};
-use node::{BackupRole, PeerReport};
+use pintle_node::rejoin::{DataState, Founding, PeerStatus};
+use pintle_node::{BackupRole, PeerReport};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster_info;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
-use proto::Message as _;
-use proto::raftpb::Message;
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::Message;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::append_counter::is_append;

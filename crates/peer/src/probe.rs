@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::{PeerError, PeerHealth};
+use pintle_node::{PeerError, PeerHealth};
 use serde::Deserialize;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use proto::raftpb::{Message, MessageType};
+use pintle_proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use net::{AcceptedStream, BoundSocket, Connection, ConnectionLimit, LocalAddress, Security};
+use pintle_net::{
+    AcceptedStream, BoundSocket, Connection, ConnectionLimit, LocalAddress, Security,
+};
 use tokio::sync::Notify;
 
 use crate::authorizer::Authorizer;
@@ -48,7 +50,7 @@ impl Server {
         let stopped = async move {
             let _ = stop.wait_for(|stop| *stop).await;
         };
-        self.shared.runtime.spawn(net::accept_loop(listener, stopped, serve, |error| {
+        self.shared.runtime.spawn(pintle_net::accept_loop(listener, stopped, serve, |error| {
             tracing::warn!(%error, "failed to accept a peer's connection");
         }));
         Ok(address)

@@ -7,10 +7,10 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use node::{IncomingSnapshot, Node};
+use pintle_node::{IncomingSnapshot, Node};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{Message, MessageType};
 use prometheus::IntGauge;
-use proto::Message as _;
-use proto::raftpb::{Message, MessageType};
 use tokio::time::Instant;
 
 use crate::handlers::{
@@ -160,7 +160,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-message-size-bytes" = size,
-            "incoming-snapshot-message-size" = goformat::human_bytes(size),
+            "incoming-snapshot-message-size" = pintle_goformat::human_bytes(size),
             "receiving database snapshot"
         );
         shared.metrics.received_bytes.with_label_values(&[from]).inc_by(size);
@@ -191,7 +191,7 @@ impl<'a> SnapshotDownload<'a> {
             "remote-snapshot-sender-id" = from,
             "incoming-snapshot-index" = index,
             "incoming-snapshot-size-bytes" = self.bytes,
-            "incoming-snapshot-size" = goformat::human_bytes(self.bytes),
+            "incoming-snapshot-size" = pintle_goformat::human_bytes(self.bytes),
             "download-took" = ?started.elapsed(),
             "received and saved database snapshot"
         );
@@ -202,7 +202,7 @@ impl<'a> SnapshotDownload<'a> {
     }
 }
 
-fn internal_error(from: &str, index: u64, error: &node::Error) -> HttpResponse {
+fn internal_error(from: &str, index: u64, error: &pintle_node::Error) -> HttpResponse {
     log_and_respond(from, index, (StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))
 }
 

@@ -10,8 +10,8 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use http::{HeaderValue, Method, Request, Uri, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Frame;
-use node::{DbSnapshot, SnapshotMessage};
-use proto::Message as _;
+use pintle_node::{DbSnapshot, SnapshotMessage};
+use pintle_proto::Message as _;
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -70,7 +70,7 @@ async fn send_and_log(
         "snapshot-index" = index,
         "remote-peer-id" = peer.id_text,
         bytes = size,
-        size = goformat::human_bytes(size),
+        size = pintle_goformat::human_bytes(size),
         "sending database snapshot"
     );
     let labels = [peer.id_text.as_str()];
@@ -93,7 +93,7 @@ async fn send_and_log(
                 "snapshot-index" = index,
                 "remote-peer-id" = peer.id_text,
                 bytes = size,
-                size = goformat::human_bytes(size),
+                size = pintle_goformat::human_bytes(size),
                 "sent database snapshot"
             );
             true

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use proto::raftpb::MessageType;
+use pintle_proto::raftpb::MessageType;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 

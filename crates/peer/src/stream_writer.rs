@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use hyper::body::Frame;
+use pintle_proto::raftpb::Message;
 use prometheus::IntCounter;
-use proto::raftpb::Message;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep};
 
@@ -238,7 +238,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use hyper::body::Body as _;
-    use proto::raftpb::MessageType;
+    use pintle_proto::raftpb::MessageType;
 
     use super::*;
 

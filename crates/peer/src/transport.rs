@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
-use node::{
+use pintle_node::{
     AppendStats, DbSnapshot, HashKv, LeaseTimeToLive, Node, Peer, PeerError, PeerHash, PeerHealth,
     PeerReport, PeerResponse, PeerTransport, PeerVersion, SnapshotMessage,
 };
-use proto::Message as _;
-use proto::etcdserverpb::{LeaseTimeToLiveRequest, Member};
-use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
-use proto::raftpb;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{LeaseTimeToLiveRequest, Member};
+use pintle_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use pintle_proto::raftpb;
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -109,7 +109,7 @@ impl Transport {
             stop,
         });
         runtime.spawn(url_mismatch::watch(Arc::clone(&shared)));
-        let thread = env::spawn_thread("peer", move || {
+        let thread = pintle_env::spawn_thread("peer", move || {
             let _ = runtime.block_on(stopped.wait_for(|stop| *stop));
             // Remaining tasks end with the runtime.
             runtime.shutdown_timeout(BLOCKING_WORK_TIMEOUT);
@@ -476,7 +476,7 @@ impl PeerTransport for Transport {
         })
     }
 
-    fn status(&self, member: u64) -> PeerResponse<node::rejoin::PeerStatus> {
+    fn status(&self, member: u64) -> PeerResponse<pintle_node::rejoin::PeerStatus> {
         let shared = Arc::clone(&self.shared);
         self.shared.spawn_request(async move {
             let response = shared.request(member, || get(crate::member_status::PATH)).await;

@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::Url;
-use proto::etcdserverpb::Member;
+use pintle_net::Url;
+use pintle_proto::etcdserverpb::Member;
 
 use crate::member_status;
 use crate::transport::Shared;
@@ -35,7 +35,7 @@ impl Mismatch {
     /// none that is of use.
     fn find(member: &Member, advertised: &[String]) -> Option<Mismatch> {
         let is_known = !advertised.is_empty() && advertised != [DEFAULT_URL];
-        let differs = is_known && !net::have_common_url(&member.peer_urls, advertised);
+        let differs = is_known && !pintle_net::have_common_url(&member.peer_urls, advertised);
         (differs && advertised.iter().all(|url| is_safe_in_a_command(url))).then(|| Mismatch {
             member_id: member.id,
             listed: member.peer_urls.clone(),

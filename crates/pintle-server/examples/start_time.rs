@@ -5,9 +5,9 @@
 use std::error::Error;
 use std::time::Duration;
 
-use env::{Clock as _, RealClock};
+use pintle_env::{Clock as _, RealClock};
 use pintle_server::{Config, Member};
-use testkit::TempDir;
+use pintle_testkit::TempDir;
 
 const ROUNDS: usize = 100;
 

@@ -10,10 +10,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{Audit, AuditFilter, AuditLine, Services};
-use config::MemberConfig;
-use env::RealClock;
-use logging::RotatingFile;
+use pintle_api::{Audit, AuditFilter, AuditLine, Services};
+use pintle_config::MemberConfig;
+use pintle_env::RealClock;
+use pintle_logging::RotatingFile;
 
 /// Longest time until the thread notices that it has to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -72,7 +72,7 @@ impl AuditLogWriter {
         let stopping = Arc::new(AtomicBool::new(false));
         let thread_stopping = Arc::clone(&stopping);
         let (running, ended) = channel();
-        let thread = env::spawn_thread("audit", move || {
+        let thread = pintle_env::spawn_thread("audit", move || {
             write(append, &lines, &thread_stopping);
             drop(running);
         })?;

@@ -22,14 +22,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::{BackupHandlers, Services};
-use backup::{Buffer, Directory, Identity, Keys, RunId, Store};
-use config::MemberConfig;
-use datadir::{MemberDir, OwnFile};
-use env::{Disk, RealClock, RealDisk};
-use node::{BackupEvent, BackupTargetId, Node};
+use pintle_api::{BackupHandlers, Services};
+use pintle_backup::{Buffer, Directory, Identity, Keys, RunId, Store};
+use pintle_config::MemberConfig;
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::{Disk, RealClock, RealDisk};
+use pintle_node::{BackupEvent, BackupTargetId, Node};
+use pintle_targets::TargetUrl;
 use sha2::{Digest as _, Sha256};
-use targets::TargetUrl;
 
 use metrics::{Families, TargetMetrics};
 
@@ -57,7 +57,7 @@ struct Target {
     identity: Mutex<Identity>,
     /// The directory in which the identity is recorded.
     identity_files: Directory,
-    options: config::Backups,
+    options: pintle_config::Backups,
     node: Node,
     metrics: TargetMetrics,
     /// The directory for the temporary files of this target.
@@ -81,7 +81,7 @@ pub(crate) fn open_stores(config: &MemberConfig) -> Result<Vec<Store>, String> {
     let keys = Keys::read(&config.backups.key_file).map_err(|error| error.to_string())?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let targets = config.backups.urls.iter().map(|url| {
-        let target = targets::open(url, &disk, &targets::process_variable);
+        let target = pintle_targets::open(url, &disk, &pintle_targets::process_variable);
         let target = target.map_err(|problem| format!("--backup-url {problem}"))?;
         Ok(Store::new(target, keys.clone()).with_place(url.place()))
     });
@@ -113,7 +113,7 @@ impl Backups {
             let place = hash_of_place(url);
             let identity = Identity::read(&files, &place, node.cluster_id(), config.name.clone());
             // The status of the members is public, so it has no URL.
-            let shared = short_hash(&url.place_with(&targets::process_variable));
+            let shared = short_hash(&url.place_with(&pintle_targets::process_variable));
             Arc::new(Target {
                 id: node.backups().add_target(shared, url.is_bucket(), config.backups.log_interval),
                 identity: Mutex::new(identity),
@@ -135,7 +135,7 @@ impl Backups {
         let (running, ended) = mpsc::channel();
         let backups = Self { targets: targets.collect(), ended };
         let buffers = backups.targets.iter().map(|target| target.buffer.clone()).collect();
-        node.backups().set_tap(|views| Box::new(backup::tap(buffers, views)));
+        node.backups().set_tap(|views| Box::new(pintle_backup::tap(buffers, views)));
         for target in &backups.targets {
             if let Some(number) = target.identity().history {
                 target.note(BackupEvent::History(number));
@@ -194,7 +194,7 @@ fn spawn(
         work();
         drop(running);
     };
-    env::spawn_thread(name, work).map(drop)
+    pintle_env::spawn_thread(name, work).map(drop)
 }
 
 impl Target {

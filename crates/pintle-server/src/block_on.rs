@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use env::{Clock as _, RealClock};
+use pintle_env::{Clock as _, RealClock};
 
 struct Unpark(Thread);
 

@@ -21,11 +21,11 @@ mod verify;
 
 use std::time::Duration;
 
-use config::{ClusterState, MemberConfig};
-use net::{DnsLookup, InitialCluster, SystemDns};
-use node::rejoin::MemberList;
-use node::{Bootstrap, Member};
-use peer::Dialer;
+use pintle_config::{ClusterState, MemberConfig};
+use pintle_net::{DnsLookup, InitialCluster, SystemDns};
+use pintle_node::rejoin::MemberList;
+use pintle_node::{Bootstrap, Member};
+use pintle_peer::Dialer;
 
 use discovery::DiscoveryClient;
 use remote_cluster::RemoteCluster;
@@ -158,13 +158,13 @@ pub(crate) async fn check_versions(
     let own_id = list.member_at(own_peer_urls).map(|own| own.id).unwrap_or_default();
     let bootstrapper = Bootstrapper { config, lookup: &SystemDns, dialer };
     // The caller repeats the check, and logs only its result.
-    if logging::silenced(bootstrapper.is_compatible(&remote, own_id)).await {
+    if pintle_logging::silenced(bootstrapper.is_compatible(&remote, own_id)).await {
         return Ok(());
     }
     Err(format!(
         "the cluster has not agreed on a version that this member, {}, can join: see `pintle \
          endpoint status --cluster`",
-        node::SERVER_VERSION
+        pintle_node::SERVER_VERSION
     ))
 }
 
@@ -184,7 +184,7 @@ pub(crate) fn is_among(config: &MemberConfig, cluster: &InitialCluster) -> bool 
 impl<L: DnsLookup> Bootstrapper<'_, L> {
     /// Returns the initial members. With a discovery service, only this member is known so far.
     async fn resolve_cluster(&self) -> Result<ClusterSpec, String> {
-        let config::BootstrapConfig { srv, token, .. } = &self.config.bootstrap;
+        let pintle_config::BootstrapConfig { srv, token, .. } = &self.config.bootstrap;
         if let Some(token) = self.config.bootstrap.discovery_token() {
             let (name, urls) = (&self.config.name, &self.config.advertise.peer);
             let pairs: Vec<_> = urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -222,9 +222,12 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
         };
         let urls = remote_cluster::peer_urls_of_others(members, &self.config.name);
         if !self.config.bootstrap.others_are_empty
-            && let Ok(remote) =
-                logging::silenced(remote_cluster::fetch(self.dialer, &urls, NEW_CLUSTER_TIMEOUT))
-                    .await
+            && let Ok(remote) = pintle_logging::silenced(remote_cluster::fetch(
+                self.dialer,
+                &urls,
+                NEW_CLUSTER_TIMEOUT,
+            ))
+            .await
             && remote
                 .members
                 .iter()

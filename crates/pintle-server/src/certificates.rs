@@ -4,8 +4,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use config::MemberConfig;
-use net::{CertificateFiles, CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url};
+use pintle_config::MemberConfig;
+use pintle_net::{
+    CertificateFiles, CertificateProblem, Endpoint, SelfSignedCertificate, TlsInfo, Url,
+};
 
 /// The time between two looks at the TLS files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,16 +71,18 @@ pub(crate) fn listener_tls_info(
 pub(crate) fn existing_tls_info(
     config: &MemberConfig,
     side: TlsSide,
-) -> Result<Option<TlsInfo>, net::TlsError> {
+) -> Result<Option<TlsInfo>, pintle_net::TlsError> {
     let (configured, auto_tls) = side.options(config);
     if !auto_tls || !configured.is_empty() {
         return Ok(Some(configured.clone()));
     }
-    let directory = datadir::certificate_dir(&config.data_dir, side.as_str());
+    let directory = pintle_datadir::certificate_dir(&config.data_dir, side.as_str());
     if !SelfSignedCertificate::exists_in(&directory) {
         return Ok(None);
     }
-    Ok(Some(net::self_signed_certificate(&directory, &[], config.tls.self_signed_years)?.info))
+    Ok(Some(
+        pintle_net::self_signed_certificate(&directory, &[], config.tls.self_signed_years)?.info,
+    ))
 }
 
 /// Returns what is wrong with the configured certificates, although a member starts with them.
@@ -87,10 +91,15 @@ pub fn certificate_problems(config: &MemberConfig) -> Vec<CertificateProblem> {
     let uses_tls = |urls: &[Url]| urls.iter().any(|url| url.scheme().is_secure());
     let mut problems = Vec::new();
     if uses_tls(&listen.peer) {
-        problems.extend(net::certificate_problems(&tls.peer, Endpoint::Peer, &advertise.peer));
+        problems.extend(pintle_net::certificate_problems(
+            &tls.peer,
+            Endpoint::Peer,
+            &advertise.peer,
+        ));
     }
     if uses_tls(&listen.client) || uses_tls(&listen.client_http) || uses_tls(&listen.metrics) {
-        let found = net::certificate_problems(&tls.client, Endpoint::Client, &advertise.client);
+        let found =
+            pintle_net::certificate_problems(&tls.client, Endpoint::Client, &advertise.client);
         problems.extend(found);
     }
     // Both sides often use the same files.
@@ -121,8 +130,9 @@ fn generate(
     side: TlsSide,
     hosts: &[String],
 ) -> Result<TlsInfo, anyhow::Error> {
-    let directory = datadir::certificate_dir(&config.data_dir, side.as_str());
-    let generated = net::self_signed_certificate(&directory, hosts, config.tls.self_signed_years);
+    let directory = pintle_datadir::certificate_dir(&config.data_dir, side.as_str());
+    let generated =
+        pintle_net::self_signed_certificate(&directory, hosts, config.tls.self_signed_years);
     let generated = generated.inspect_err(|error| {
         tracing::error!(fatal = true, %error, "failed to get {} self-signed certs", side.as_str());
     })?;
@@ -161,7 +171,7 @@ pub(crate) fn log_tls_info(message: &str, info: &TlsInfo) {
 /// Warns of a URL without TLS although certificates or client authentication are configured.
 pub(crate) fn warn_of_unused_tls_options(url: &Url, info: &TlsInfo, side: TlsSide) {
     let unused = match side {
-        TlsSide::Peer => url.scheme() == net::Scheme::Http,
+        TlsSide::Peer => url.scheme() == pintle_net::Scheme::Http,
         TlsSide::Client => !url.scheme().is_secure(),
     };
     let (scheme, flag) = match side {

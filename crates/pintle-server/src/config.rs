@@ -5,10 +5,10 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use config::check::check;
-use config::options::command_line::{Parsed, parse, unexpected_argument};
-use config::options::{Finding, Settings};
-use config::sources::Sources;
+use pintle_config::check::check;
+use pintle_config::options::command_line::{Parsed, parse, unexpected_argument};
+use pintle_config::options::{Finding, Settings};
+use pintle_config::sources::Sources;
 
 use crate::Error;
 
@@ -144,7 +144,7 @@ impl Config {
             result.problems.push(Finding::new(text));
         }
         // The member would try to open this bucket forever.
-        let backup = targets::TargetUrl::parse(&self.settings.text("initial-backup"));
+        let backup = pintle_targets::TargetUrl::parse(&self.settings.text("initial-backup"));
         if backup.is_ok_and(|url| url.is_bucket()) && !cfg!(feature = "cloud") {
             let text = "this --initial-backup needs the feature `cloud`, which this build lacks";
             result.problems.push(Finding::new(text));
@@ -159,7 +159,7 @@ impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config")
             .field("name", &self.settings.text("name"))
-            .field("data_dir", &config::data_dir(&self.settings))
+            .field("data_dir", &pintle_config::data_dir(&self.settings))
             .finish_non_exhaustive()
     }
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use api::{ConsoleRequest, Services};
-use client::{ChannelOptions, Connector, DialOptions};
-use config::{Listen, MemberConfig};
-use console::{Console, Options, Visitor};
 use http::StatusCode;
-use net::{ClientTls, TlsInfo};
+use pintle_api::{ConsoleRequest, Services};
+use pintle_client::{ChannelOptions, Connector, DialOptions};
+use pintle_config::{Listen, MemberConfig};
+use pintle_console::{Console, Options, Visitor};
+use pintle_net::{ClientTls, TlsInfo};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -22,7 +22,7 @@ pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Resul
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let (running, stopped) = oneshot::channel::<()>();
-    env::spawn_thread("console", move || drop(runtime.block_on(stopped)))?;
+    pintle_env::spawn_thread("console", move || drop(runtime.block_on(stopped)))?;
     let console = {
         let _entered = handle.enter();
         Arc::new(Console::new(options(config)?)?)
@@ -35,7 +35,8 @@ pub(crate) fn start(config: &MemberConfig, services: &Services) -> anyhow::Resul
         let mut task = JoinSet::new();
         task.spawn_on(async move { console.answer(request, Some(visitor)).await }, &handle);
         Box::pin(async move {
-            let stopping = || api::text_response(StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
+            let stopping =
+                || pintle_api::text_response(StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
             task.join_next().await.and_then(Result::ok).unwrap_or_else(stopping)
         })
     }));
@@ -57,7 +58,7 @@ fn options(config: &MemberConfig) -> anyhow::Result<Options> {
 /// Returns the way to the other members. It has the certificate of this member if clients need one.
 /// It has no proxy: one that is set for backups or discovery may not reach the client URLs.
 pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
-    let config::Tls { client, peer, client_auto, .. } = &config.tls;
+    let pintle_config::Tls { client, peer, client_auto, .. } = &config.tls;
     let authorities = [&client.trusted_ca_file, &peer.trusted_ca_file];
     let trusted_ca_file = authorities.into_iter().find(|file| !file.is_empty());
     let mut identity = TlsInfo::default();
@@ -87,7 +88,7 @@ pub(crate) fn connector(config: &MemberConfig) -> anyhow::Result<Connector> {
         tls: tls(true, &["h2"])?,
         max_send_bytes: usize::MAX,
         max_receive_bytes: usize::MAX,
-        problems: client::ConnectionProblems::default(),
+        problems: pintle_client::ConnectionProblems::default(),
     };
     let (http_tls, unverified_tls) = (tls(true, &[])?, tls(false, &[])?);
     Ok(Connector { options, http_tls, unverified_tls, user: None, token: None })

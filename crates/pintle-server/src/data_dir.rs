@@ -4,7 +4,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use goformat::{os_error_text, quoted};
+use pintle_goformat::{os_error_text, quoted};
 
 use crate::Error;
 
@@ -42,8 +42,8 @@ pub(crate) fn identify(directory: &Path) -> Result<DataDirKind, Error> {
     let (mut member, mut proxy) = (false, false);
     for name in names {
         match name.as_str() {
-            datadir::MEMBER => member = true,
-            datadir::PROXY => proxy = true,
+            pintle_datadir::MEMBER => member = true,
+            pintle_datadir::PROXY => proxy = true,
             _ => tracing::warn!(
                 filename = name,
                 "data-dir" = shown,
@@ -70,8 +70,8 @@ pub(crate) fn identify(directory: &Path) -> Result<DataDirKind, Error> {
 /// Fails if a restore into a data directory without a member runs or was interrupted. A member that
 /// started there would serve an empty cluster in place of the restored one.
 pub(crate) fn refuse_unfinished_restore(directory: &Path) -> Result<(), Error> {
-    let prepared = directory.join(datadir::PREPARED_MEMBER);
-    match prepared.exists() && !directory.join(datadir::MEMBER).exists() {
+    let prepared = directory.join(pintle_datadir::PREPARED_MEMBER);
+    match prepared.exists() && !directory.join(pintle_datadir::MEMBER).exists() {
         true => Err(Error::Storage(format!(
             "a restore into {} runs or was interrupted: wait for it or repeat it. To start without \
              its data, remove {}",
@@ -131,7 +131,7 @@ mod tests {
         for mode in [0o700, 0o500, 0o755, 0o2770] {
             fs::set_permissions(&path, Permissions::from_mode(mode))
                 .expect("the directory belongs to this process");
-            let log = logging::Capture::start();
+            let log = pintle_logging::Capture::start();
             warn_if_open(&path);
             logs.push(log.text());
         }

@@ -1,6 +1,6 @@
 //! The reasons why a member does not start, or has stopped.
 
-use node::Fatal;
+use pintle_node::Fatal;
 
 /// A failure of a member. The texts are for people, and may change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -78,7 +78,7 @@ impl Error {
 pub(crate) fn as_kind<E: Into<anyhow::Error>>(kind: fn(String) -> Error) -> impl Fn(E) -> Error {
     move |error| {
         let error = error.into();
-        match error.downcast_ref().is_some_and(env::ThreadError::is_in) {
+        match error.downcast_ref().is_some_and(pintle_env::ThreadError::is_in) {
             true => Error::Internal(text_of(&*error)),
             false => kind(text_of(&*error)),
         }

@@ -1,6 +1,6 @@
 //! The log lines of a failed start.
 
-use config::MemberConfig;
+use pintle_config::MemberConfig;
 
 use crate::Error;
 use crate::bootstrap::{BootstrapError, DiscoveryFailure};

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 
-use config::MemberConfig;
+use pintle_config::MemberConfig;
 
 use crate::certificates::{TlsSide, existing_tls_info};
 use crate::{audit_log, bootstrap, listeners, start};
@@ -34,12 +34,12 @@ fn text<T>(result: Result<T, impl std::fmt::Display>) -> Option<String> {
     result.err().map(|error| format!("{error:#}"))
 }
 
-fn check_socket_paths(config: &MemberConfig) -> Result<(), net::BindError> {
-    let config::Listen { peer, client, client_http, metrics, .. } = &config.listen;
+fn check_socket_paths(config: &MemberConfig) -> Result<(), pintle_net::BindError> {
+    let pintle_config::Listen { peer, client, client_http, metrics, .. } = &config.listen;
     [peer, client, client_http, metrics]
         .into_iter()
         .flatten()
-        .try_for_each(net::BoundSocket::check_path)
+        .try_for_each(pintle_net::BoundSocket::check_path)
 }
 
 fn load_tls_files(config: &MemberConfig, side: TlsSide) -> anyhow::Result<()> {

@@ -1,8 +1,8 @@
 //! Replaces port 0 in the options by the ports that the system has chosen.
 
-use config::options::Source;
-use config::{Listen, MemberConfig};
-use net::Url;
+use pintle_config::options::Source;
+use pintle_config::{Listen, MemberConfig};
+use pintle_net::Url;
 
 use crate::Config;
 use crate::config::comma_separated;

@@ -1,5 +1,5 @@
-//! A member that joins its cluster and replaces itself. [`node::rejoin`] decides; this asks the
-//! other members, and changes the member list through their client API, which etcd has too.
+//! A member that joins its cluster and replaces itself. [`pintle_node::rejoin`] decides; this asks
+//! the other members, and changes the member list through their client API, which etcd has too.
 //!
 //! Files in reading order: this one, `questions`, `admin`, `same_process`, `directories`,
 //! `waiting_room`, `initial_data`, `initial_snapshot`, `initial_backup`, `mounts`, `final_role`,
@@ -20,10 +20,10 @@ mod waiting_room;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use config::{ClusterState, MemberConfig};
-use node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin};
-use node::{Bootstrap, Environment, Fatal, MemberId, Node};
-use peer::Dialer;
+use pintle_config::{ClusterState, MemberConfig};
+use pintle_node::rejoin::{Action, Answers, DataState, MemberList, Policy, Rejoin};
+use pintle_node::{Bootstrap, Environment, Fatal, MemberId, Node};
+use pintle_peer::Dialer;
 use tokio::time::{Instant, sleep};
 
 use crate::bootstrap::{self, ClusterSpec};
@@ -66,7 +66,7 @@ impl Healer {
         }
         directories::warn_of_linked_snap_dir(config);
         let wal_dir = directories::separate_wal_dir(&config.data_dir, config.wal_path());
-        let options = node::Options { wal_dir, ..node_options(member, None) };
+        let options = pintle_node::Options { wal_dir, ..node_options(member, None) };
         Ok(Some(Self {
             admin: Admin::new(config, &member.listeners.peer_tls),
             rejoin: Rejoin::open(environment, options)?,
@@ -339,7 +339,7 @@ async fn urls_in_options(config: &MemberConfig) -> Vec<String> {
     if !config.healing.join.is_empty() {
         return config.healing.join.iter().map(ToString::to_string).collect();
     }
-    let cluster = logging::silenced(bootstrap::resolve_cluster(config)).await.ok();
+    let cluster = pintle_logging::silenced(bootstrap::resolve_cluster(config)).await.ok();
     let members = cluster.iter().flat_map(|cluster| cluster.members.members().values());
     members.flatten().map(ToString::to_string).collect()
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api::{ListenerKind, Server};
-use config::{Listen, MemberConfig};
-use net::{
+use pintle_api::{ListenerKind, Server};
+use pintle_config::{Listen, MemberConfig};
+use pintle_net::{
     BoundSocket, ConnectionLimit, Endpoint, LocalAddress, Security, ServerTls, SocketOptions,
     TlsInfo, Url, check_descriptor_limit,
 };
@@ -85,7 +85,7 @@ impl MemberListeners {
     pub(crate) fn serve_peers_and_metrics(
         &mut self,
         server: &Server,
-        peers: &peer::Server,
+        peers: &pintle_peer::Server,
     ) -> Result<Vec<LocalAddress>, anyhow::Error> {
         for ((socket, security), url) in self.metrics.drain(..).zip(&self.urls.metrics) {
             let address =
@@ -194,7 +194,7 @@ fn server_tls(
     urls: &[Url],
     info: &TlsInfo,
     endpoint: Endpoint,
-) -> Result<Option<Arc<ServerTls>>, net::TlsError> {
+) -> Result<Option<Arc<ServerTls>>, pintle_net::TlsError> {
     let wanted = urls.iter().any(|url| url.scheme().is_secure());
     wanted.then(|| ServerTls::new(info, endpoint)).transpose()
 }
@@ -204,7 +204,7 @@ pub(crate) fn load_certificates(
     listen: &Listen,
     info: &TlsInfo,
     side: TlsSide,
-) -> Result<(), net::TlsError> {
+) -> Result<(), pintle_net::TlsError> {
     if side == TlsSide::Peer {
         return server_tls(&listen.peer, info, Endpoint::Peer).map(drop);
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use config::{Listen, MemberConfig};
-use net::Url;
+use pintle_config::{Listen, MemberConfig};
+use pintle_net::Url;
 use tokio::sync::watch;
 
 use crate::block_on::block_on;
@@ -77,7 +77,7 @@ impl Member {
         let (stop_sender, stop) = watch::channel(false);
         let thread = thread::Builder::new().name("member".to_owned()).stack_size(STACK_BYTES);
         let thread = thread.spawn(move || run(bound, Owner { phase: phase_sender, stop }));
-        let thread = thread.map_err(|cause| env::ThreadError::wrap("member", cause));
+        let thread = thread.map_err(|cause| pintle_env::ThreadError::wrap("member", cause));
         let thread = Some(thread.map_err(as_kind(Error::Internal))?);
         Ok(Self { config, urls, phase, stop: stop_sender, thread })
     }

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use net::{CertificateFiles, Validity};
+use pintle_net::{CertificateFiles, Validity};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, IntGauge, Opts, Registry};
@@ -14,8 +14,8 @@ pub(crate) fn register(registry: &Registry, files: &CertificateFiles) {
     let build = Opts::new("pintle_build_info", "Always 1, with the version and commit of pintle.")
         .const_label("version", version::PINTLE)
         .const_label("commit", version::GIT_SHA);
-    api::register_metric(registry, IntGauge::with_opts(build)).set(1);
-    api::register_metric(registry, CertificateMetrics::new(files));
+    pintle_api::register_metric(registry, IntGauge::with_opts(build)).set(1);
+    pintle_api::register_metric(registry, CertificateMetrics::new(files));
 }
 
 /// Looks at the certificate files at each scrape.

@@ -1,14 +1,14 @@
 //! Converts the configuration to the options of `node` and `api`.
 
-use api::Access;
-use config::MemberConfig;
-use net::Url;
-use node::Bootstrap;
+use pintle_api::Access;
+use pintle_config::MemberConfig;
+use pintle_net::Url;
+use pintle_node::Bootstrap;
 
 use crate::start::BoundMember;
 
-pub(crate) fn limits(config: &MemberConfig) -> api::Limits {
-    api::Limits {
+pub(crate) fn limits(config: &MemberConfig) -> pintle_api::Limits {
+    pintle_api::Limits {
         request_bytes: to_usize(config.limits.max_request_bytes),
         txn_ops: to_usize(config.limits.max_txn_ops),
         concurrent_streams: config.limits.max_concurrent_streams,
@@ -32,19 +32,22 @@ pub(crate) fn access(config: &MemberConfig) -> Access {
     }
 }
 
-pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -> node::Options {
+pub(crate) fn node_options(
+    member: &BoundMember,
+    bootstrap: Option<Bootstrap>,
+) -> pintle_node::Options {
     let config = &member.config;
     let url_strings =
         |urls: &[Url]| -> Vec<String> { urls.iter().map(|url| url.as_str().to_owned()).collect() };
-    node::Options {
+    pintle_node::Options {
         name: config.name.clone(),
         data_dir: config.data_dir.clone(),
         wal_dir: config.wal_dir.clone(),
         client_urls: url_strings(&config.advertise.client),
         bootstrap,
         force_new_cluster: config.bootstrap.force_new_cluster,
-        keys_per_step: node::Options::KEYS_PER_STEP,
-        busy_entries: node::Options::BUSY_ENTRIES,
+        keys_per_step: pintle_node::Options::KEYS_PER_STEP,
+        busy_entries: pintle_node::Options::BUSY_ENTRIES,
         request_bytes: to_usize(config.limits.max_request_bytes),
         max_learners: usize::try_from(config.limits.max_learners).unwrap_or_default(),
         learner_serves_clients: config.healing.learner_serves_clients,
@@ -54,7 +57,7 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
             .enabled("CompactHashCheck")
             .then_some(config.checks.compact_hash_check_time),
         downgrade_check_interval: config.checks.downgrade_check_time,
-        lease_checkpoint_interval: node::Options::LEASE_CHECKPOINT_INTERVAL,
+        lease_checkpoint_interval: pintle_node::Options::LEASE_CHECKPOINT_INTERVAL,
         initial_corrupt_check: config.feature_gates.enabled("InitialCorruptCheck"),
         warning_apply_duration: config.warning_apply_duration,
         features: features(config),
@@ -80,9 +83,9 @@ pub(crate) fn node_options(member: &BoundMember, bootstrap: Option<Bootstrap>) -
     }
 }
 
-fn features(config: &MemberConfig) -> Vec<node::Feature> {
+fn features(config: &MemberConfig) -> Vec<pintle_node::Feature> {
     let gates = config.feature_gates.all();
-    gates.map(|(name, stage, enabled)| node::Feature { name, stage, enabled }).collect()
+    gates.map(|(name, stage, enabled)| pintle_node::Feature { name, stage, enabled }).collect()
 }
 
 pub(crate) fn to_usize(number: u64) -> usize {

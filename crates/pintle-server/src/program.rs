@@ -1,8 +1,8 @@
 //! Entry points for the program `pintle`, which reads and logs the options itself. They are no part
 //! of the stable API.
 
-use config::MemberConfig;
-use config::options::Settings;
+use pintle_config::MemberConfig;
+use pintle_config::options::Settings;
 
 pub use crate::certificates::certificate_problems;
 pub use crate::certificates::log_generated;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::{QuotaRules, Quotas, Services};
+use pintle_api::{QuotaRules, Quotas, Services};
 
 /// The time between two reads. A change counts when two reads agree, so that a file is not used
 /// while it is being written.
@@ -67,7 +67,7 @@ impl QuotaFile {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let os_error = |error| goformat::os_error_text(&error);
+    let os_error = |error| pintle_goformat::os_error_text(&error);
     let metadata = std::fs::metadata(path).map_err(os_error)?;
     if !metadata.is_file() || metadata.len() > MAX_BYTES {
         return Err("this is no regular file of at most 4 MiB".to_owned());
@@ -76,5 +76,5 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn parse(content: &[u8]) -> Result<QuotaRules, String> {
-    config::quota_file::parse(content).map_err(|problem| problem.to_string())
+    pintle_config::quota_file::parse(content).map_err(|problem| problem.to_string())
 }

@@ -4,11 +4,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Server, Services};
-use config::{ClusterState, MemberConfig};
-use env::{RealClock, RealDisk};
-use net::LocalAddress;
-use node::{Environment, Fatal, Node, Running};
+use pintle_api::{Server, Services};
+use pintle_config::{ClusterState, MemberConfig};
+use pintle_env::{RealClock, RealDisk};
+use pintle_net::LocalAddress;
+use pintle_node::{Environment, Fatal, Node, Running};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -118,8 +118,8 @@ fn environment() -> Environment {
 /// A member that has opened its files, with what its servers need.
 struct Parts {
     running: Running,
-    dialer: peer::Dialer,
-    auth: api::Auth,
+    dialer: pintle_peer::Dialer,
+    auth: pintle_api::Auth,
 }
 
 /// The reason why the parts of a member stop.
@@ -149,19 +149,21 @@ fn run_parts(
     crate::console_thread::start(config, &services).map_err(as_kind(Error::Config))?;
     let backups = Backups::start(config, running.node(), &services, program.as_ref());
     let backups = backups.map_err(as_kind(Error::Config))?;
-    let server = Server::start(&services, env::pool_threads()).map_err(as_kind(Error::Internal))?;
+    let server =
+        Server::start(&services, pintle_env::pool_threads()).map_err(as_kind(Error::Internal))?;
     if config.healing.metrics_only_while_waiting {
         listeners.close_metrics();
     }
     let probes = (!config.listen.metrics.is_empty()).then(|| Server::start_for_probes(&services));
     let probes = probes.transpose().map_err(as_kind(Error::Internal))?;
-    let transport = peer::Transport::start(
+    let transport = pintle_peer::Transport::start(
         running.node().clone(),
         peer_identity(config, &running, dialer.clone()),
     )
     .map_err(as_kind(Error::Internal))?;
     running.connect(transport.clone());
-    let peers = peer::Server::new(&transport, Arc::new(AdminAuthorizer(Arc::clone(&services))));
+    let peers =
+        pintle_peer::Server::new(&transport, Arc::new(AdminAuthorizer(Arc::clone(&services))));
     let opened = listeners.serve_peers_and_metrics(probes.as_ref().unwrap_or(&server), &peers);
     let (peer_addresses, reason) = match opened {
         Ok(addresses) => {
@@ -227,7 +229,7 @@ async fn serve(
     running: &Running,
     services: &Services,
     server: &Server,
-    mut healer: Option<(&mut Healer, &peer::Dialer)>,
+    mut healer: Option<(&mut Healer, &pintle_peer::Dialer)>,
     Owner { phase, stop }: &mut Owner,
 ) -> Result<End, Error> {
     let mut failure = running.failure();
@@ -292,7 +294,7 @@ async fn check_peer_urls(config: &MemberConfig, node: &Node) -> Result<(), Error
     let differing_entry = || {
         let own = node.membership().list().into_iter().find(|it| it.id == node.member_id());
         let is_reached = !node.membership().callers().is_empty();
-        own.filter(|own| !is_reached && !net::have_common_url(&own.peer_urls, &advertised))
+        own.filter(|own| !is_reached && !pintle_net::have_common_url(&own.peer_urls, &advertised))
     };
     if let Some(own) = differing_entry() {
         let listed = own.peer_urls.join(",");
@@ -341,26 +343,30 @@ fn stop_reason(failure: &Fatal) -> StopReason {
     }
 }
 
-fn auth(config: &MemberConfig) -> anyhow::Result<api::Auth> {
+fn auth(config: &MemberConfig) -> anyhow::Result<pintle_api::Auth> {
     let auth = &config.auth;
-    Ok(api::Auth::new(auth.token_options()?, auth.bcrypt_cost, auth.client_cert_auth)?)
+    Ok(pintle_api::Auth::new(auth.token_options()?, auth.bcrypt_cost, auth.client_cert_auth)?)
 }
 
 /// Checks the tokens of requests that other members forward for a user.
 struct AdminAuthorizer(Arc<Services>);
 
-impl peer::Authorizer for AdminAuthorizer {
-    fn authorize_admin(&self, token: Option<bytes::Bytes>) -> peer::AuthorizationFuture {
+impl pintle_peer::Authorizer for AdminAuthorizer {
+    fn authorize_admin(&self, token: Option<bytes::Bytes>) -> pintle_peer::AuthorizationFuture {
         let services = Arc::clone(&self.0);
         Box::pin(async move { services.require_admin_token(token).await })
     }
 }
 
 /// Returns this member's identity towards other members.
-fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer) -> peer::Identity {
+fn peer_identity(
+    config: &MemberConfig,
+    running: &Running,
+    dialer: pintle_peer::Dialer,
+) -> pintle_peer::Identity {
     let node = running.node();
     let election = config.timeouts.election;
-    peer::Identity {
+    pintle_peer::Identity {
         member_id: node.member_id(),
         cluster_id: node.cluster_id(),
         urls: url_strings(&config.advertise.peer).into_iter().map(str::to_owned).collect(),
@@ -375,11 +381,11 @@ fn peer_identity(config: &MemberConfig, running: &Running, dialer: peer::Dialer)
 fn log_listen_urls(config: &MemberConfig, member_id: u64) {
     tracing::info!(
         "local-member-id" = format!("{member_id:x}"),
-        "initial-advertise-peer-urls" = ?logging::list(&config.advertise.peer),
-        "listen-peer-urls" = ?logging::list(&config.listen.peer),
-        "advertise-client-urls" = ?logging::list(&config.advertise.client),
-        "listen-client-urls" = ?logging::list(&config.listen.client),
-        "listen-metrics-urls" = ?logging::list(&config.listen.metrics),
+        "initial-advertise-peer-urls" = ?pintle_logging::list(&config.advertise.peer),
+        "listen-peer-urls" = ?pintle_logging::list(&config.listen.peer),
+        "advertise-client-urls" = ?pintle_logging::list(&config.advertise.client),
+        "listen-client-urls" = ?pintle_logging::list(&config.listen.client),
+        "listen-metrics-urls" = ?pintle_logging::list(&config.listen.metrics),
         "now serving peer/client/metrics"
     );
 }
@@ -389,8 +395,8 @@ fn log_member(config: &MemberConfig, message: &str) {
     tracing::info!(
         name = config.name,
         "data-dir" = config.data_dir.display().to_string(),
-        "advertise-peer-urls" = ?logging::list(&config.advertise.peer),
-        "advertise-client-urls" = ?logging::list(&config.advertise.client),
+        "advertise-peer-urls" = ?pintle_logging::list(&config.advertise.peer),
+        "advertise-client-urls" = ?pintle_logging::list(&config.advertise.client),
         "{message}"
     );
 }

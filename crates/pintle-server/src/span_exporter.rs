@@ -10,12 +10,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::{Services, Tracer};
-use client::ClusterClient;
-use config::{MemberConfig, TracingConfig};
-use proto::opentelemetry::any_value::Value;
-use proto::opentelemetry::span::SpanKind;
-use proto::opentelemetry::{
+use pintle_api::{Services, Tracer};
+use pintle_client::ClusterClient;
+use pintle_config::{MemberConfig, TracingConfig};
+use pintle_proto::opentelemetry::any_value::Value;
+use pintle_proto::opentelemetry::span::SpanKind;
+use pintle_proto::opentelemetry::{
     AnyValue, ExportTraceServiceRequest, InstrumentationScope, KeyValue, Resource, ResourceSpans,
     ScopeSpans, Span,
 };
@@ -74,22 +74,23 @@ pub(crate) fn start(
     };
     let (stop, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let thread = env::spawn_thread("spans", move || runtime.block_on(export_loop.run(stopped)))?;
+    let thread =
+        pintle_env::spawn_thread("spans", move || runtime.block_on(export_loop.run(stopped)))?;
     tracing::info!("distributed tracing setup enabled");
     Ok(Some(SpanExporter { stop: Some(stop), thread: Some(thread) }))
 }
 
 fn collector_client(address: &str) -> anyhow::Result<ClusterClient> {
-    let options = client::Options {
+    let options = pintle_client::Options {
         endpoints: vec![address.to_owned()],
         dial_timeout: REQUEST_TIMEOUT,
         request_timeout: REQUEST_TIMEOUT,
         keepalive_time: Duration::ZERO,
         keepalive_timeout: Duration::ZERO,
         user: None,
-        tls: client::DialOptions {
-            proxies: net::Proxies::for_grpc(),
-            ..client::DialOptions::default()
+        tls: pintle_client::DialOptions {
+            proxies: pintle_net::Proxies::for_grpc(),
+            ..pintle_client::DialOptions::default()
         },
     };
     ClusterClient::pick_first(options).with_context(|| format!("collector of spans {address:?}"))

@@ -1,9 +1,9 @@
 //! The steps before a member opens its files: binding its addresses, and finding its cluster.
 
-use config::options::Settings;
-use config::{MemberConfig, SrvConfig};
-use net::{BindError, ClientTls, InitialCluster, Proxies, TlsInfo};
-use node::Bootstrap;
+use pintle_config::options::Settings;
+use pintle_config::{MemberConfig, SrvConfig};
+use pintle_net::{BindError, ClientTls, InitialCluster, Proxies, TlsInfo};
+use pintle_node::Bootstrap;
 
 use crate::bootstrap::{self, BootstrapError, ClusterSpec};
 use crate::error::StopReason;
@@ -35,7 +35,7 @@ impl BoundMember {
         check_storage(&config).inspect_err(log_start_failure)?;
         let quota_file = open_quota_file(&config).inspect_err(log_start_failure)?;
         let listeners = bind(&config).inspect_err(log_start_failure)?;
-        let process_id = env::Random::from_os().next_u64();
+        let process_id = pintle_env::Random::from_os().next_u64();
         Ok(Self { config, listeners, process_id, quota_file, program: None })
     }
 
@@ -43,10 +43,10 @@ impl BoundMember {
     pub(crate) async fn find_cluster(
         &self,
         healer: Option<&mut Healer>,
-    ) -> Result<(peer::Dialer, Option<Bootstrap>), StopReason> {
+    ) -> Result<(pintle_peer::Dialer, Option<Bootstrap>), StopReason> {
         let Self { config, .. } = self;
         find_cluster(self, healer).await.map_err(|cause| {
-            if matches!(cause.downcast_ref(), Some(node::Fatal::Removed)) {
+            if matches!(cause.downcast_ref(), Some(pintle_node::Fatal::Removed)) {
                 return StopReason::Removed;
             }
             let error = Error::Bootstrap(text_of(&*cause));
@@ -61,9 +61,9 @@ impl BoundMember {
 
 /// Converts the settings, and checks the data directory, with etcd's log lines in etcd's order.
 fn prepare(settings: &Settings) -> Result<MemberConfig, Error> {
-    let directory = config::data_dir(settings);
+    let directory = pintle_config::data_dir(settings);
     let shown = directory.display().to_string();
-    let host = net::default_host();
+    let host = pintle_net::default_host();
     let config = MemberConfig::new(settings, host.as_ref().ok().copied());
     match (host, &config) {
         (Ok(host), Ok(config)) if config.advertise.uses_detected_host => {
@@ -129,7 +129,7 @@ fn bind(config: &MemberConfig) -> Result<MemberListeners, Error> {
 async fn find_cluster(
     member: &BoundMember,
     healer: Option<&mut Healer>,
-) -> anyhow::Result<(peer::Dialer, Option<Bootstrap>)> {
+) -> anyhow::Result<(pintle_peer::Dialer, Option<Bootstrap>)> {
     let BoundMember { config, listeners, .. } = member;
     log_local_address(config);
     let mut healer = healer.filter(|_| config.healing.asks_others);
@@ -171,12 +171,17 @@ pub(crate) fn peer_dialer(
     config: &MemberConfig,
     cluster: Option<&ClusterSpec>,
     info: &TlsInfo,
-) -> anyhow::Result<peer::Dialer> {
+) -> anyhow::Result<pintle_peer::Dialer> {
     let members = cluster.map(|cluster| &cluster.members);
     let info = with_srv_server_name(config.bootstrap.srv.as_ref(), members, info.clone());
     let tls = Some(ClientTls::new(&info, &[])?);
     let local_address = config.member_local_address();
-    Ok(peer::Dialer { tls, local_address, proxies: Proxies::for_http(), remote_address: None })
+    Ok(pintle_peer::Dialer {
+        tls,
+        local_address,
+        proxies: Proxies::for_http(),
+        remote_address: None,
+    })
 }
 
 /// Sets the domain as the expected server name of members found by SRV discovery, if no CA is
@@ -197,7 +202,7 @@ fn with_srv_server_name(
 
 /// Logs the address from which other members are dialled, if the feature gate is on.
 fn log_local_address(config: &MemberConfig) {
-    if !config.feature_gates.enabled(config::SET_MEMBER_LOCAL_ADDRESS) {
+    if !config.feature_gates.enabled(pintle_config::SET_MEMBER_LOCAL_ADDRESS) {
         return;
     }
     let urls = || listeners::url_strings(&config.advertise.peer);
@@ -219,9 +224,9 @@ fn warn_of_large_request_limit(config: &MemberConfig) {
     if bytes > RECOMMENDED_REQUEST_BYTES {
         tracing::warn!(
             "max-request-bytes" = bytes,
-            "max-request-size" = goformat::human_bytes(bytes),
+            "max-request-size" = pintle_goformat::human_bytes(bytes),
             "recommended-request-bytes" = RECOMMENDED_REQUEST_BYTES,
-            "recommended-request-size" = goformat::human_bytes(RECOMMENDED_REQUEST_BYTES),
+            "recommended-request-size" = pintle_goformat::human_bytes(RECOMMENDED_REQUEST_BYTES),
             "exceeded recommended request limit"
         );
     }
@@ -229,7 +234,7 @@ fn warn_of_large_request_limit(config: &MemberConfig) {
 
 /// Returns whether the member has a WAL, which makes its start a restart.
 pub(crate) fn has_wal(config: &MemberConfig) -> bool {
-    wal::Wal::exists(&env::RealDisk, &config.wal_path()).unwrap_or(false)
+    pintle_wal::Wal::exists(&pintle_env::RealDisk, &config.wal_path()).unwrap_or(false)
 }
 
 #[cfg(test)]

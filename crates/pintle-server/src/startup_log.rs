@@ -1,8 +1,8 @@
 //! The log line `starting an etcd server` with all settings, and that of the memory budget.
 
-use config::{MemberConfig, MemoryBudget};
-use goformat::GoDuration;
-use node::AutoCompaction;
+use pintle_config::{MemberConfig, MemoryBudget};
+use pintle_goformat::GoDuration;
+use pintle_node::AutoCompaction;
 
 use crate::bootstrap::ClusterSpec;
 use crate::version;
@@ -49,17 +49,17 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "snapshot-count" = raft.snapshot_count,
         "max-wals" = raft.max_wals, "max-snapshots" = raft.max_snapshots,
         "snapshot-catchup-entries" = raft.catchup_entries,
-        "initial-advertise-peer-urls" = ?logging::list(&advertise.peer),
-        "listen-peer-urls" = ?logging::list(&listen.peer),
-        "advertise-client-urls" = ?logging::list(&advertise.client),
-        "listen-client-urls" = ?logging::list(&listen.client),
-        "listen-metrics-urls" = ?logging::list(&listen.metrics),
+        "initial-advertise-peer-urls" = ?pintle_logging::list(&advertise.peer),
+        "listen-peer-urls" = ?pintle_logging::list(&listen.peer),
+        "advertise-client-urls" = ?pintle_logging::list(&advertise.client),
+        "listen-client-urls" = ?pintle_logging::list(&listen.client),
+        "listen-metrics-urls" = ?pintle_logging::list(&listen.metrics),
         "local-address" = text_or_empty(config.member_local_address()),
         cors = ?config.http.cors, "host-whitelist" = ?config.http.host_whitelist,
         "initial-cluster" = text_or_empty(cluster.map(|cluster| &cluster.members)),
         "initial-cluster-state" = bootstrap.state.as_str(),
         "initial-cluster-token" = text_or_empty(cluster.map(|cluster| &cluster.token)),
-        "quota-backend-bytes" = quota.unwrap_or(config::DEFAULT_QUOTA_BYTES),
+        "quota-backend-bytes" = quota.unwrap_or(pintle_config::DEFAULT_QUOTA_BYTES),
         "max-request-bytes" = limits.max_request_bytes,
         "max-concurrent-streams" = limits.max_concurrent_streams,
         "pre-vote" = raft.pre_vote,
@@ -72,7 +72,7 @@ pub(crate) fn log_settings(config: &MemberConfig, cluster: Option<&ClusterSpec>)
         "auto-compaction-retention" = retention, "auto-compaction-interval" = retention,
         // These two are those of etcd 3.5.
         "discovery-url" = v2.map(|v2| &v2.url),
-        "discovery-proxy" = v2.map(|v2| net::loggable_proxy_url(&v2.proxy)),
+        "discovery-proxy" = v2.map(|v2| pintle_net::loggable_proxy_url(&v2.proxy)),
         "discovery-token" = discovery.token,
         "discovery-endpoints" = discovery.endpoints.join(","),
         "discovery-dial-timeout" = ?discovery.dial_timeout,
@@ -109,8 +109,8 @@ fn text_or_empty(value: Option<impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use crate::bootstrap::ClusterSpec;
-    use config::MemberConfig;
-    use config::options::command_line::{Parsed, parse};
+    use pintle_config::MemberConfig;
+    use pintle_config::options::command_line::{Parsed, parse};
 
     /// The line that etcd 3.7.1 logs with these options, from the message on.
     const ETCD: &str = include_str!("startup_log.json");
@@ -148,7 +148,7 @@ mod tests {
             members: config.bootstrap.members().expect("the text is valid"),
             token: config.bootstrap.token.clone(),
         };
-        let log = logging::Capture::start();
+        let log = pintle_logging::Capture::start();
         super::log_settings(&config, Some(&cluster));
         let written = log.text();
         assert_eq!(members(&written), members(ETCD));

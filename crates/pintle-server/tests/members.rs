@@ -7,10 +7,10 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
-use env::{Clock as _, RealClock};
+use pintle_env::{Clock as _, RealClock};
 use pintle_server::{Config, Error, Member, StopReason};
+use pintle_testkit::{TempDir, free_port};
 use serde_json::Value;
-use testkit::{TempDir, free_port};
 
 /// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(60);

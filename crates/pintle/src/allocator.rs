@@ -25,7 +25,7 @@ const GROWTH_BYTES_PER_MS: u64 = 512 << 10;
 pub(crate) fn configure() {
     // Under `ulimit -d` or `-v`, it keeps the small arenas that `.cargo/config.toml` sets. They
     // leave room for the stacks of threads.
-    if env::address_limit().is_none() {
+    if pintle_env::address_limit().is_none() {
         mimalloc::option_set(mi_option_arena_reserve, ARENA_KIB);
     }
     mimalloc::option_set(mi_option_purge_delay, PURGE_DELAY_MS);
@@ -33,10 +33,10 @@ pub(crate) fn configure() {
 
 /// Starts the thread that returns the freed memory of a member.
 pub(crate) fn start_returning_memory() {
-    let limit = env::memory_limit().unwrap_or(u64::MAX);
-    let started = env::spawn_thread("memory", move || {
+    let limit = pintle_env::memory_limit().unwrap_or(u64::MAX);
+    let started = pintle_env::spawn_thread("memory", move || {
         loop {
-            let spare = spare_bytes(limit, env::anonymous_memory().unwrap_or(0));
+            let spare = spare_bytes(limit, pintle_env::anonymous_memory().unwrap_or(0));
             let is_close = spare == 0;
             mimalloc::option_set(mi_option_purge_delay, if is_close { 0 } else { PURGE_DELAY_MS });
             mimalloc::collect(is_close);

@@ -3,15 +3,15 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use config::MemberConfig;
-use config::check::check;
-use config::log_options;
-use config::options::command_line::{Parsed, parse, unexpected_argument};
-use config::options::environment::Notice;
-use config::options::{
+use pintle_config::MemberConfig;
+use pintle_config::check::check;
+use pintle_config::log_options;
+use pintle_config::options::command_line::{Parsed, parse, unexpected_argument};
+use pintle_config::options::environment::Notice;
+use pintle_config::options::{
     Finding, Group, OPTIONS, OptionRow, Settings, Source, Value, ValueKind, loggable,
 };
-use config::sources::{QUOTED_VALUE, Sources};
+use pintle_config::sources::{QUOTED_VALUE, Sources};
 use pintle_server::program::{certificate_problems, check_healing_files, file_problems};
 
 use crate::misplaced_data;
@@ -131,7 +131,9 @@ fn problems(sources: &Sources, arguments: &[OsString]) -> Vec<Finding> {
         Finding::new(format!("{variable} and its flag are both given")).with_advice(Some(advice))
     }));
     problems.extend(match log_options::read(settings) {
-        Ok(log) => logging::check_writable(&log).err().map(|error| Finding::new(error.to_string())),
+        Ok(log) => {
+            pintle_logging::check_writable(&log).err().map(|error| Finding::new(error.to_string()))
+        }
         Err(problem) => Some(problem),
     });
     problems.extend(startup_problems(settings));
@@ -173,7 +175,7 @@ fn ignored_settings(sources: &Sources) -> Vec<String> {
 fn effective_value(settings: &Settings, name: &str) -> String {
     let config = || MemberConfig::new(settings, None).ok();
     let computed = match name {
-        "data-dir" => Some(config::data_dir(settings).display().to_string()),
+        "data-dir" => Some(pintle_config::data_dir(settings).display().to_string()),
         "initial-cluster" => config().map(|config| config.bootstrap.initial_cluster),
         "advertise-client-urls" => {
             config().map(|config| Value::Urls(config.advertise.client).to_string())

@@ -6,7 +6,7 @@ mod srv_endpoints;
 
 use std::process::ExitCode;
 
-use logging::Logger;
+use pintle_logging::Logger;
 
 pub(crate) use srv_endpoints::srv_endpoints;
 

@@ -16,9 +16,9 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
-use cli::program::{Arguments, completion};
-use config::options::command_line::{Parsed, parse};
-use logging::{Level, LogConfig};
+use pintle_cli::program::{Arguments, completion};
+use pintle_config::options::command_line::{Parsed, parse};
+use pintle_logging::{Level, LogConfig};
 
 use self::find::Call;
 use self::table::{Command, Runner};
@@ -30,7 +30,7 @@ const PROGRAM: &str = "pintle";
 /// Runs the command in the arguments after the program's name. Returns `None` if they are for a
 /// member or for a command with a parser of its own, and under the names of etcd's programs.
 pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
-    if cli::program_name().starts_with("etcd") {
+    if pintle_cli::program_name().starts_with("etcd") {
         return None;
     }
     let begins_with_flag = find::is_flag(arguments.first()?);
@@ -48,7 +48,7 @@ pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
     let uses_v2 = std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2");
     let is_unknown = call.path.is_empty();
     if uses_v2 && (runner == Runner::Ctl || is_unknown && call.word.is_some()) {
-        return Some(ctl::run(arguments));
+        return Some(pintle_ctl::run(arguments));
     }
     if runner == Runner::OwnParser || is_unknown && begins_with_flag && !call.is_for_a_client() {
         return None;
@@ -77,7 +77,7 @@ fn run_call(
     };
     let word = parsed.text(0).unwrap_or_default().into_owned();
     Ok(match runner {
-        Runner::Ctl => Some(ctl::run(arguments)),
+        Runner::Ctl => Some(pintle_ctl::run(arguments)),
         Runner::Utl => Some(run_utl(&topic.path.join(" "), parsed)),
         Runner::Completion => {
             let topics: Vec<_> = commands.iter().map(|it| it.topic.clone()).collect();
@@ -98,7 +98,7 @@ fn run_utl(name: &str, arguments: Arguments) -> ExitCode {
         true => LogConfig { level: Level::Info, ..LogConfig::terminal() },
         false => LogConfig::console(),
     });
-    let Err((code, text)) = utl::run_parsed(name, arguments, &mut std::io::stdout()) else {
+    let Err((code, text)) = pintle_utl::run_parsed(name, arguments, &mut std::io::stdout()) else {
         return ExitCode::SUCCESS;
     };
     eprintln!("Error: {text}");

@@ -10,12 +10,12 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::process::ExitCode;
 
-use cli::Flags;
-use env::Random;
-use goformat::os_error_text;
-use logging::Logger;
-use net::{DnsLookup, SystemDns};
-use proxy::tcp_gateway::{Endpoint, TcpProxy};
+use pintle_cli::Flags;
+use pintle_env::Random;
+use pintle_goformat::os_error_text;
+use pintle_logging::Logger;
+use pintle_net::{DnsLookup, SystemDns};
+use pintle_proxy::tcp_gateway::{Endpoint, TcpProxy};
 use tokio::net::TcpListener;
 
 use crate::command::CommandError;
@@ -120,7 +120,7 @@ mod tests {
     use std::io;
     use std::net::SocketAddr;
 
-    use net::{DnsError, SrvRecord};
+    use pintle_net::{DnsError, SrvRecord};
 
     use super::*;
 

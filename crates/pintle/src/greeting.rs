@@ -2,8 +2,8 @@
 
 use std::io::IsTerminal as _;
 
-use config::MemberConfig;
-use config::options::Settings;
+use pintle_config::MemberConfig;
+use pintle_config::options::Settings;
 use pintle_server::{Member, version};
 
 /// The options with which a user asks for etcd's log.
@@ -15,7 +15,7 @@ pub(crate) const READY: &str =
 
 /// Returns whether the member was started as `pintle` on a terminal, without options for the log.
 pub(crate) fn is_wanted(settings: &Settings) -> bool {
-    cli::program_name() == "pintle"
+    pintle_cli::program_name() == "pintle"
         && std::io::stderr().is_terminal()
         && !LOG_OPTIONS.iter().any(|name| settings.is_set(name))
 }

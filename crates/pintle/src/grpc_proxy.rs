@@ -13,11 +13,11 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api::{Keepalive, Server};
-use cli::Flags;
-use logging::{Level, LogConfig, Logger};
-use net::SystemDns;
-use proxy::{Options, Proxy, Registration};
+use pintle_api::{Keepalive, Server};
+use pintle_cli::Flags;
+use pintle_logging::{Level, LogConfig, Logger};
+use pintle_net::SystemDns;
+use pintle_proxy::{Options, Proxy, Registration};
 
 use crate::command::CommandError;
 use crate::signals::{Signals, Termination, exit_by_signal};
@@ -65,7 +65,7 @@ async fn serve(flags: &Flags) -> Result<Termination, CommandError> {
         metrics_tls: members::http_tls(flags)?,
     });
     let proxy = proxy.map_err(CommandError::stderr)?;
-    let server = Server::start(&proxy, env::pool_threads()).map_err(CommandError::stderr)?;
+    let server = Server::start(&proxy, pintle_env::pool_threads()).map_err(CommandError::stderr)?;
     let mut signals = Signals::listen().map_err(CommandError::stderr)?;
     tokio::select! {
         signal = signals.wait() => return Ok(signal),

@@ -3,8 +3,8 @@
 use std::io;
 use std::process::ExitCode;
 
-use config::options::Settings;
-use logging::Logger;
+use pintle_config::options::Settings;
+use pintle_logging::Logger;
 use pintle_server::{Member, StopReason, program};
 
 use crate::signals::{Signals, exit_by_signal};

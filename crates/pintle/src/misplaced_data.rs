@@ -11,7 +11,7 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use config::options::{Finding, Settings};
+use pintle_config::options::{Finding, Settings};
 
 const VARIABLE: &str = "PINTLE_DATA_DIRS";
 
@@ -19,7 +19,7 @@ const VARIABLE: &str = "PINTLE_DATA_DIRS";
 pub(crate) fn check(settings: &Settings, variables: &[(OsString, OsString)]) -> Option<Finding> {
     let (_, list) = variables.iter().find(|(name, list)| name == VARIABLE && !list.is_empty())?;
     let listed: Vec<_> = std::env::split_paths(list).collect();
-    let own = config::data_dir(settings);
+    let own = pintle_config::data_dir(settings);
     let other = find(&own, &listed)?;
     let (own, other) = (own.display(), other.display());
     Some(Finding::new(format!(
@@ -58,7 +58,7 @@ fn expand(pattern: &Path) -> Vec<PathBuf> {
 /// Returns whether a directory has a member's files. One that only another user can read counts if
 /// it is named after etcd, whose images run as root and create it with mode 700.
 fn may_have_data(directory: &Path) -> bool {
-    match std::fs::metadata(directory.join(datadir::MEMBER)) {
+    match std::fs::metadata(directory.join(pintle_datadir::MEMBER)) {
         Ok(member) => member.is_dir(),
         Err(error) => {
             let name = directory.file_name().unwrap_or_default().to_string_lossy();
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn only_an_empty_default_directory_gives_way_to_one_with_data() {
-        let dir = testkit::TempDir::new("misplaced-data");
+        let dir = pintle_testkit::TempDir::new("misplaced-data");
         let [own, other] = ["default", "default.etcd"].map(|name| dir.path().join(name));
         let listed = [own.clone(), dir.path().join("*")];
         std::fs::create_dir(&other).unwrap();

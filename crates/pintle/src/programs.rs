@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use env::RealClock;
-use logging::{LogConfig, Logger};
+use pintle_env::RealClock;
+use pintle_logging::{LogConfig, Logger};
 
 use crate::run::print;
 
@@ -20,7 +20,9 @@ const LINKS_USAGE: &str = "usage: pintle install-links DIR\n";
 /// `pintle ctl get --help`. The client and the offline tool have such commands themselves.
 pub(crate) fn resolve_aliases(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let flag = match arguments.get(1).and_then(|command| command.to_str()) {
-        _ if matches!(cli::program_name().as_str(), "etcdctl" | "etcdutl") => return arguments,
+        _ if matches!(pintle_cli::program_name().as_str(), "etcdctl" | "etcdutl") => {
+            return arguments;
+        }
         Some("help") => "--help",
         Some("version") => "--version",
         _ => return arguments,
@@ -38,13 +40,13 @@ pub(crate) fn resolve_aliases(mut arguments: Vec<OsString>) -> Vec<OsString> {
 pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
     let (program, rest) = arguments.split_first()?;
     match Path::new(program).file_name()?.to_str() {
-        Some("etcdctl") => return Some(ctl::run(rest)),
+        Some("etcdctl") => return Some(pintle_ctl::run(rest)),
         Some("etcdutl") => return Some(run_utl(rest)),
         _ => {}
     }
     let (command, rest) = rest.split_first()?;
     match command.to_str() {
-        Some("ctl") => Some(ctl::run(rest)),
+        Some("ctl") => Some(pintle_ctl::run(rest)),
         Some("utl") => Some(run_utl(rest)),
         Some("install-links") => Some(install_links(rest)),
         _ => None,
@@ -54,7 +56,7 @@ pub(crate) fn run(arguments: &[OsString]) -> Option<ExitCode> {
 /// Runs the offline tool. As in etcd, its progress is logged to standard error.
 fn run_utl(arguments: &[OsString]) -> ExitCode {
     install_logger(&LogConfig::console());
-    utl::run(arguments)
+    pintle_utl::run(arguments)
 }
 
 /// Starts the log of a command that works on files.

@@ -5,14 +5,14 @@ use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use cli::program_name;
-use config::check::{ADVERTISE_MISSING, CheckResult, check};
-use config::log_options;
-use config::options::command_line::{Parsed, parse, unexpected_argument};
-use config::options::{Finding, Settings, help, loggable, loggable_argument};
-use config::sources::Sources;
-use env::RealClock;
-use logging::{LogConfig, Logger};
+use pintle_cli::program_name;
+use pintle_config::check::{ADVERTISE_MISSING, CheckResult, check};
+use pintle_config::log_options;
+use pintle_config::options::command_line::{Parsed, parse, unexpected_argument};
+use pintle_config::options::{Finding, Settings, help, loggable, loggable_argument};
+use pintle_config::sources::Sources;
+use pintle_env::RealClock;
+use pintle_logging::{LogConfig, Logger};
 use pintle_server::version;
 
 use crate::{check_config, gateway, greeting, grpc_proxy, member, misplaced_data};
@@ -35,7 +35,7 @@ pub(crate) fn run(invocation: &Invocation) -> ExitCode {
     if let [_, command, arguments @ ..] = &invocation.arguments[..]
         && command == "v2-migration"
     {
-        return ctl::start_v2_migration(arguments);
+        return pintle_ctl::start_v2_migration(arguments);
     }
     let logger = Logger::startup(Arc::new(RealClock::new()));
     logger.install();
@@ -57,7 +57,7 @@ fn run_with_logger(logger: &Logger, invocation: &Invocation) -> ExitCode {
         );
         return FAILURE.into();
     }
-    if let Err(error) = net::raise_descriptor_limit() {
+    if let Err(error) = pintle_net::raise_descriptor_limit() {
         tracing::warn!(%error, "failed to raise the soft limit of open files to the hard one");
     }
     let arguments = invocation.arguments.get(1..).unwrap_or_default();
@@ -110,7 +110,7 @@ pub(crate) fn log_command_line(arguments: &[OsString]) {
         let text = if follows_flag { loggable(&previous, &text) } else { text };
         loggable_argument(&text)
     });
-    tracing::info!(args = ?logging::list(arguments), "Running: ");
+    tracing::info!(args = ?pintle_logging::list(arguments), "Running: ");
     tracing::info!(
         "pintle-version" = version::PINTLE,
         "git-sha" = version::GIT_SHA,

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use logging::Logger;
+use pintle_logging::Logger;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The signal that stops the process.

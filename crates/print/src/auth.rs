@@ -2,17 +2,17 @@
 //! `role list` themselves to [`Style::print`](crate::Style::print). For the others there are types
 //! with what the reply lacks.
 
-use proto::Message as _;
-use proto::authpb::Permission;
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::authpb::Permission;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::{
     AuthRoleAddResponse, AuthRoleDeleteResponse, AuthRoleGetResponse,
     AuthRoleGrantPermissionResponse, AuthRoleListResponse, AuthRoleRevokePermissionResponse,
     AuthStatusResponse, AuthUserAddResponse, AuthUserChangePasswordResponse,
     AuthUserDeleteResponse, AuthUserGetResponse, AuthUserGrantRoleResponse, AuthUserListResponse,
     AuthUserRevokeRoleResponse, ResponseHeader,
 };
-use proto::prefix_end;
+use pintle_proto::prefix_end;
 
 use crate::text::{field, header_fields, quote};
 use crate::{Printable, json};

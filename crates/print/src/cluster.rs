@@ -4,9 +4,9 @@
 
 use std::fmt::Write as _;
 
-use proto::Message as _;
-use proto::etcdserverpb::downgrade_request::DowngradeAction;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmResponse, AlarmType, DowngradeResponse, Member, MemberAddResponse,
     MemberListResponse, MemberPromoteResponse, MemberRemoveResponse, MemberUpdateResponse,
     MoveLeaderResponse, ResponseHeader,

@@ -2,8 +2,8 @@
 //! of them to [`Style::print`](crate::Style::print), without endpoints that have failed to answer
 //! `status` or `hashkv`.
 
-use goformat::human_bytes;
-use proto::etcdserverpb::{HashKvResponse, StatusResponse};
+use pintle_goformat::human_bytes;
+use pintle_proto::etcdserverpb::{HashKvResponse, StatusResponse};
 
 use crate::json::Object;
 use crate::text::{field, header_fields, id, quote};

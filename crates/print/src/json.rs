@@ -14,10 +14,10 @@
 
 use std::fmt::Write as _;
 
-use proto::json::{
+use pintle_proto::json::{
     Escaping, WriteBytes, response_schema, wire_to_struct_json, write_base64, write_json_string,
 };
-use proto::{Message, authpb, etcdserverpb, mvccpb};
+use pintle_proto::{Message, authpb, etcdserverpb, mvccpb};
 
 /// A message that can be printed.
 pub trait Described: Message {

@@ -1,6 +1,6 @@
 //! The outputs of `etcdctl history` and `etcdctl undelete`.
 
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use crate::json::{self, Object};
 use crate::text::{hex_text, quote};

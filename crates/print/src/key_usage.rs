@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use bytes::Bytes;
-use goformat::human_bytes;
+use pintle_goformat::human_bytes;
 
 use crate::finding::Finding;
 use crate::text::quote;
@@ -83,14 +83,14 @@ impl KeyUsage {
 /// word.
 ///
 /// ```
-/// use print::key_usage::prefix_of;
+/// use pintle_print::key_usage::prefix_of;
 ///
 /// assert_eq!(prefix_of(b"/registry/pods/default/web"), b"/registry/pods/");
 /// assert_eq!(prefix_of(b"user:17"), b"user:");
 /// assert_eq!(prefix_of(b"key0001"), b"key");
 /// ```
 pub fn prefix_of(key: &[u8]) -> &[u8] {
-    proto::key_range::prefix_at_depth(key, 2)
+    pintle_proto::key_range::prefix_at_depth(key, 2)
 }
 
 /// Quotes a name, or the beginning of a long one.

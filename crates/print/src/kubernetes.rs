@@ -6,7 +6,7 @@
 mod fields;
 mod message;
 
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 use serde_json::{Map, Value};
 
 use crate::{json, text};

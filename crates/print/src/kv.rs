@@ -4,11 +4,11 @@
 //! `get --keys-only` and `--count-only` need nothing else, since the server omits the rest. For
 //! `get --print-value-only` there is [`Values`].
 
-use proto::Message as _;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
-use proto::json::WriteBytes;
-use proto::mvccpb::KeyValue;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
+use pintle_proto::json::WriteBytes;
+use pintle_proto::mvccpb::KeyValue;
 
 use crate::lease::id_text;
 use crate::text::{self, field, header_fields, quote};

@@ -4,12 +4,12 @@
 //!
 //! As protobuf, etcdctl prints only the header of these replies, and refuses `revoke`.
 
-use proto::Message as _;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseTimeToLiveResponse, ResponseHeader,
 };
-use proto::json::write_base64;
+use pintle_proto::json::write_base64;
 
 use crate::json::Object;
 use crate::text::{field, header_fields, quote};

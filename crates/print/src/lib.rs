@@ -45,7 +45,7 @@ pub mod top;
 pub mod undeleted_namespace;
 pub mod watch;
 
-use proto::json::WriteBytes;
+use pintle_proto::json::WriteBytes;
 
 /// A format of `--write-out`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl std::str::FromStr for Format {
             "table" => Ok(Self::Table),
             _ => {
                 let formats = ["simple", "fields", "json", "protobuf", "table"];
-                let similar = cli::did_you_mean(name, formats.into_iter());
+                let similar = pintle_cli::did_you_mean(name, formats.into_iter());
                 Err(Unsupported(format!("unsupported output format{similar}")))
             }
         }

@@ -32,7 +32,7 @@ impl Unit {
 /// nothing is printed. The line disappears when this is dropped.
 ///
 /// ```
-/// use print::progress::{Progress, Unit};
+/// use pintle_print::progress::{Progress, Unit};
 ///
 /// let progress = Progress::new("Copying", Unit::Bytes, Some(2_000));
 /// progress.add(1_000);

@@ -14,7 +14,7 @@ pub(crate) struct Recorded {
 
 impl Recorded {
     /// Decodes the reply, and checks what is printed for it.
-    pub(crate) fn check<R: Printable + proto::Message + Default>(&self) {
+    pub(crate) fn check<R: Printable + pintle_proto::Message + Default>(&self) {
         let reply = R::decode(self.protobuf).unwrap();
         assert_eq!(print(&reply, Format::Simple), self.simple.escape_ascii().to_string());
         assert_eq!(print(&reply, Format::Fields), escape(self.fields));

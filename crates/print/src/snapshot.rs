@@ -1,6 +1,6 @@
 //! Results of `etcdutl snapshot status` and `etcdutl hashkv`.
 
-use goformat::human_bytes;
+use pintle_goformat::human_bytes;
 
 use crate::json::Object;
 use crate::text::field;

@@ -1,8 +1,8 @@
 //! The sizes of prefixes and their quotas, for `du` and `quota status`.
 
-use goformat::human_bytes;
-use proto::Message as _;
-use proto::pintlepb::{PrefixQuota, PrefixUsage, QuotasResponse, UsageResponse};
+use pintle_goformat::human_bytes;
+use pintle_proto::Message as _;
+use pintle_proto::pintlepb::{PrefixQuota, PrefixUsage, QuotasResponse, UsageResponse};
 
 use crate::json::{self, Object};
 use crate::text::{hex_text, readable};

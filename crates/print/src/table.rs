@@ -28,7 +28,7 @@ const MAX_TEXT_LINES: usize = 10;
 /// │ 1e53 │         n1 │
 /// └──────┴────────────┘
 /// ";
-/// assert_eq!(print::table::render(&["ID", "Peer Addrs"], &rows), expected);
+/// assert_eq!(pintle_print::table::render(&["ID", "Peer Addrs"], &rows), expected);
 /// ```
 pub fn render(header: &[&str], rows: &[Vec<String>]) -> String {
     let trimmed = |cell: &String| -> String {

@@ -9,9 +9,9 @@
 
 use std::fmt::{Display, Write as _};
 
-use proto::etcdserverpb::ResponseHeader;
-use proto::json::is_printable;
-pub use proto::json::quote;
+use pintle_proto::etcdserverpb::ResponseHeader;
+use pintle_proto::json::is_printable;
+pub use pintle_proto::json::quote;
 
 /// Returns bytes as they are if all their characters can be printed or are in `others`, and quoted
 /// otherwise.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use goformat::human_bytes;
-use proto::pintlepb::{Load, LoadTable, TopResponse};
+use pintle_goformat::human_bytes;
+use pintle_proto::pintlepb::{Load, LoadTable, TopResponse};
 
 use crate::json::{self, Object};
 use crate::text::{hex_text, readable};
@@ -265,8 +265,8 @@ impl Printable for Top<'_> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::ResponseHeader;
-    use proto::pintlepb::LoadRow;
+    use pintle_proto::etcdserverpb::ResponseHeader;
+    use pintle_proto::pintlepb::LoadRow;
 
     use super::*;
 

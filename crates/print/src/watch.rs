@@ -3,10 +3,10 @@
 //! etcdctl also prints those without events: of a progress request, after the line
 //! `progress notify: REVISION`, and of a canceled watch.
 
-use proto::Message as _;
-use proto::etcdserverpb::WatchResponse;
-use proto::json::{WriteBytes, write_base64};
-use proto::mvccpb::event::EventType;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::WatchResponse;
+use pintle_proto::json::{WriteBytes, write_base64};
+use pintle_proto::mvccpb::event::EventType;
 
 use crate::json::{self, Object};
 use crate::kv::{WritePair, pair, pair_fields};

@@ -44,7 +44,7 @@ pub fn key_after(key: &[u8]) -> Bytes {
 /// it has fewer, the first word after them is added.
 ///
 /// ```
-/// use proto::key_range::prefix_at_depth;
+/// use pintle_proto::key_range::prefix_at_depth;
 ///
 /// assert_eq!(prefix_at_depth(b"/registry/pods/default/web", 3), b"/registry/pods/default/");
 /// assert_eq!(prefix_at_depth(b"/service/member-1", 3), b"/service/member-");

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Caller, Status};
 use bytes::Bytes;
-use client::{Channel, Error, Metadata, RetryPolicy};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_api::{Caller, Status};
+use pintle_client::{Channel, Error, Metadata, RetryPolicy};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, Member,
     MemberListResponse, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
 };
-use proto::{Message as _, rpc};
+use pintle_proto::{Message as _, rpc};
 use tokio::time::sleep;
 
 use crate::namespace::Namespace;
@@ -162,7 +162,7 @@ async fn renew(channel: &Channel, no_credentials: &Metadata, lease: i64) -> Resu
     Ok(LeaseKeepAliveResponse::decode(reply).map_err(decode_error)?.ttl)
 }
 
-fn decode_error(error: proto::DecodeError) -> Error {
+fn decode_error(error: pintle_proto::DecodeError) -> Error {
     Error::Lost(error.to_string())
 }
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api::{Caller, Replies, Requests, Status};
 use bytes::Bytes;
-use client::RetryPolicy;
+use pintle_api::{Caller, Replies, Requests, Status};
+use pintle_client::RetryPolicy;
 
 use crate::proxy::Proxy;
 use crate::status::{self, metadata};
@@ -44,13 +44,13 @@ pub(crate) async fn server_stream(
     mut requests: Box<dyn Requests>,
     mut replies: Box<dyn Replies>,
 ) -> Result<(), Status> {
-    let Some(request) = api::next(&mut *requests).await else { return Ok(()) };
+    let Some(request) = pintle_api::next(&mut *requests).await else { return Ok(()) };
     let request = request?;
     let mut call =
         proxy.channel.stream(path, &metadata(&caller)).await.map_err(status::from_client_error)?;
     call.send_bytes(&request, true).map_err(status::from_client_error)?;
     while let Some(reply) = call.next_bytes().await.map_err(status::from_client_error)? {
-        api::send(&mut *replies, reply).await?;
+        pintle_api::send(&mut *replies, reply).await?;
     }
     Ok(())
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use api::{text_response, typed_response};
 use bytes::Bytes;
-use client::{Error, Metadata, RetryPolicy};
 use http::{Response, StatusCode};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest};
-use proto::{Message as _, rpc};
+use pintle_api::{text_response, typed_response};
+use pintle_client::{Error, Metadata, RetryPolicy};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest};
+use pintle_proto::{Message as _, rpc};
 use tokio::time::timeout;
 
 use crate::proxy::Proxy;

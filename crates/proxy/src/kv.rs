@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use api::{Caller, Code, Replies, Requests, Status};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use client::RetryPolicy;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_api::{Caller, Code, Replies, Requests, Status};
+use pintle_client::RetryPolicy;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
-use proto::{Message as _, rpc};
+use pintle_proto::{Message as _, rpc};
 use tokio::time::sleep;
 
 use crate::cache::{CacheKey, KeyRange, Lookup};
@@ -244,7 +244,9 @@ fn written_ranges(txn: &TxnRequest, keys: &mut Vec<KeyRange>) {
                 let (key, range_end) = (delete.key.clone(), delete.range_end.clone());
                 keys.push(KeyRange { key, range_end });
             }
-            Some(Request::RequestTxn(inner)) => proto::descend(|| written_ranges(inner, keys)),
+            Some(Request::RequestTxn(inner)) => {
+                pintle_proto::descend(|| written_ranges(inner, keys))
+            }
             Some(Request::RequestRange(_)) | None => {}
         }
     }

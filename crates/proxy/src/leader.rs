@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use api::{Code, Status};
-use client::{Channel, Error, Metadata};
-use proto::rpc;
+use pintle_api::{Code, Status};
+use pintle_client::{Channel, Error, Metadata};
+use pintle_proto::rpc;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Caller, Replies, Requests, Status};
 use bytes::Bytes;
-use client::{Call, Error, Metadata, RetryPolicy};
-use proto::Code;
-use proto::etcdserverpb::LeaseTimeToLiveResponse;
-use proto::rpc;
+use pintle_api::{Caller, Replies, Requests, Status};
+use pintle_client::{Call, Error, Metadata, RetryPolicy};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::LeaseTimeToLiveResponse;
+use pintle_proto::rpc;
 use tokio::time::sleep;
 
 use crate::proxy::Proxy;
@@ -63,7 +63,7 @@ pub(crate) async fn keep_alive(
             reply = call.next_bytes() => match reply {
                 Ok(Some(reply)) => {
                     unanswered.pop_front();
-                    api::send(&mut *replies, reply).await?;
+                    pintle_api::send(&mut *replies, reply).await?;
                 }
                 Ok(None) => return Ok(()),
                 Err(error) if is_connection_error(&error) => {
@@ -72,7 +72,7 @@ pub(crate) async fn keep_alive(
                 }
                 Err(error) => return Err(status::from_client_error(error)),
             },
-            request = api::next(&mut *requests),
+            request = pintle_api::next(&mut *requests),
                 if !is_done && unanswered.len() < MAX_UNANSWERED =>
             {
                 match request {

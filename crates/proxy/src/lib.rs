@@ -2,7 +2,7 @@
 //! [`tcp_gateway`] forwards connections instead, and shares nothing with it.
 //!
 //! ```text
-//!   clients -> api::Server -> rpc table --kv-----> cache, namespace -----.
+//!   clients -> pintle_api::Server -> rpc table --kv-----> cache, namespace -----.
 //!                                       --watch--> shared watches --------+-> client -> members
 //!                                       --lease--> keepalives with retry -|
 //!                                       --other calls, not decoded -------'

@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{text_response, typed_response};
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use net::{ClientTls, Dialer, Url};
+use pintle_api::{text_response, typed_response};
+use pintle_net::{ClientTls, Dialer, Url};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ pub(crate) async fn response(
         false => format!("{scheme}://{endpoint}"),
     };
     let fetched = async {
-        let url = client::endpoint_url(&text).map_err(io::Error::other)?;
+        let url = pintle_client::endpoint_url(&text).map_err(io::Error::other)?;
         fetch(&url, tls).await
     };
     match timeout(TIMEOUT, fetched).await {

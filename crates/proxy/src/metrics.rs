@@ -1,6 +1,6 @@
 //! The metrics of the proxy, with etcd's names.
 
-use api::register_metric;
+use pintle_api::register_metric;
 use prometheus::{IntCounter, IntGauge, Registry};
 
 /// The metrics of the cache and of shared watches. Clones update the same values.

@@ -2,13 +2,13 @@
 //! replies.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
 };
-use proto::mvccpb::KeyValue;
-use proto::prefix_end;
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::prefix_end;
 
 /// The `range_end` of a range without an end.
 const NO_END: &[u8] = &[0];
@@ -97,7 +97,7 @@ impl Namespace {
             Some(Request::RequestDeleteRange(delete)) => {
                 self.add_prefix(&mut delete.key, &mut delete.range_end);
             }
-            Some(Request::RequestTxn(txn)) => proto::descend(|| self.prefix_txn(txn)),
+            Some(Request::RequestTxn(txn)) => pintle_proto::descend(|| self.prefix_txn(txn)),
             None => {}
         }
     }
@@ -111,7 +111,7 @@ impl Namespace {
             Some(Response::ResponseRange(range)) => self.strip_range_reply(range),
             Some(Response::ResponsePut(put)) => self.strip_put_reply(put),
             Some(Response::ResponseDeleteRange(delete)) => self.strip_delete_reply(delete),
-            Some(Response::ResponseTxn(txn)) => proto::descend(|| self.strip_txn_reply(txn)),
+            Some(Response::ResponseTxn(txn)) => pintle_proto::descend(|| self.strip_txn_reply(txn)),
             None => {}
         }
     }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn nested_txns_are_prefixed() {
         let namespace = Namespace::new("ns/");
-        let put = proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
+        let put = pintle_proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
         let inner = TxnRequest {
             failure: vec![RequestOp { request: Some(Request::RequestPut(put)) }],
             ..TxnRequest::default()

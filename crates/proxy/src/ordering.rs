@@ -4,11 +4,11 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use api::{Code, Status};
 use bytes::Bytes;
-use client::{Channel, Metadata, RetryPolicy};
-use proto::etcdserverpb::{CompactionResponse, RangeRequest};
-use proto::{Message as _, rpc};
+use pintle_api::{Code, Status};
+use pintle_client::{Channel, Metadata, RetryPolicy};
+use pintle_proto::etcdserverpb::{CompactionResponse, RangeRequest};
+use pintle_proto::{Message as _, rpc};
 use tokio::time::sleep;
 
 use crate::namespace::Namespace;
@@ -80,7 +80,7 @@ impl SerializableOrdering {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{RangeResponse, ResponseHeader};
+    use pintle_proto::etcdserverpb::{RangeResponse, ResponseHeader};
 
     use super::*;
 

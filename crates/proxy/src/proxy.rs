@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use pintle_api::{
     BoxFuture, Caller, Host, HttpBody, Keepalive, Kind, ListenerKind, MetricsPage, Request, Rpc,
     Status, Table, pprof_page, text_response,
 };
-use bytes::Bytes;
-use client::{Channel, ChannelOptions, Error, RetryPolicy};
-use http::{Response, StatusCode};
-use net::ClientTls;
+use pintle_client::{Channel, ChannelOptions, Error, RetryPolicy};
+use pintle_net::ClientTls;
+use pintle_proto::rpc;
 use prometheus::Registry;
-use proto::rpc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -51,7 +51,7 @@ pub struct Options {
     pub metrics_tls: Arc<ClientTls>,
 }
 
-/// The gRPC proxy. It implements [`Host`], so an `api::Server` can serve it.
+/// The gRPC proxy. It implements [`Host`], so an `pintle_api::Server` can serve it.
 pub struct Proxy {
     pub(crate) options: Options,
     pub(crate) channel: Channel,

@@ -1,9 +1,9 @@
 //! Conversion of errors, metadata and messages between clients and members.
 
-use api::{Caller, Code, Status};
 use bytes::Bytes;
-use client::{Error, Metadata};
-use proto::Message;
+use pintle_api::{Caller, Code, Status};
+use pintle_client::{Error, Metadata};
+use pintle_proto::Message;
 
 /// Converts an error to the status for the client. Errors of members are returned unchanged, others
 /// have the texts of etcd's proxy.

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::Random;
-use goformat::os_error_text;
-use net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
+use pintle_env::Random;
+use pintle_goformat::os_error_text;
+use pintle_net::{Connection, ConnectionLimit, Listener, SrvRecord, Stream, host_port};
 use tokio::io::copy;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{interval_at, timeout};
@@ -81,11 +81,11 @@ impl TcpProxy {
     pub async fn run(self: Arc<Self>, listener: TcpListener) -> Infallible {
         let addresses = self.endpoints.iter().map(|remote| remote.endpoint.address());
         tracing::info!(
-            endpoints = ?logging::list(addresses),
+            endpoints = ?pintle_logging::list(addresses),
             "ready to proxy client requests"
         );
         let proxy = Arc::clone(&self);
-        let accepting = net::accept_loop(
+        let accepting = pintle_net::accept_loop(
             Listener::from_tcp(listener, ConnectionLimit::Clients),
             pending(),
             move |connection| {
@@ -189,7 +189,8 @@ impl TcpProxy {
 /// Connects without a proxy, as etcd's gateway does.
 async fn dial(endpoint: &Endpoint) -> Result<TcpStream, String> {
     let address = endpoint.address();
-    match timeout(DIAL_TIMEOUT, net::connect_tcp(None, &endpoint.host, endpoint.port)).await {
+    match timeout(DIAL_TIMEOUT, pintle_net::connect_tcp(None, &endpoint.host, endpoint.port)).await
+    {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(format!("dial tcp {address}: connect: {}", os_error_text(&error))),
         Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
@@ -238,7 +239,7 @@ mod tests {
     #[tokio::test]
     async fn forwards_both_ways_and_skips_endpoints_that_are_down() {
         let member = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
-        let gone_port = testkit::free_port();
+        let gone_port = pintle_testkit::free_port();
         let port = member.local_addr().expect("the socket is bound").port();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("the address can be bound");
         let address = listener.local_addr().expect("the socket is bound");

@@ -25,7 +25,7 @@
 //! reports when each one is done. This loop does everything synchronously:
 //!
 //! ```
-//! use raft::{Config, ConfState, EntryBody, MemStorage, NodeId, RawNode, Ready, StateRole};
+//! use pintle_raft::{Config, ConfState, EntryBody, MemStorage, NodeId, RawNode, Ready, StateRole};
 //!
 //! let id = NodeId::new(1).unwrap();
 //! let mut storage = MemStorage::<&str>::new();

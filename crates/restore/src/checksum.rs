@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use env::{Access, Disk};
+use pintle_env::{Access, Disk};
 use sha2::{Digest as _, Sha256};
 
 use crate::Error;

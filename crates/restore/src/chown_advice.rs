@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use datadir::parent;
-use env::Disk;
+use pintle_datadir::parent;
+use pintle_env::Disk;
 
 use crate::dirs::missing_dirs;
 

@@ -2,10 +2,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bolt::{ChecksumOptions, OpenError};
-use datadir::MemberDir;
-use env::{Access, Disk, File};
-use mvcc::Backend;
+use pintle_bolt::{ChecksumOptions, OpenError};
+use pintle_datadir::MemberDir;
+use pintle_env::{Access, Disk, File};
+use pintle_mvcc::Backend;
 
 use crate::Error;
 
@@ -37,7 +37,9 @@ impl DbOpener {
         if self.checksums(path).is_some() {
             self.open_verified_image(path)?;
         }
-        self.wait_for_lock(|| Backend::open(Arc::clone(&self.disk), path, bolt::Options::default()))
+        self.wait_for_lock(|| {
+            Backend::open(Arc::clone(&self.disk), path, pintle_bolt::Options::default())
+        })
     }
 
     /// Like [`Self::open_image`], and compares all pages with their checksums, if there are any.
@@ -62,15 +64,19 @@ impl DbOpener {
             // Some file systems have no locks for files that are open for reading only.
             _ => Ok(()),
         })?;
-        let backend =
-            Backend::open_image(&*self.disk, path, bolt::Options::default(), self.checksums(path))?;
+        let backend = Backend::open_image(
+            &*self.disk,
+            path,
+            pintle_bolt::Options::default(),
+            self.checksums(path),
+        )?;
         Ok(Image { backend, _file: file })
     }
 
     /// Returns the options for reading the checksums of a member's db file, if it has any.
     pub(crate) fn checksums(&self, path: &Path) -> Option<ChecksumOptions> {
         let member = MemberDir::of_db(&std::path::absolute(path).ok()?)?;
-        let options = mvcc::checksum_options(&self.disk, &member, drop);
+        let options = pintle_mvcc::checksum_options(&self.disk, &member, drop);
         self.disk.exists(&options.path).ok()?.then_some(options)
     }
 
@@ -107,7 +113,7 @@ fn sleep(time: Duration) {
 
 #[cfg(test)]
 mod tests {
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use super::*;
 
@@ -118,7 +124,7 @@ mod tests {
         let path = Path::new("/db");
         let error = opener.open(path).expect_err("there is no file").to_string();
         assert!(error.starts_with("stat /db: "), "{error}");
-        let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+        let options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
         let member = Backend::open(disk, path, options).expect("a new db file");
         for opened in [opener.open(path).map(drop), opener.open_image(path).map(drop)] {
             assert!(matches!(opened, Err(Error::InUse(_))), "{opened:?}");

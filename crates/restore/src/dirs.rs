@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use env::Disk;
+use pintle_env::Disk;
 
 use crate::Error;
 

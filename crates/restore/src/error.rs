@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum Error {
     /// A file system call failed.
-    #[error("{call} {}: {}", .path.display(), goformat::os_error_text(.source))]
+    #[error("{call} {}: {}", .path.display(), pintle_goformat::os_error_text(.source))]
     File {
         /// The call, as Go names it: `open`.
         call: &'static str,
@@ -21,19 +21,19 @@ pub enum Error {
     InUse(PathBuf),
     /// The db file cannot be opened.
     #[error(transparent)]
-    Open(bolt::OpenError),
+    Open(pintle_bolt::OpenError),
     /// The db file cannot be read or written.
     #[error(transparent)]
-    Db(#[from] bolt::Error),
+    Db(#[from] pintle_bolt::Error),
     /// The keys cannot be read, or the revision is not available.
     #[error(transparent)]
-    Store(#[from] mvcc::Error),
+    Store(#[from] pintle_mvcc::Error),
     /// A record of the db file cannot be read.
     #[error(transparent)]
-    State(#[from] state::Error),
+    State(#[from] pintle_state::Error),
     /// The log or a snapshot file cannot be read or written.
     #[error(transparent)]
-    Wal(#[from] wal::Error),
+    Wal(#[from] pintle_wal::Error),
     /// A member's db file does not match the checksums beside it.
     #[error(
         "{} is damaged: {source}. `pintle check` tells what is affected, and `pintle salvage` \
@@ -44,7 +44,7 @@ pub enum Error {
         path: PathBuf,
         /// The first damage.
         #[source]
-        source: bolt::Error,
+        source: pintle_bolt::Error,
     },
     /// A snapshot does not end with the checksum of its content.
     #[error(
@@ -121,10 +121,10 @@ impl Error {
     }
 }
 
-impl From<bolt::OpenError> for Error {
-    fn from(error: bolt::OpenError) -> Error {
+impl From<pintle_bolt::OpenError> for Error {
+    fn from(error: pintle_bolt::OpenError) -> Error {
         match error {
-            bolt::OpenError::Locked { path } => Error::InUse(path),
+            pintle_bolt::OpenError::Locked { path } => Error::InUse(path),
             other => Error::Open(other),
         }
     }

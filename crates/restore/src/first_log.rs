@@ -4,13 +4,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::Disk;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::{
+use pintle_env::Disk;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, SnapshotMetadata,
 };
-use proto::{Message as _, walpb};
-use wal::{EntryRef, Wal};
+use pintle_proto::{Message as _, walpb};
+use pintle_wal::{EntryRef, Wal};
 
 use crate::Error;
 use crate::new_cluster::NewCluster;
@@ -18,7 +18,7 @@ use crate::new_cluster::NewCluster;
 /// The content of the log of a new member.
 pub struct FirstLog<'a> {
     pub metadata: Metadata,
-    pub entries: Box<dyn Iterator<Item = Result<Entry, wal::Error>> + 'a>,
+    pub entries: Box<dyn Iterator<Item = Result<Entry, pintle_wal::Error>> + 'a>,
     pub hard_state: HardState,
     pub snapshot: Option<Snapshot>,
 }
@@ -56,7 +56,7 @@ impl<'a> FirstLog<'a> {
         wal_dir: &Path,
         segment_bytes: u64,
     ) -> Result<(), Error> {
-        let options = wal::Options { segment_bytes, ..wal::Options::default() };
+        let options = pintle_wal::Options { segment_bytes, ..pintle_wal::Options::default() };
         let metadata = self.metadata.encode_to_vec();
         let mut wal = Wal::create_with(Arc::clone(disk), wal_dir, &metadata, options)?;
         for entry in self.entries {
@@ -66,7 +66,7 @@ impl<'a> FirstLog<'a> {
         let _ = wal.append(&[], Some(self.hard_state))?;
         wal.sync()?;
         if let Some(snapshot) = self.snapshot {
-            wal::snap::save(&**disk, snap_dir, &snapshot)?;
+            pintle_wal::snap::save(&**disk, snap_dir, &snapshot)?;
             let SnapshotMetadata { index, term, conf_state } =
                 snapshot.metadata.unwrap_or_default();
             wal.save_snapshot(&walpb::Snapshot { index, term, conf_state })?;

@@ -3,9 +3,9 @@
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
 
-use net::Url;
-use proto::raftpb::ConfState;
-use state::{EntryId, Member, MemberId};
+use pintle_net::Url;
+use pintle_proto::raftpb::ConfState;
+use pintle_state::{EntryId, Member, MemberId};
 
 use crate::{RestoreError, RestoreOptions};
 
@@ -39,7 +39,7 @@ impl NewCluster {
         let mut advertised = options.peer_urls.clone();
         advertised.sort();
         check_equal(&advertised, in_cluster, resolve).map_err(|reason| {
-            RestoreError::UrlsDiffer(net::explain_url_difference(
+            RestoreError::UrlsDiffer(pintle_net::explain_url_difference(
                 name,
                 &advertised,
                 in_cluster,
@@ -52,13 +52,13 @@ impl NewCluster {
         let token = &options.cluster_token;
         let member = |(name, urls): (&String, &Vec<Url>)| {
             let peer_urls = texts(urls);
-            let id = state::member_id(&peer_urls, token, None);
+            let id = pintle_state::member_id(&peer_urls, token, None);
             Member { id, peer_urls, name: name.clone(), ..Member::default() }
         };
-        let local_id = state::member_id(&texts(in_cluster), token, None);
+        let local_id = pintle_state::member_id(&texts(in_cluster), token, None);
         let mut members: Vec<_> = cluster.members().iter().map(member).collect();
         members.sort_by_key(|member| member.id);
-        let id = state::cluster_id(members.iter().map(|member| member.id));
+        let id = pintle_state::cluster_id(members.iter().map(|member| member.id));
         Ok(Self { id, local_id, members })
     }
 
@@ -84,7 +84,7 @@ fn check_equal(
     other: &[Url],
     resolve: &dyn Fn(&str) -> io::Result<IpAddr>,
 ) -> Result<(), String> {
-    match net::find_url_difference(one, other) {
+    match pintle_net::find_url_difference(one, other) {
         None => return Ok(()),
         Some(difference) if one.len() != other.len() => return Err(difference),
         Some(_) => {}
@@ -93,8 +93,8 @@ fn check_equal(
         let resolved = urls.iter().map(|url| resolve_host(url, resolve));
         resolved.collect::<Result<Vec<_>, _>>()
     };
-    let (one, other) = net::without_common_urls(one, other);
-    net::find_url_difference(&resolve_all(&one)?, &resolve_all(&other)?).map_or(Ok(()), Err)
+    let (one, other) = pintle_net::without_common_urls(one, other);
+    pintle_net::find_url_difference(&resolve_all(&one)?, &resolve_all(&other)?).map_or(Ok(()), Err)
 }
 
 fn resolve_host(url: &Url, resolve: &dyn Fn(&str) -> io::Result<IpAddr>) -> Result<Url, String> {
@@ -122,8 +122,9 @@ mod tests {
         let check = |name: &str, initial: &str, advertised: &str| {
             let options = RestoreOptions {
                 name: name.to_owned(),
-                initial_cluster: net::InitialCluster::parse(initial).expect("the URLs are valid"),
-                peer_urls: net::parse_urls(advertised).expect("the URLs are valid"),
+                initial_cluster: pintle_net::InitialCluster::parse(initial)
+                    .expect("the URLs are valid"),
+                peer_urls: pintle_net::parse_urls(advertised).expect("the URLs are valid"),
                 snapshot: "/none".into(),
                 data_dir: "/data".into(),
                 wal_dir: None,

@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datadir::{MEMBER, MemberDir, PREPARED_MEMBER, parent};
-use env::{Access, Disk, File};
+use pintle_datadir::{MEMBER, MemberDir, PREPARED_MEMBER, parent};
+use pintle_env::{Access, Disk, File};
 
 use crate::dirs::{missing_dirs, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::{Error, RestoreError};

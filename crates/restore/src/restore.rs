@@ -20,12 +20,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bolt::FreePageSearch;
-use datadir::{MEMBER, MemberDir, parent, prepared_wal_beside, prepared_wal_inside};
-use env::Disk;
-use mvcc::Backend;
-use net::{InitialCluster, Url};
-use state::V2Tree;
+use pintle_bolt::FreePageSearch;
+use pintle_datadir::{MEMBER, MemberDir, parent, prepared_wal_beside, prepared_wal_inside};
+use pintle_env::Disk;
+use pintle_mvcc::Backend;
+use pintle_net::{InitialCluster, Url};
+use pintle_state::V2Tree;
 
 use crate::dirs::{missing_dirs, remove_dir, remove_empty_dirs, rename, sync_dir};
 use crate::new_cluster::{self, NewCluster};
@@ -110,7 +110,7 @@ pub struct Steps<'a> {
 impl Default for Steps<'_> {
     fn default() -> Self {
         Self {
-            segment_bytes: wal::Options::default().segment_bytes,
+            segment_bytes: pintle_wal::Options::default().segment_bytes,
             on_copied: &|_, _| {},
             allows_other_files: false,
             safe_at: None,
@@ -232,7 +232,7 @@ impl Target {
         // Earlier versions created a log in this directory.
         let half_created = inside_wal_dir.with_added_extension("tmp");
         let is_wal_dir_free = || match steps.allows_other_files {
-            true => wal::Wal::exists(disk, &wal_dir).is_ok_and(|exists| !exists),
+            true => pintle_wal::Wal::exists(disk, &wal_dir).is_ok_and(|exists| !exists),
             false => is_unused(disk, &wal_dir, &[&inside_wal_dir, &half_created]),
         };
         if let Some(dir) = &options.wal_dir
@@ -246,7 +246,7 @@ impl Target {
             Err(_) => (prepared_wal_beside(&wal_dir), Some(wal_dir)),
         };
         let segment = prepared_wal.join(FIRST_SEGMENT);
-        let unfinished = prepared_wal.join(wal::UNFINISHED_FIRST_SEGMENT);
+        let unfinished = prepared_wal.join(pintle_wal::UNFINISHED_FIRST_SEGMENT);
         if separate_wal.is_some() && !is_unused(disk, &prepared_wal, &[&segment, &unfinished]) {
             return Err(RestoreError::WalDirExists(prepared_wal).into());
         }
@@ -277,8 +277,10 @@ impl Target {
         let warnings = adapt_db(backend, options, cluster)?;
         let members = &cluster.members;
         let data = match v2_tree {
-            Some(it) => state::initial_snapshot_data_with_keys(members, &it, options.bump_revision),
-            None => state::initial_snapshot_data(members),
+            Some(it) => {
+                pintle_state::initial_snapshot_data_with_keys(members, &it, options.bump_revision)
+            }
+            None => pintle_state::initial_snapshot_data(members),
         };
         let snap_dir = self.prepared.snap_dir();
         FirstLog::of(cluster, data).write(disk, &snap_dir, &self.prepared_wal, segment_bytes)?;
@@ -363,7 +365,8 @@ pub fn copy_db(
         true => FreePageSearch::AllPages,
         false => FreePageSearch::None,
     };
-    let db_options = bolt::Options { grow_bytes: 0, free_pages, ..bolt::Options::default() };
+    let db_options =
+        pintle_bolt::Options { grow_bytes: 0, free_pages, ..pintle_bolt::Options::default() };
     Ok(Backend::open(Arc::clone(disk), path, db_options)?)
 }
 
@@ -394,7 +397,7 @@ fn adapt_db(
         backend.raise_revision(raised);
     }
     let (members, conf_state) = (&cluster.members, cluster.conf_state());
-    state::replace_members(&backend, members, &conf_state, cluster.last_entry())?;
+    pintle_state::replace_members(&backend, members, &conf_state, cluster.last_entry())?;
     for member in members {
         tracing::info!(
             "cluster-id" = format!("{:x}", cluster.id),

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 
-use env::{Access, BulkWriter, Disk};
+use pintle_env::{Access, BulkWriter, Disk};
 use sha2::{Digest as _, Sha256};
 
 use crate::checksum::{CHUNK_BYTES, DIGEST_BYTES, has_checksum};
@@ -45,7 +45,7 @@ pub fn copy_snapshot(
         let (unused, free) = channel();
         let hasher =
             std::thread::Builder::new().spawn_scoped(scope, move || hash(&receiver, &unused));
-        let hasher = hasher.map_err(|cause| env::ThreadError::wrap("hash", cause));
+        let hasher = hasher.map_err(|cause| pintle_env::ThreadError::wrap("hash", cause));
         let hasher = hasher.map_err(Error::file("read", from))?;
         let mut copied = 0;
         while copied < content_len {

@@ -1,16 +1,16 @@
 //! Warnings about the state that a restored cluster inherits from the snapshot.
 
-use goformat::human_bytes;
-use mvcc::Backend;
-use proto::etcdserverpb::{AlarmMember, AlarmType};
-use state::{MemberId, QuotaBytes};
+use pintle_goformat::human_bytes;
+use pintle_mvcc::Backend;
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmType};
+use pintle_state::{MemberId, QuotaBytes};
 
 use crate::Error;
 use crate::new_cluster::NewCluster;
 
 /// Returns the warnings for a db file that still has its former members.
 pub(crate) fn find(backend: &Backend, cluster: &NewCluster) -> Result<Vec<String>, Error> {
-    let stored = state::stored_summary(backend)?;
+    let stored = pintle_state::stored_summary(backend)?;
     let mut warnings: Vec<_> = stored.alarms.iter().filter_map(alarm).collect();
     if backend.latest_revision()? <= 1 {
         let text = "no key was ever written to the cluster of this snapshot. Check that it is the \

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use proto::etcdserverpb::{AlarmMember, AlarmType};
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 /// A shared, read-only handle to the alarms. Clones read the same alarms; only `State::apply`
 /// changes them.

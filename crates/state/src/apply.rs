@@ -10,9 +10,9 @@ mod lease;
 
 pub use cluster::ConfChangeResult;
 
-use mvcc::CompactJob;
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest, Request};
-use v2store::{Applied, UnixTime, WriteResult};
+use pintle_mvcc::CompactJob;
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, Request};
+use pintle_v2store::{Applied, UnixTime, WriteResult};
 
 use crate::auth::{Caller, PermissionCheck, SkippedChecks};
 use crate::reply::{Outcome, Reply};

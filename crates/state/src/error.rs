@@ -108,12 +108,12 @@ pub enum Rejected {
 pub enum Error {
     /// The key-value store or its db file failed.
     #[error(transparent)]
-    Storage(#[from] mvcc::Error),
+    Storage(#[from] pintle_mvcc::Error),
     /// A record of the db file cannot be decoded.
     #[error("cannot read {key} from bucket {bucket:?}: {reason}")]
     Record {
         /// The bucket of the record.
-        bucket: mvcc::Bucket,
+        bucket: pintle_mvcc::Bucket,
         /// The key of the record.
         key: String,
         /// The reason.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use mvcc::QuotaExemption;
-use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
+use pintle_mvcc::QuotaExemption;
+use pintle_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
 
 use crate::{EntryId, Options, State};
 
@@ -13,7 +13,7 @@ pub struct SnapshotInfo {
     applied: EntryId,
     revision: i64,
     conf_state: ConfState,
-    v2_tree: v2store::Snapshot,
+    v2_tree: pintle_v2store::Snapshot,
 }
 
 /// The db file and the rest of the state after the same entry. While it exists, the pages of the db
@@ -21,7 +21,7 @@ pub struct SnapshotInfo {
 #[derive(Debug, Clone)]
 pub struct Image {
     info: SnapshotInfo,
-    db: bolt::ReadTx,
+    db: pintle_bolt::ReadTx,
     options: Options,
     _exemption: Arc<QuotaExemption>,
 }
@@ -68,7 +68,7 @@ impl Image {
     }
 
     /// Returns the db file.
-    pub fn db(&self) -> &bolt::ReadTx {
+    pub fn db(&self) -> &pintle_bolt::ReadTx {
         &self.db
     }
 

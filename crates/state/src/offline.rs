@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::ops::Bound;
 
-use mvcc::{Backend, Bucket, CompactJob};
-use proto::Message as _;
-use proto::etcdserverpb::AlarmMember;
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
-use v2store::{DEFAULT_HISTORY_LEN, Store, UnixTime};
+use pintle_mvcc::{Backend, Bucket, CompactJob};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::AlarmMember;
+use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
+use pintle_v2store::{DEFAULT_HISTORY_LEN, Store, UnixTime};
 
 use crate::members::cluster_files;
 use crate::schema::{self, keys};
@@ -30,9 +30,11 @@ pub struct StoredSummary {
 
 /// Reads the summary of a db file.
 pub fn stored_summary(backend: &Backend) -> Result<StoredSummary, Error> {
-    let get = |bucket, key: &[u8]| backend.get(bucket, key).map_err(mvcc::Error::from);
+    let get = |bucket, key: &[u8]| backend.get(bucket, key).map_err(pintle_mvcc::Error::from);
     let records = |bucket, limit| {
-        backend.range(bucket, Bound::Unbounded, Bound::Unbounded, limit).map_err(mvcc::Error::from)
+        backend
+            .range(bucket, Bound::Unbounded, Bound::Unbounded, limit)
+            .map_err(pintle_mvcc::Error::from)
     };
     let alarms = records(Bucket::Alarm, usize::MAX)?;
     let auth = get(Bucket::Auth, keys::AUTH_ENABLED)?;
@@ -49,7 +51,8 @@ pub fn stored_summary(backend: &Backend) -> Result<StoredSummary, Error> {
 
 /// Returns the cluster version that is recorded in a db file.
 pub fn recorded_cluster_version(backend: &Backend) -> Result<Option<Version>, Error> {
-    let field = backend.get(Bucket::Cluster, keys::CLUSTER_VERSION).map_err(mvcc::Error::from)?;
+    let field =
+        backend.get(Bucket::Cluster, keys::CLUSTER_VERSION).map_err(pintle_mvcc::Error::from)?;
     field.map(|value| schema::read_cluster_version(&value)).transpose()
 }
 
@@ -73,7 +76,7 @@ pub fn replace_members(
 pub fn remove_members(backend: &Backend) -> Result<(), Error> {
     for bucket in [Bucket::Members, Bucket::MembersRemoved] {
         let old = backend.range(bucket, Bound::Unbounded, Bound::Unbounded, usize::MAX);
-        for (key, _) in old.map_err(mvcc::Error::from)? {
+        for (key, _) in old.map_err(pintle_mvcc::Error::from)? {
             backend.delete(bucket, key);
         }
     }
@@ -137,7 +140,8 @@ impl State {
 
 /// Returns the storage version that is recorded in a db file. There is none before 3.6.
 pub fn recorded_storage_version(backend: &Backend) -> Result<Option<Version>, Error> {
-    let field = backend.get(Bucket::Meta, keys::STORAGE_VERSION).map_err(mvcc::Error::from)?;
+    let field =
+        backend.get(Bucket::Meta, keys::STORAGE_VERSION).map_err(pintle_mvcc::Error::from)?;
     Ok(field.and_then(|value| schema::read_storage_version(&value)))
 }
 
@@ -154,7 +158,7 @@ pub fn stored_applied(backend: &Backend) -> Result<EntryId, Error> {
 }
 
 fn stored_number(backend: &Backend, key: &'static [u8]) -> Result<u64, Error> {
-    let value = backend.get(Bucket::Meta, key).map_err(mvcc::Error::from)?;
+    let value = backend.get(Bucket::Meta, key).map_err(pintle_mvcc::Error::from)?;
     value.map_or(Ok(0), |value| schema::read_u64(Bucket::Meta, key, &value))
 }
 
@@ -168,7 +172,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use super::*;
     use crate::{MemberId, Options, ReplayedState};
@@ -179,7 +183,8 @@ mod tests {
     }
 
     fn backend() -> Backend {
-        let options = bolt::Options { grow_bytes: 64 << 10, ..bolt::Options::default() };
+        let options =
+            pintle_bolt::Options { grow_bytes: 64 << 10, ..pintle_bolt::Options::default() };
         let backend = Backend::open(Arc::new(SimDisk::new(1)), Path::new("/db"), options);
         backend.expect("the db file can be created")
     }
@@ -206,7 +211,7 @@ mod tests {
     fn the_first_snapshot_has_the_members() {
         let members = [member(1), member(2)];
         let data = initial_snapshot_data(&members);
-        let snapshot = proto::raftpb::Snapshot { data: Some(data.into()), metadata: None };
+        let snapshot = pintle_proto::raftpb::Snapshot { data: Some(data.into()), metadata: None };
         let replayed = ReplayedState::at_snapshot(&snapshot, 7, 10);
         let replayed = replayed.expect("the snapshot is valid");
         assert_eq!(replayed.cluster_version(), None);

@@ -5,7 +5,7 @@
 //! defragmenting. The quota limits the file all the same: once writes extend it although it has
 //! free pages, its whole size counts until the next compaction.
 
-use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use pintle_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 
 use crate::Rejected;
 
@@ -36,7 +36,7 @@ pub const fn lease_cost() -> u64 {
 fn op_cost(op: &RequestOp) -> u64 {
     match &op.request {
         Some(request_op::Request::RequestPut(put)) => put_cost(put),
-        Some(request_op::Request::RequestTxn(txn)) => proto::descend(|| txn_cost(txn)),
+        Some(request_op::Request::RequestTxn(txn)) => pintle_proto::descend(|| txn_cost(txn)),
         _ => 0,
     }
 }
@@ -73,7 +73,7 @@ impl QuotaBytes {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use proto::etcdserverpb::RangeRequest;
+    use pintle_proto::etcdserverpb::RangeRequest;
 
     use super::*;
 

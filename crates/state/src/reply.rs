@@ -1,6 +1,6 @@
 use bytes::Bytes;
-use proto::authpb::Permission;
-use proto::etcdserverpb::AlarmMember;
+use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::AlarmMember;
 
 use crate::{LeaseId, Rejected};
 
@@ -40,7 +40,7 @@ pub enum Reply {
     /// Reply to an auth request.
     Auth(AuthReply),
     /// Reply to a write of the v2 API.
-    V2(v2store::WriteResult),
+    V2(pintle_v2store::WriteResult),
 }
 
 /// Replies to auth requests.
@@ -119,7 +119,7 @@ pub struct TxnReply {
 
 impl Drop for TxnReply {
     fn drop(&mut self) {
-        proto::descend(|| self.responses.clear());
+        pintle_proto::descend(|| self.responses.clear());
     }
 }
 

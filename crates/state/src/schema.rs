@@ -12,7 +12,7 @@ mod meta;
 mod storage_version;
 
 use bytes::Bytes;
-use mvcc::{Backend, Bucket};
+use pintle_mvcc::{Backend, Bucket};
 
 use crate::Error;
 

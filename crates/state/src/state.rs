@@ -4,9 +4,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{Backend, Bucket, CompactJob, Hub, PartialIndex, Reader, Store, WatchOptions, Writer};
-use proto::etcdserverpb::TxnRequest;
-use proto::raftpb::ConfState;
+use pintle_mvcc::{
+    Backend, Bucket, CompactJob, Hub, PartialIndex, Reader, Store, WatchOptions, Writer,
+};
+use pintle_proto::etcdserverpb::TxnRequest;
+use pintle_proto::raftpb::ConfState;
 
 use crate::alarm::AlarmSet;
 use crate::auth::{
@@ -35,7 +37,7 @@ pub struct Options {
     /// The storage quota.
     pub quota: QuotaBytes,
     /// Memory limits of the key-value store.
-    pub store: mvcc::Options,
+    pub store: pintle_mvcc::Options,
     /// Memory limits of watches.
     pub watch: WatchOptions,
     /// The number of events of the v2 API that are kept for watchers.
@@ -49,9 +51,9 @@ impl Default for Options {
             max_learners: 1,
             persist_checkpoints: false,
             quota: QuotaBytes::from_flag(0),
-            store: mvcc::Options::default(),
+            store: pintle_mvcc::Options::default(),
             watch: WatchOptions::default(),
-            v2_history_len: v2store::DEFAULT_HISTORY_LEN,
+            v2_history_len: pintle_v2store::DEFAULT_HISTORY_LEN,
         }
     }
 }
@@ -170,7 +172,7 @@ impl Views {
     /// Returns the storage version in the db file.
     pub fn storage_version(&self) -> Result<Option<Version>, Error> {
         let field = self.backend.get(Bucket::Meta, keys::STORAGE_VERSION);
-        let field = field.map_err(mvcc::Error::from)?;
+        let field = field.map_err(pintle_mvcc::Error::from)?;
         Ok(field.and_then(|value| schema::read_storage_version(&value)))
     }
 }
@@ -362,7 +364,7 @@ struct StateReader<'a> {
 
 impl StateReader<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self.backend.get(bucket, key).map_err(mvcc::Error::from)?)
+        Ok(self.backend.get(bucket, key).map_err(pintle_mvcc::Error::from)?)
     }
 
     fn get_u64(&self, key: &'static [u8]) -> Result<u64, Error> {
@@ -378,7 +380,7 @@ impl StateReader<'_> {
         read: impl Fn(&[u8], &[u8]) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
         let all = self.backend.range(bucket, Bound::Unbounded, Bound::Unbounded, usize::MAX);
-        all.map_err(mvcc::Error::from)?.iter().map(|(key, value)| read(key, value)).collect()
+        all.map_err(pintle_mvcc::Error::from)?.iter().map(|(key, value)| read(key, value)).collect()
     }
 
     fn leases(&self, min_ttl: i64) -> Result<LeaseTable, Error> {

@@ -7,10 +7,10 @@
 //! API.
 
 use bytes::{Buf, Bytes};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request, RequestHeader};
+use pintle_proto::membershippb;
+use pintle_proto::{DecodeError, Message};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
-use proto::etcdserverpb::{InternalRaftRequest, Request, RequestHeader};
-use proto::membershippb;
-use proto::{DecodeError, Message};
 
 use crate::members::Attributes;
 use crate::{MemberId, go_json};
@@ -49,7 +49,7 @@ impl EntryRequest {
         if is_raw_v2_request(data) {
             return convert_v2_request(Request::decode(data.clone())?);
         }
-        let request = proto::stored::decode_request(data)?;
+        let request = pintle_proto::stored::decode_request(data)?;
         match request.v2 {
             Some(v2) => convert_v2_request(*v2),
             None => Ok(Self::Request(Box::new(request))),
@@ -164,7 +164,7 @@ fn member_id_in_path(path: &str) -> Option<MemberId> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::PutRequest;
+    use pintle_proto::etcdserverpb::PutRequest;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use proto::etcdserverpb::Request;
-use v2store::{
+use pintle_proto::etcdserverpb::Request;
+use pintle_v2store::{
     Applied, Reader, Snapshot, Stats, Store, UnixTime, WatchRequest, Watcher, WriteTarget,
 };
 
@@ -30,7 +30,7 @@ impl V2Tree {
     }
 
     /// Begins a watch.
-    pub fn watch(&self, request: WatchRequest<'_>) -> Result<Watcher, v2store::Error> {
+    pub fn watch(&self, request: WatchRequest<'_>) -> Result<Watcher, pintle_v2store::Error> {
         self.read().watch(request)
     }
 
@@ -81,7 +81,7 @@ pub(crate) fn apply(
     }
     let is_utf8 = |bytes| str::from_utf8(bytes).is_ok();
     let may_hit_other_key = is_write
-        && v2store::is_ambiguous_key(request.path())
+        && pintle_v2store::is_ambiguous_key(request.path())
         && matches!(store.reader().check_original_key(request), Ok(WriteTarget::Unknown) | Err(_));
     if may_hit_other_key || (is_write && !is_utf8(request.prev_value())) {
         tracing::warn!(

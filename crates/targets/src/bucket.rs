@@ -12,10 +12,10 @@ mod xml;
 
 use std::io::{self, ErrorKind};
 
-use backup::{Target, Visitor};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{Error, ObjectStoreExt as _};
+use pintle_backup::{Target, Visitor};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 

@@ -16,8 +16,8 @@ mod url;
 
 use std::sync::Arc;
 
-use backup::{Directory, Target};
-use env::Disk;
+use pintle_backup::{Directory, Target};
+use pintle_env::Disk;
 
 pub use url::{TargetUrl, UrlError};
 

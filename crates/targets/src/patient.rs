@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-use backup::{Target, Visitor};
 use bytes::Bytes;
+use pintle_backup::{Target, Visitor};
 
 /// The sum of the pauses after which a request is given up.
 const PATIENCE: Duration = Duration::from_secs(300);

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::ops::ControlFlow;
 use std::sync::mpsc;
 
+use pintle_testkit::TempDir;
 use serde_json::json;
-use testkit::TempDir;
 
 use super::*;
 
@@ -44,7 +44,7 @@ impl Mock {
     fn open(&self, url: &str, variables: &[(&str, &str)]) -> Result<Arc<dyn Target>, String> {
         let url = TargetUrl::parse(&format!("{url}&endpoint={}", self.url)).unwrap();
         let find = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        open(&url, &(Arc::new(env::RealDisk) as _), &find).map_err(|error| error.to_string())
+        open(&url, &(Arc::new(pintle_env::RealDisk) as _), &find).map_err(|error| error.to_string())
     }
 
     /// Asserts that the next request has all these parts, and returns it.

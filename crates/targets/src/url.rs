@@ -5,7 +5,7 @@ use std::fmt;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 
-use urltext::{percent_encode, unescape_valid};
+use pintle_urltext::{percent_encode, unescape_valid};
 
 use crate::Variables;
 

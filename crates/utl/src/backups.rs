@@ -12,11 +12,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backup::{Catalog, DbFile, HistoryId, Keys, Ownership, Position, Routes, Store};
-use env::{Disk, Random};
-use print::backup::Point;
-use print::finding::Finding;
-use targets::TargetUrl;
+use pintle_backup::{Catalog, DbFile, HistoryId, Keys, Ownership, Position, Routes, Store};
+use pintle_env::{Disk, Random};
+use pintle_print::backup::Point;
+use pintle_print::finding::Finding;
+use pintle_targets::TargetUrl;
 
 use crate::Error;
 pub(crate) use listing::{list, verify};
@@ -54,7 +54,7 @@ impl Backup {
     ) -> Result<Self, Error> {
         let url = parse_url(url)?;
         let keys = Keys::read(key_file).map_err(|it| Error::BadBackup(it.to_string()))?;
-        let target = targets::open_for_reading(&url, &disk, warn);
+        let target = pintle_targets::open_for_reading(&url, &disk, warn);
         let target = target.map_err(|it| Error::BadBackup(it.to_string()))?;
         let store = Store::new(target, keys).with_place(url.place());
         let catalog = Catalog::read_logs_of(&store, |id| id.to_string().ends_with(run))?;
@@ -91,7 +91,7 @@ fn describe_emptied(catalog: &Catalog, history: HistoryId) -> Option<Finding> {
     let remedy = "mount it and repeat this command, unless that volume is lost";
     catalog
         .is_emptied(history)
-        .then(|| Finding::warning(backup::Error::Emptied.to_string(), remedy))
+        .then(|| Finding::warning(pintle_backup::Error::Emptied.to_string(), remedy))
 }
 
 impl<'a> ScratchDir<'a> {
@@ -111,7 +111,7 @@ impl<'a> ScratchDir<'a> {
 impl Drop for ScratchDir<'_> {
     fn drop(&mut self) {
         // The result of the command does not depend on it.
-        let _ = self.disk.remove_dir_all(datadir::parent(&self.db_path));
+        let _ = self.disk.remove_dir_all(pintle_datadir::parent(&self.db_path));
     }
 }
 

@@ -25,10 +25,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use datadir::MemberDir;
-use env::RealDisk;
-use print::finding::Finding;
-use wal::Wal;
+use pintle_datadir::MemberDir;
+use pintle_env::RealDisk;
+use pintle_print::finding::Finding;
+use pintle_wal::Wal;
 
 use crate::DbOpener;
 
@@ -72,7 +72,7 @@ pub(crate) fn check_with(
     }
     // Its lock keeps a member from changing the files during the check.
     let image = dirs.opener.open_image(&dirs.db);
-    if matches!(image, Err(restore::Error::InUse(_))) {
+    if matches!(image, Err(pintle_restore::Error::InUse(_))) {
         findings.push(Finding {
             remedy: "stop it to examine these too".to_owned(),
             ..Finding::info("a member is running in this directory: log and db file were left out")

@@ -20,14 +20,14 @@ use std::ffi::OsString;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use cli::program::{Arguments, Program, Request};
-use cli::{Flag, FlagKind, flag};
-use print::{Format, Printable, Style, Unsupported};
+use pintle_cli::program::{Arguments, Program, Request};
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_print::{Format, Printable, Style, Unsupported};
 
 use crate::{DbOpener, Error};
 
 /// A row of the table of commands.
-type Command = cli::program::Command<Run>;
+type Command = pintle_cli::program::Command<Run>;
 
 /// The function that runs a command.
 type Run = fn(&mut Context<'_>) -> Result<(), Failure>;
@@ -167,8 +167,8 @@ impl From<Error> for Failure {
     }
 }
 
-impl From<::restore::Error> for Failure {
-    fn from(error: ::restore::Error) -> Self {
+impl From<pintle_restore::Error> for Failure {
+    fn from(error: pintle_restore::Error) -> Self {
         Self::failed(error)
     }
 }
@@ -181,7 +181,7 @@ impl From<Unsupported> for Failure {
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        Self::failed(goformat::os_error_text(&error))
+        Self::failed(pintle_goformat::os_error_text(&error))
     }
 }
 

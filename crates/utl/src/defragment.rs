@@ -10,9 +10,9 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use datadir::MemberDir;
-use env::{Access, Clock as _, RealClock};
-use goformat::human_bytes;
+use pintle_datadir::MemberDir;
+use pintle_env::{Access, Clock as _, RealClock};
+use pintle_goformat::human_bytes;
 
 use crate::{DbOpener, Error};
 
@@ -53,7 +53,11 @@ pub fn defragment(opener: &DbOpener, data_dir: &Path) -> Result<(), Error> {
 }
 
 /// Returns the new size of the file, and the size in use.
-fn rewrite_or_shrink(opener: &DbOpener, db: &bolt::Db, path: &Path) -> Result<(u64, u64), Error> {
+fn rewrite_or_shrink(
+    opener: &DbOpener,
+    db: &pintle_bolt::Db,
+    path: &Path,
+) -> Result<(u64, u64), Error> {
     if path.is_symlink() {
         tracing::info!("the db file is a symbolic link; shrinking its target in place");
     } else {
@@ -63,7 +67,7 @@ fn rewrite_or_shrink(opener: &DbOpener, db: &bolt::Db, path: &Path) -> Result<(u
             Err(error) => error,
         };
         // It need not exist, and the next start of the member removes it as well.
-        let _ = env::remove_file(&*opener.disk, &temporary);
+        let _ = pintle_env::remove_file(&*opener.disk, &temporary);
         if !can_shrink_in_place(&error) {
             return Err(error);
         }
@@ -76,21 +80,24 @@ fn rewrite_or_shrink(opener: &DbOpener, db: &bolt::Db, path: &Path) -> Result<(u
 /// Replaces the file by a new one with the same records. Returns its size and the size in use.
 fn rewrite(
     opener: &DbOpener,
-    db: &bolt::Db,
+    db: &pintle_bolt::Db,
     path: &Path,
     temporary: &Path,
 ) -> Result<(u64, u64), Error> {
     let disk = &opener.disk;
-    match env::remove_file(&**disk, temporary) {
+    match pintle_env::remove_file(&**disk, temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             return Err(Error::file("remove", temporary)(error));
         }
         _ => {}
     }
     // The file is synced once, when it is complete.
-    let options =
-        bolt::Options { page_size: db.page_size(), no_sync: true, ..bolt::Options::default() };
-    let new = bolt::Db::open(Arc::clone(disk), temporary, options)?;
+    let options = pintle_bolt::Options {
+        page_size: db.page_size(),
+        no_sync: true,
+        ..pintle_bolt::Options::default()
+    };
+    let new = pintle_bolt::Db::open(Arc::clone(disk), temporary, options)?;
     let ownership = disk.ownership(path).map_err(Error::file("stat", path))?;
     disk.set_ownership(temporary, ownership).map_err(Error::file("chown", temporary))?;
     copy_records(&db.read(), &new)?;
@@ -107,21 +114,24 @@ fn rewrite(
     Ok(sizes)
 }
 
-fn copy_records(from: &bolt::ReadTx, to: &bolt::Db) -> Result<(), bolt::Error> {
+fn copy_records(
+    from: &pintle_bolt::ReadTx,
+    to: &pintle_bolt::Db,
+) -> Result<(), pintle_bolt::Error> {
     for name in from.buckets()? {
         let Some(bucket) = from.bucket(&name)? else { continue };
         let begin = || {
             let mut tx = to.write();
             tx.create_bucket(&name)?;
             tx.set_fill_percent(&name, FILL_PERCENT)?;
-            Ok::<_, bolt::Error>(tx)
+            Ok::<_, pintle_bolt::Error>(tx)
         };
         let (mut tx, mut bytes) = (begin()?, 0);
         for record in bucket.range(Bound::Unbounded, Bound::Unbounded) {
             let (key, value) = record?;
             bytes += key.len() + value.len();
             tx.put(&name, key, value)?;
-            if bytes >= env::bulk_buffer_bytes() {
+            if bytes >= pintle_env::bulk_buffer_bytes() {
                 tx.commit()?;
                 (tx, bytes) = (begin()?, 0);
             }
@@ -134,10 +144,10 @@ fn copy_records(from: &bolt::ReadTx, to: &bolt::Db) -> Result<(), bolt::Error> {
 /// Returns whether an error concerns only the second file.
 fn can_shrink_in_place(error: &Error) -> bool {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, StorageFull};
-    use restore::Error::{Db, File, Open};
+    use pintle_restore::Error::{Db, File, Open};
     match error {
         Error::Files(Db(error)) => error.is_disk_full(),
-        Error::Files(File { source, .. } | Open(bolt::OpenError::Io { source, .. })) => {
+        Error::Files(File { source, .. } | Open(pintle_bolt::OpenError::Io { source, .. })) => {
             matches!(source.kind(), StorageFull | QuotaExceeded | PermissionDenied)
         }
         _ => false,
@@ -153,7 +163,7 @@ mod tests {
     use std::path::PathBuf;
 
     use bytes::Bytes;
-    use env::Disk as _;
+    use pintle_env::Disk as _;
 
     use super::*;
     use crate::fixture::{Fixture, write_db};
@@ -164,8 +174,8 @@ mod tests {
         let path = MemberDir::of(Path::new("/data")).db();
         fixture.disk.create_dir_all(path.parent().expect("it has one")).expect("the disk works");
         write_db(&fixture.disk, &path);
-        let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
-        let db = bolt::Db::open(Arc::new(fixture.disk.clone()), &path, options);
+        let options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
+        let db = pintle_bolt::Db::open(Arc::new(fixture.disk.clone()), &path, options);
         let db = db.expect("the db file is valid");
         let keys: Vec<_> = (0..2000).map(|number| Bytes::from(format!("{number:05}"))).collect();
         let mut tx = db.write();
@@ -195,7 +205,7 @@ mod tests {
         assert!(after.total_size < 50_000, "{after:?}");
         assert_eq!(
             after,
-            print::snapshot::SnapshotStatus { total_size: after.total_size, ..before }
+            pintle_print::snapshot::SnapshotStatus { total_size: after.total_size, ..before }
         );
         let names = fixture.disk.list(path.parent().expect("it has one")).expect("it exists");
         assert_eq!(names, ["db"]);
@@ -217,13 +227,13 @@ mod tests {
 
     #[test]
     fn a_symbolic_link_stays_and_its_target_shrinks() {
-        let (mut fixture, dir) = (Fixture::new(), testkit::TempDir::new("defrag"));
+        let (mut fixture, dir) = (Fixture::new(), pintle_testkit::TempDir::new("defrag"));
         fixture.snapshot = write_sparse_db(&fixture);
         let (link, target) = (MemberDir::of(dir.path()).db(), dir.join("elsewhere"));
         std::fs::write(&target, fixture.snapshot_bytes()).unwrap();
         std::fs::create_dir_all(link.parent().unwrap()).unwrap();
         std::os::unix::fs::symlink(&target, &link).unwrap();
-        let opener = DbOpener { disk: Arc::new(env::RealDisk), lock_timeout: None };
+        let opener = DbOpener { disk: Arc::new(pintle_env::RealDisk), lock_timeout: None };
         defragment(&opener, dir.path()).unwrap();
         assert_eq!(link.read_link().unwrap(), target);
         let len = target.metadata().unwrap().len();

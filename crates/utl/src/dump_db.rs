@@ -11,9 +11,9 @@ use std::io::Write;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
-use datadir::MemberDir;
-use env::Disk;
-use mvcc::{KeyRange, KvFields, Range, Store};
+use pintle_datadir::MemberDir;
+use pintle_env::Disk;
+use pintle_mvcc::{KeyRange, KvFields, Range, Store};
 
 use crate::{DbOpener, Error};
 
@@ -69,7 +69,7 @@ pub(crate) fn print_objects(
     out: &mut dyn Write,
 ) -> Result<(), Error> {
     let image = opener.open_image(db)?;
-    let store = Store::open(image.backend.clone(), mvcc::Options::without_values())?;
+    let store = Store::open(image.backend.clone(), pintle_mvcc::Options::without_values())?;
     let mut next = prefix.to_vec();
     loop {
         let keys = KeyRange::From(next.clone().into());
@@ -79,7 +79,11 @@ pub(crate) fn print_objects(
             if !kv.key.starts_with(prefix) {
                 return Ok(());
             }
-            write!(out, "{}", print::kubernetes::document(kv.key, kv.value, kv.mod_revision))?;
+            write!(
+                out,
+                "{}",
+                pintle_print::kubernetes::document(kv.key, kv.value, kv.mod_revision)
+            )?;
             // The first possible key after this one.
             next = [kv.key, &[0]].concat();
         }
@@ -92,6 +96,6 @@ pub(crate) fn print_objects(
 /// Returns the hash of all records but those that differ between members with equal data.
 pub(crate) fn hash_db(opener: &DbOpener, db: &Path) -> Result<u32, Error> {
     let image = opener.open_image(db)?;
-    let store = Store::open(image.backend.clone(), mvcc::Options::without_values())?;
+    let store = Store::open(image.backend.clone(), pintle_mvcc::Options::without_values())?;
     Ok(store.reader.hash()?)
 }

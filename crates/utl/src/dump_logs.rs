@@ -12,9 +12,9 @@ mod tests;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use datadir::MemberDir;
-use env::Disk;
-use proto::raftpb::Snapshot;
+use pintle_datadir::MemberDir;
+use pintle_env::Disk;
+use pintle_proto::raftpb::Snapshot;
 
 use crate::Error;
 use entry::{Content, EntryFilter};
@@ -99,7 +99,7 @@ fn print_start(
             writeln!(out, "Start dumping log entries from index {index}.")?;
             return Ok(index.saturating_sub(1));
         }
-        DumpStart::Snapshot(name) => Some(wal::snap::read(disk, &snap_dir.join(name))?),
+        DumpStart::Snapshot(name) => Some(pintle_wal::snap::read(disk, &snap_dir.join(name))?),
         DumpStart::NewestSnapshot => newest_snapshot(disk, &snap_dir)?,
     };
     let metadata = snapshot.and_then(|snapshot| snapshot.metadata);
@@ -109,7 +109,7 @@ fn print_start(
             let (term, index) = (metadata.term(), metadata.index());
             let conf_state = metadata.conf_state.clone().unwrap_or_default();
             let nodes: Vec<_> = conf_state.voters.iter().map(|id| format!("{id:x}")).collect();
-            let json = state::conf_state_to_json(&conf_state);
+            let json = pintle_state::conf_state_to_json(&conf_state);
             let (nodes, json) = (nodes.join(" "), String::from_utf8_lossy(&json));
             let line = format!("term={term} index={index} nodes=[{nodes}] confstate={json}");
             writeln!(out, "Snapshot:\n{line}")?;
@@ -123,7 +123,7 @@ fn print_start(
 fn newest_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Option<Snapshot>, Error> {
     let names = disk.list(dir).map_err(Error::file("open", dir))?;
     let mut newest_first = names.iter().rev().filter(|name| name.ends_with(".snap"));
-    Ok(newest_first.find_map(|name| wal::snap::read(disk, &dir.join(name)).ok()))
+    Ok(newest_first.find_map(|name| pintle_wal::snap::read(disk, &dir.join(name)).ok()))
 }
 
 fn print_entries(log: &Log, options: &DumpLogsOptions, out: &mut dyn Write) -> Result<(), Error> {

@@ -1,8 +1,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use restore::RestoreError;
-use state::Version;
+use pintle_restore::RestoreError;
+use pintle_state::Version;
 
 /// An error of the work on files. The texts are those of etcdutl, except where it panics.
 #[derive(Debug, thiserror::Error)]
@@ -10,16 +10,16 @@ use state::Version;
 pub enum Error {
     /// A file cannot be read or written, or a snapshot cannot be restored.
     #[error(transparent)]
-    Files(#[from] restore::Error),
+    Files(#[from] pintle_restore::Error),
     /// A continuous backup cannot be read or restored.
     #[error(transparent)]
-    Backup(#[from] backup::Error),
+    Backup(#[from] pintle_backup::Error),
     /// The URL, the key file or the destination of a continuous backup cannot be used.
     #[error("{0}")]
     BadBackup(String),
     /// Pages of the db file are damaged.
     #[error("snapshot file integrity check failed. {} errors found.\n{}", .0.len(), lines(.0))]
-    Damaged(Vec<bolt::Problem>),
+    Damaged(Vec<pintle_bolt::Problem>),
     /// A page is lost without which no member can be made. Has its description.
     #[error(
         "{0}. No member can be made without it: restore a backup. `pintle dump-db scan-keys` \
@@ -31,7 +31,7 @@ pub enum Error {
     UnusableDb(String),
     /// The members or the keys of the v2 API in a snapshot file cannot be read.
     #[error(transparent)]
-    SnapshotData(#[from] state::SnapshotDataError),
+    SnapshotData(#[from] pintle_state::SnapshotDataError),
     /// The storage version cannot be changed.
     #[error(transparent)]
     Migration(#[from] MigrationError),
@@ -39,7 +39,7 @@ pub enum Error {
     #[error("there is no bucket {0:?}")]
     NoBucket(String),
     /// The output cannot be written.
-    #[error("{}", goformat::os_error_text(.0))]
+    #[error("{}", pintle_goformat::os_error_text(.0))]
     Output(#[from] io::Error),
     /// No new cluster is made from the directories of an old one.
     #[error(transparent)]
@@ -118,7 +118,7 @@ pub enum MigrationError {
 impl Error {
     /// Returns a function that adds the failed call and its path to an I/O error.
     pub(crate) fn file(call: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
-        let add_call = restore::Error::file(call, path);
+        let add_call = pintle_restore::Error::file(call, path);
         move |source| add_call(source).into()
     }
 }
@@ -133,9 +133,16 @@ macro_rules! errors_of_files {
         })*
     };
 }
-errors_of_files!(bolt::OpenError, bolt::Error, mvcc::Error, state::Error, wal::Error, RestoreError);
+errors_of_files!(
+    pintle_bolt::OpenError,
+    pintle_bolt::Error,
+    pintle_mvcc::Error,
+    pintle_state::Error,
+    pintle_wal::Error,
+    RestoreError
+);
 
-fn lines(problems: &[bolt::Problem]) -> String {
+fn lines(problems: &[pintle_bolt::Problem]) -> String {
     problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Access, Disk, SimDisk};
-use net::InitialCluster;
-use proto::Message as _;
-use proto::etcdserverpb::Request;
-use proto::raftpb::Entry;
-use restore::{RestoreOptions, Steps};
+use pintle_env::{Access, Disk, SimDisk};
+use pintle_net::InitialCluster;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Request;
+use pintle_proto::raftpb::Entry;
+use pintle_restore::{RestoreOptions, Steps};
+use pintle_wal::{SnapshotId, Wal};
 use sha2::{Digest as _, Sha256};
-use wal::{SnapshotId, Wal};
 
 use crate::DbOpener;
 
@@ -72,7 +72,7 @@ impl Fixture {
         let disk = SimDisk::new(1);
         let (snapshot, db) = (PathBuf::from("/s.db"), Path::new("/original"));
         write_db(&disk, db);
-        let image = bolt::Db::open_image(&disk, db, bolt::Options::default());
+        let image = pintle_bolt::Db::open_image(&disk, db, pintle_bolt::Options::default());
         let image = image.expect("the db file is valid");
         let db_len = image.image_len();
         let mut bytes = vec![0; db_len as usize];
@@ -116,7 +116,7 @@ impl Fixture {
 pub(crate) fn restore(disk: &Arc<dyn Disk>, snapshot: &Path, data_dir: &Path) {
     let steps = Steps { segment_bytes: 64 << 10, ..Steps::default() };
     let options = restore_options(snapshot, data_dir);
-    restore::restore(disk, &options, steps).expect("the snapshot is valid");
+    pintle_restore::restore(disk, &options, steps).expect("the snapshot is valid");
 }
 
 /// Returns the options for a cluster of one member.
@@ -129,7 +129,7 @@ pub(crate) fn restore_options(snapshot: &Path, data_dir: &Path) -> RestoreOption
         name: "default".to_owned(),
         initial_cluster: InitialCluster::parse(&format!("default={url}")).expect("valid"),
         cluster_token: "etcd-cluster".to_owned(),
-        peer_urls: net::parse_urls(url).expect("a valid URL"),
+        peer_urls: pintle_net::parse_urls(url).expect("a valid URL"),
         skip_hash_check: false,
         bump_revision: 0,
     }
@@ -138,15 +138,15 @@ pub(crate) fn restore_options(snapshot: &Path, data_dir: &Path) -> RestoreOption
 /// Appends a write of the v2 API to the log of a restored member, without a new commit index.
 pub(crate) fn append_v2_put(disk: &Arc<dyn Disk>, data_dir: &Path) -> Entry {
     let (method, path) = (Some("PUT".to_owned()), Some("/1/key".into()));
-    let request = Request { method, path, ..state::empty_v2_request() };
+    let request = Request { method, path, ..pintle_state::empty_v2_request() };
     let entry = Entry {
         r#type: None,
         term: Some(2),
         index: Some(2),
         data: Some(request.encode_to_vec().into()),
     };
-    let dir = datadir::MemberDir::of(data_dir).wal_dir(None);
-    let options = wal::Options { segment_bytes: 64 << 10, sync: true };
+    let dir = pintle_datadir::MemberDir::of(data_dir).wal_dir(None);
+    let options = pintle_wal::Options { segment_bytes: 64 << 10, sync: true };
     let opened = Wal::open_with(Arc::clone(disk), &dir, SnapshotId::default(), options);
     let (mut wal, _) = opened.expect("the log is valid");
     let _ = wal.append(&[(&entry).into()], None).expect("the disk works");
@@ -156,8 +156,8 @@ pub(crate) fn append_v2_put(disk: &Arc<dyn Disk>, data_dir: &Path) -> Entry {
 
 /// Writes the db file of the member from which the snapshot is.
 pub(crate) fn write_db(disk: &SimDisk, path: &Path) {
-    let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
-    let db = bolt::Db::open(Arc::new(disk.clone()), path, options).expect("a new db file");
+    let options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
+    let db = pintle_bolt::Db::open(Arc::new(disk.clone()), path, options).expect("a new db file");
     let mut tx = db.write();
     for name in BUCKETS {
         tx.create_bucket(name).expect("the name is valid");

@@ -1,7 +1,7 @@
 use std::path::Path;
 
-use mvcc::Store;
-use print::snapshot::SnapshotHashKv;
+use pintle_mvcc::Store;
+use pintle_print::snapshot::SnapshotHashKv;
 
 use crate::{DbOpener, Error};
 
@@ -10,15 +10,16 @@ use crate::{DbOpener, Error};
 pub fn hash_kv(opener: &DbOpener, path: &Path, revision: i64) -> Result<SnapshotHashKv, Error> {
     let image = opener.open_image(path)?;
     // The hash reads the records from the file, so their values need not be kept in memory.
-    let options = mvcc::Options::without_values();
+    let options = pintle_mvcc::Options::without_values();
     let store = Store::open(image.backend.clone(), options)?;
-    let mvcc::HashKv { hash, compact_revision, revision } = store.reader.hash_kv(revision)?;
+    let pintle_mvcc::HashKv { hash, compact_revision, revision } =
+        store.reader.hash_kv(revision)?;
     Ok(SnapshotHashKv { hash, hash_revision: revision, compact_revision })
 }
 
 #[cfg(test)]
 mod tests {
-    use restore::Error::Store;
+    use pintle_restore::Error::Store;
 
     use crate::Error;
     use crate::fixture::Fixture;
@@ -40,8 +41,8 @@ mod tests {
             assert_eq!((hash.hash, hash.hash_revision), expected, "revision {revision}");
             assert_eq!(hash.compact_revision, 5);
         }
-        assert!(matches!(hash(4), Err(Error::Files(Store(mvcc::Error::Compacted)))));
-        assert!(matches!(hash(10), Err(Error::Files(Store(mvcc::Error::FutureRevision)))));
+        assert!(matches!(hash(4), Err(Error::Files(Store(pintle_mvcc::Error::Compacted)))));
+        assert!(matches!(hash(10), Err(Error::Files(Store(pintle_mvcc::Error::FutureRevision)))));
         assert_eq!(fixture.disk.changes(), changes);
     }
 }

@@ -2,9 +2,9 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::path::Path;
 
-use datadir::MemberDir;
-use mvcc::KvFields;
-use print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
+use pintle_datadir::MemberDir;
+use pintle_mvcc::KvFields;
+use pintle_print::key_usage::{KeyUsage, PrefixUsage, prefix_of};
 
 use crate::{DbOpener, Error};
 

@@ -4,7 +4,7 @@
 //! ```text
 //!  arguments --cli::Program::parse--> commands --DbOpener, paths--> snapshot_status, hash_kv,
 //!                                         |                         defragment, migrate, restore
-//!                        print::Printable |                                |
+//!                        pintle_print::Printable |                                |
 //!                                         v                                v
 //!                                  standard output                  files on a `Disk`
 //! ```
@@ -46,8 +46,8 @@ pub use error::{Error, MigrationError, RecoverError};
 pub use hash_kv::hash_kv;
 pub use key_usage::key_usage;
 pub use migrate::migrate;
+pub use pintle_restore::{ChecksumVerifier, DbOpener, has_checksum};
 pub use program::{run, run_parsed, run_with, topics};
-pub use restore::{ChecksumVerifier, DbOpener, has_checksum};
 pub use snapshot_status::{check_snapshot_pages, snapshot_status};
 pub use takeover::check_takeover;
 pub use v2_backup::{V2Backup, back_up_v2};

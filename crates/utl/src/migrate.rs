@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use datadir::MemberDir;
-use env::Disk;
-use state::{EntryRequest, Version};
-use wal::{SnapshotId, Wal};
+use pintle_datadir::MemberDir;
+use pintle_env::Disk;
+use pintle_state::{EntryRequest, Version};
+use pintle_wal::{SnapshotId, Wal};
 
 use crate::{DbOpener, Error, MigrationError};
 
@@ -24,8 +24,8 @@ pub fn migrate(
     force: bool,
 ) -> Result<(), Error> {
     let backend = opener.open(&MemberDir::of(data_dir).db())?;
-    let current = state::storage_version(&backend)?.ok_or(MigrationError::UnknownVersion)?;
-    if let Ok(Some(cluster)) = state::recorded_cluster_version(&backend)
+    let current = pintle_state::storage_version(&backend)?.ok_or(MigrationError::UnknownVersion)?;
+    if let Ok(Some(cluster)) = pintle_state::recorded_cluster_version(&backend)
         && cluster.to_minor() > target
     {
         let (cluster, target) = (minor_text(cluster), minor_text(target));
@@ -58,7 +58,7 @@ pub fn migrate(
         }
         Err(error) => return Err(error.into()),
     }
-    state::set_storage_version(&backend, target);
+    pintle_state::set_storage_version(&backend, target);
     backend.seal();
     backend.commit_sealed()?;
     Ok(())
@@ -95,7 +95,7 @@ fn plan(
 fn version_for_log(disk: &dyn Disk, wal_dir: &Path) -> Result<Option<Version>, Error> {
     let snapshots = Wal::valid_snapshots(disk, wal_dir)?;
     let from = snapshots.last().map(SnapshotId::from).unwrap_or_default();
-    let log = wal::read(disk, wal_dir, from)?;
+    let log = pintle_wal::read(disk, wal_dir, from)?;
     let mut needed = None;
     for entry in log.entries.read() {
         let data = entry?.data.unwrap_or_default();

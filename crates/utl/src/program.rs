@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::program::{Arguments, Request, Topic};
-use env::{Disk, RealDisk};
+use pintle_cli::program::{Arguments, Request, Topic};
+use pintle_env::{Disk, RealDisk};
 
 use crate::DbOpener;
 use crate::commands::{Context, Failure, PROGRAM, dump_logs, usage_of};

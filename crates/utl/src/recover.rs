@@ -25,12 +25,12 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use datadir::{PREPARED_MEMBER, prepared_wal_beside, prepared_wal_inside};
-use env::{Disk, Random};
-use mvcc::Backend;
-use net::InitialCluster;
-use restore::{RestoreOptions, Steps, chown_advice, copy_db, restore_with_db};
-use state::{Member, State, V2Tree};
+use pintle_datadir::{PREPARED_MEMBER, prepared_wal_beside, prepared_wal_inside};
+use pintle_env::{Disk, Random};
+use pintle_mvcc::Backend;
+use pintle_net::InitialCluster;
+use pintle_restore::{RestoreOptions, Steps, chown_advice, copy_db, restore_with_db};
+use pintle_state::{Member, State, V2Tree};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use crate::{DbOpener, Error, RecoverError};
@@ -205,7 +205,7 @@ impl Survey {
             it.peer_urls.join(",")
         })?;
         let bad = |error: &dyn std::fmt::Display| RecoverError::BadMember(error.to_string());
-        let peer_urls = net::parse_urls(&urls).map_err(|error| bad(&error))?;
+        let peer_urls = pintle_net::parse_urls(&urls).map_err(|error| bad(&error))?;
         let entries: Vec<_> =
             peer_urls.iter().map(|url| format!("{name}={}", url.as_str())).collect();
         Ok(RestoreOptions {
@@ -300,7 +300,11 @@ fn apply_log(backend: &Backend, log: &StoredLog) -> Result<V2Tree, Error> {
         Ok(backend.commit_sealed().map(drop)?)
     };
     let (mut state, _) = replay(backend.clone(), log, |state| {
-        if backend.pending().bytes < env::bulk_buffer_bytes() { Ok(()) } else { commit(state) }
+        if backend.pending().bytes < pintle_env::bulk_buffer_bytes() {
+            Ok(())
+        } else {
+            commit(state)
+        }
     })?;
     commit(&mut state)?;
     Ok(state.views().v2_tree.clone())

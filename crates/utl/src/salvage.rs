@@ -12,13 +12,13 @@ mod tests;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use bolt::{DamagedPage, ReadTx, WriteTx};
-use datadir::MemberDir;
-use env::{Access, BulkWriter, Disk};
-use mvcc::{KvFields, RecordKey};
-use print::finding::Finding;
-use print::text::quote;
-use restore::{CHUNK_BYTES, chown_advice, sync_dir, write_member};
+use pintle_bolt::{DamagedPage, ReadTx, WriteTx};
+use pintle_datadir::MemberDir;
+use pintle_env::{Access, BulkWriter, Disk};
+use pintle_mvcc::{KvFields, RecordKey};
+use pintle_print::finding::Finding;
+use pintle_print::text::quote;
+use pintle_restore::{CHUNK_BYTES, chown_advice, sync_dir, write_member};
 
 use crate::defragment::FILL_PERCENT;
 use crate::{DbOpener, Error};
@@ -85,8 +85,9 @@ fn copy_intact_records(
     path: &Path,
 ) -> Result<Vec<DamagedPage>, Error> {
     let page_size = source.db().page_size();
-    let db_options = bolt::Options { page_size, grow_bytes: 0, ..bolt::Options::default() };
-    let db = bolt::Db::open_with(disk, path, db_options, None)?;
+    let db_options =
+        pintle_bolt::Options { page_size, grow_bytes: 0, ..pintle_bolt::Options::default() };
+    let db = pintle_bolt::Db::open_with(disk, path, db_options, None)?;
     let (mut tx, mut bytes) = (None::<WriteTx>, 0);
     let damaged = source.salvage(&mut |bucket, records| {
         let open = tx.get_or_insert_with(|| db.write());
@@ -96,7 +97,7 @@ fn copy_intact_records(
             bytes += key.len() + value.len();
             open.put(bucket, key.clone(), value.clone())?;
         }
-        if let Some(full) = tx.take_if(|_| bytes >= env::bulk_buffer_bytes()) {
+        if let Some(full) = tx.take_if(|_| bytes >= pintle_env::bulk_buffer_bytes()) {
             bytes = 0;
             full.commit()?;
         }

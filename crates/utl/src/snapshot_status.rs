@@ -2,9 +2,9 @@ use std::collections::HashSet;
 use std::ops::Bound;
 use std::path::Path;
 
-use env::Disk;
-use mvcc::{KvFields, RecordKey};
-use print::snapshot::SnapshotStatus;
+use pintle_env::Disk;
+use pintle_mvcc::{KvFields, RecordKey};
+use pintle_print::snapshot::SnapshotStatus;
 
 use crate::{DbOpener, Error};
 
@@ -17,7 +17,7 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
     let image = opener.open_image(path)?;
     let tx = image.backend.snapshot();
     check_pages(&tx)?;
-    restore::verify_checksum(&*opener.disk, path)?;
+    pintle_restore::verify_checksum(&*opener.disk, path)?;
     let (mut hash, mut revision, mut live_keys) = (0, 0, HashSet::new());
     for name in tx.buckets()? {
         hash = crc32c::crc32c_append(hash, &name);
@@ -39,7 +39,7 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
             }
         }
     }
-    let version = state::recorded_storage_version(&image.backend)?;
+    let version = pintle_state::recorded_storage_version(&image.backend)?;
     Ok(SnapshotStatus {
         hash,
         revision,
@@ -52,10 +52,10 @@ pub fn snapshot_status(opener: &DbOpener, path: &Path) -> Result<SnapshotStatus,
 /// Checks the pages of a snapshot that nobody writes to. It takes no lock, and checks neither the
 /// checksum nor the records, so the result does not depend on the version of etcd.
 pub fn check_snapshot_pages(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    check_pages(&bolt::Db::open_image(disk, path, bolt::Options::default())?)
+    check_pages(&pintle_bolt::Db::open_image(disk, path, pintle_bolt::Options::default())?)
 }
 
-fn check_pages(tx: &bolt::ReadTx) -> Result<(), Error> {
+fn check_pages(tx: &pintle_bolt::ReadTx) -> Result<(), Error> {
     let problems = tx.check();
     if problems.is_empty() { Ok(()) } else { Err(Error::Damaged(problems)) }
 }
@@ -93,7 +93,7 @@ mod tests {
         for damaged in [&changed[..], &zeros, &longer, &sound[..sound.len() - 1]] {
             assert!(matches!(
                 status(damaged),
-                Err(crate::Error::Files(restore::Error::WrongChecksum(_)))
+                Err(crate::Error::Files(pintle_restore::Error::WrongChecksum(_)))
             ));
         }
     }

@@ -4,15 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use datadir::MemberDir;
-use env::RealDisk;
-use print::finding::Finding;
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::{ConfChange, EntryType};
-use state::{CorrectedMember, MemberId, ReplayedState, State};
-use v2store::UnixTime;
-use wal::{SnapshotId, Wal};
+use pintle_datadir::MemberDir;
+use pintle_env::RealDisk;
+use pintle_print::finding::Finding;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::{ConfChange, EntryType};
+use pintle_state::{CorrectedMember, MemberId, ReplayedState, State};
+use pintle_v2store::UnixTime;
+use pintle_wal::{SnapshotId, Wal};
 
 use crate::{DbOpener, Error};
 
@@ -56,18 +56,18 @@ fn take_over(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Option<TakenOver
     let wal_dir = member.wal_dir(wal_dir);
     let image = opener.open_image(&member.db())?;
     // The values are not needed.
-    let store = mvcc::Options::without_values();
-    let options = state::Options { store, ..state::Options::default() };
+    let store = pintle_mvcc::Options::without_values();
+    let options = pintle_state::Options { store, ..pintle_state::Options::default() };
     let mut state = State::open(image.backend.clone(), options)?;
     let snapshots = Wal::valid_snapshots(disk, &wal_dir)?;
     let snapshot = snapshots.last().map(SnapshotId::from).unwrap_or_default();
-    let log = wal::read(disk, &wal_dir, snapshot)?;
+    let log = pintle_wal::read(disk, &wal_dir, snapshot)?;
     let cluster_id = Metadata::decode(log.metadata).unwrap_or_default().cluster_id();
     let replayed = match snapshot.index {
         0 => Ok(ReplayedState::empty(1)),
         _ => {
-            let name = wal::snap::file_name(snapshot.term, snapshot.index);
-            let file = wal::snap::read(disk, &member.snap_dir().join(name))?;
+            let name = pintle_wal::snap::file_name(snapshot.term, snapshot.index);
+            let file = pintle_wal::snap::read(disk, &member.snap_dir().join(name))?;
             ReplayedState::at_snapshot(&file, cluster_id, 1)
         }
     };
@@ -119,17 +119,17 @@ fn describe(correction: &CorrectedMember) -> Option<String> {
 mod tests {
     use std::fs::File;
 
-    use testkit::unpack_fixture;
+    use pintle_testkit::unpack_fixture;
 
     use super::*;
     use crate::fixture::{Fixture, append_v2_put, restore};
 
     #[test]
     fn finds_a_v2_key_after_the_stored_commit_index() {
-        let dir = testkit::TempDir::new("takeover");
+        let dir = pintle_testkit::TempDir::new("takeover");
         let (snapshot, data_dir) = (dir.join("s.db"), dir.join("data"));
         std::fs::write(&snapshot, Fixture::new().snapshot_bytes()).expect("the disk works");
-        let disk: Arc<dyn env::Disk> = Arc::new(RealDisk);
+        let disk: Arc<dyn pintle_env::Disk> = Arc::new(RealDisk);
         restore(&disk, &snapshot, &data_dir);
         append_v2_put(&disk, &data_dir);
         let findings = check_takeover(&data_dir, None);

@@ -17,14 +17,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datadir::MemberDir;
-use env::{Disk, Random};
-use mvcc::Backend;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
-use restore::{FirstLog, RestoreError, chown_advice, copy_snapshot, write_member};
-use state::{EntryId, EntryRequest};
-use wal::{RecoveredLog, SnapshotId, Wal};
+use pintle_datadir::MemberDir;
+use pintle_env::{Disk, Random};
+use pintle_mvcc::Backend;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
+use pintle_restore::{FirstLog, RestoreError, chown_advice, copy_snapshot, write_member};
+use pintle_state::{EntryId, EntryRequest};
+use pintle_wal::{RecoveredLog, SnapshotId, Wal};
 
 use crate::{DbOpener, Error};
 
@@ -83,13 +83,13 @@ fn read(
 ) -> Result<(Option<Snapshot>, RecoveredLog), Error> {
     for known in Wal::valid_snapshots(disk, wal_dir)?.iter().rev() {
         let id = SnapshotId::from(known);
-        let path = snap_dir.join(wal::snap::file_name(id.term, id.index));
+        let path = snap_dir.join(pintle_wal::snap::file_name(id.term, id.index));
         if id.index > 0 && disk.exists(&path).map_err(Error::file("stat", &path))? {
-            let snapshot = wal::snap::read(disk, &path)?;
-            return Ok((Some(snapshot), wal::read(disk, wal_dir, id)?));
+            let snapshot = pintle_wal::snap::read(disk, &path)?;
+            return Ok((Some(snapshot), pintle_wal::read(disk, wal_dir, id)?));
         }
     }
-    Ok((None, wal::read(disk, wal_dir, SnapshotId::default())?))
+    Ok((None, pintle_wal::read(disk, wal_dir, SnapshotId::default())?))
 }
 
 /// Creates the db file: a copy without members, or one without any keys that has applied the whole
@@ -106,13 +106,13 @@ fn write_db(
     if options.with_v3 {
         copy_snapshot(&**disk, &source, &target, true, &|_, _| {})?;
     }
-    let bolt_options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+    let bolt_options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
     let backend = Backend::open(Arc::clone(disk), &target, bolt_options)?;
     if options.with_v3 {
-        state::remove_members(&backend)?;
+        pintle_state::remove_members(&backend)?;
     } else {
         let applied = EntryId { index: hard_state.commit(), term: hard_state.term() };
-        state::replace_members(&backend, &[], &ConfState::default(), applied)?;
+        pintle_state::replace_members(&backend, &[], &ConfState::default(), applied)?;
     }
     backend.seal();
     backend.commit_sealed()?;
@@ -136,7 +136,7 @@ fn write_log(
     let entries = Box::new(log.entries.read().map(|entry| entry.map(filter)));
     let hard_state = HardState { vote: Some(0), ..log.hard_state };
     let wal_dir = prepared.wal_dir(options.backup_wal_dir.as_deref());
-    let segment_bytes = wal::Options::default().segment_bytes;
+    let segment_bytes = pintle_wal::Options::default().segment_bytes;
     let log = FirstLog { metadata, entries, hard_state, snapshot };
     Ok(log.write(disk, &prepared.snap_dir(), &wal_dir, segment_bytes)?)
 }

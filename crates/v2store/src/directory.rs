@@ -138,7 +138,7 @@ impl<'a> Iterator for Children<'a> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use env::Random;
+    use pintle_env::Random;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
-use proto::json::{Escaping, write_json_string};
+use pintle_proto::json::{Escaping, write_json_string};
 
 use crate::UnixTime;
 

@@ -1,7 +1,7 @@
 //! Requests to `/v2/keys`, with the checks of etcd in their order.
 
 use bytes::Bytes;
-use proto::etcdserverpb::Request;
+use pintle_proto::etcdserverpb::Request;
 
 use crate::form::Form;
 use crate::path::elements;

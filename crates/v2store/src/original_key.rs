@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use proto::etcdserverpb::Request;
+use pintle_proto::etcdserverpb::Request;
 
 use crate::node::{Content, Node};
 use crate::{Error, ErrorCode, Reader};

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use urltext::clean_path;
+use pintle_urltext::clean_path;
 
 use crate::json::{self, NodeJson};
 use crate::node::{Node, find};

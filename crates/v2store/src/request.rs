@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use proto::etcdserverpb::Request;
+use pintle_proto::etcdserverpb::Request;
 
 use crate::original_key::OriginalNames;
 use crate::store::WriteResult;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use urltext::clean_path;
+use pintle_urltext::clean_path;
 
 use crate::event::EventNode;
 use crate::expiry::Expiry;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use proto::json::quote;
-use urltext::{DecodedByte, canonical_path, percent_decode, percent_encode};
+use pintle_proto::json::quote;
+use pintle_urltext::{DecodedByte, canonical_path, percent_decode, percent_encode};
 
 /// The part of a URL, which determines the meaning of `+`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

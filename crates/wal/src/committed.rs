@@ -8,9 +8,9 @@
 
 use std::path::Path;
 
-use env::Disk;
-use proto::raftpb::{Entry, HardState};
-use proto::{Message, walpb};
+use pintle_env::Disk;
+use pintle_proto::raftpb::{Entry, HardState};
+use pintle_proto::{Message, walpb};
 
 use crate::decoder::{Decoder, Record};
 use crate::error::Error;

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Access, Disk, File};
-use proto::{Message, walpb};
+use pintle_env::{Access, Disk, File};
+use pintle_proto::{Message, walpb};
 
 use crate::error::Error;
 use crate::record::{FRAME_HEADER_BYTES, RecordType};
@@ -284,7 +284,11 @@ impl Decoder {
     }
 
     /// Returns the error for a message at the current offset that cannot be decoded.
-    pub(crate) fn decode_error(&self, what: &'static str, source: proto::DecodeError) -> Error {
+    pub(crate) fn decode_error(
+        &self,
+        what: &'static str,
+        source: pintle_proto::DecodeError,
+    ) -> Error {
         let (segment, offset) = self.position();
         Error::Decode { what, segment, offset, source }
     }

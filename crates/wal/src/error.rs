@@ -22,7 +22,7 @@ pub enum Error {
     Crc { segment: String, offset: u64 },
     /// A complete record that is not valid protobuf. `what` names the message.
     #[error("wal: cannot decode {what}: in file '{segment}' at position: {offset}: {source}")]
-    Decode { what: &'static str, segment: String, offset: u64, source: proto::DecodeError },
+    Decode { what: &'static str, segment: String, offset: u64, source: pintle_proto::DecodeError },
     /// A record type that no etcd version writes.
     #[error("wal: unexpected block type {kind}: in file '{segment}' at position: {offset}")]
     UnknownRecordType { kind: i64, segment: String, offset: u64 },
@@ -62,7 +62,7 @@ pub enum Error {
     SnapshotCrc,
     /// The snapshot file is not valid protobuf.
     #[error("snap: cannot decode the snapshot: {0}")]
-    SnapshotDecode(proto::DecodeError),
+    SnapshotDecode(pintle_proto::DecodeError),
     /// Another process has locked the file.
     #[error("{path} is locked by another process")]
     Locked { path: PathBuf },

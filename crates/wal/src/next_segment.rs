@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File};
 
 use crate::error::{Error, LOCK};
 
@@ -91,7 +91,7 @@ impl Drop for NextSegment {
         let last = std::mem::replace(&mut *lock(&self.slot), Slot::Closed);
         if let Slot::Ready(segment) = last {
             // A failure is harmless: the file is overwritten after the next start.
-            let _ = env::remove_file(&*self.disk, &segment.path);
+            let _ = pintle_env::remove_file(&*self.disk, &segment.path);
         }
     }
 }
@@ -118,7 +118,7 @@ impl NextSegmentJob {
         match (created, &*slot) {
             (Ok(Some(segment)), Slot::InProgress) => *slot = Slot::Ready(segment),
             (Ok(_), _) => {
-                let _ = env::remove_file(&*self.disk, &self.path);
+                let _ = pintle_env::remove_file(&*self.disk, &self.path);
             }
             (Err(error), Slot::InProgress) => {
                 *slot = Slot::Failed;
@@ -142,7 +142,7 @@ impl NextSegmentJob {
             let written =
                 file.write_all_at(&zeros[..chunk], offset).and_then(|()| file.sync_data());
             if let Err(source) = written {
-                let _ = env::remove_file(&*self.disk, &self.path);
+                let _ = pintle_env::remove_file(&*self.disk, &self.path);
                 return Err(Error::io("write", &self.path)(source));
             }
             offset += chunk as u64;
@@ -168,7 +168,7 @@ fn preallocate(disk: &dyn Disk, path: &Path, segment_bytes: u64) -> Result<Arc<d
     file.try_lock_segment().map_err(Error::io(LOCK, path))?;
     let reserved: io::Result<()> = file.shorten(0).and_then(|()| file.allocate(segment_bytes));
     if let Err(source) = reserved {
-        let _ = env::remove_file(disk, path);
+        let _ = pintle_env::remove_file(disk, path);
         return Err(Error::io("reserve space for", path)(source));
     }
     Ok(file)

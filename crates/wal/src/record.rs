@@ -1,7 +1,7 @@
 //! Encoding of records: frames, the crc chain, and hand-written protobuf for entries and hard
 //! states, which are on the hot path.
 
-use proto::raftpb::{EntryType, HardState};
+use pintle_proto::raftpb::{EntryType, HardState};
 
 /// An entry to append, with borrowed data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,8 +12,8 @@ pub struct EntryRef<'a> {
     pub data: &'a [u8],
 }
 
-impl<'a> From<&'a proto::raftpb::Entry> for EntryRef<'a> {
-    fn from(entry: &'a proto::raftpb::Entry) -> Self {
+impl<'a> From<&'a pintle_proto::raftpb::Entry> for EntryRef<'a> {
+    fn from(entry: &'a pintle_proto::raftpb::Entry) -> Self {
         Self { kind: entry.r#type(), term: entry.term(), index: entry.index(), data: entry.data() }
     }
 }

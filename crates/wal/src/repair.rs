@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File};
 
 use crate::decoder::Decoder;
 use crate::error::{Error, LOCK};

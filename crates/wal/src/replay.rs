@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use env::Disk;
-use proto::raftpb::{Entry, HardState};
-use proto::{Message, walpb};
+use pintle_env::Disk;
+use pintle_proto::raftpb::{Entry, HardState};
+use pintle_proto::{Message, walpb};
 
 use crate::decoder::{Decoder, Record};
 use crate::error::Error;

@@ -5,7 +5,7 @@
 use std::io;
 use std::path::Path;
 
-use env::{Access, Disk};
+use pintle_env::{Access, Disk};
 
 use crate::error::{Error, LOCK};
 use crate::next_segment::{ON_DEMAND_NAME, PREALLOCATED_NAME};
@@ -132,7 +132,7 @@ pub fn purge(disk: &dyn Disk, dir: &Path, keep: usize) -> Result<Vec<String>, Er
         }
         // Each removal is durable before the next one: a crash must not restore a segment without
         // its successor.
-        env::remove_file(disk, &path).map_err(Error::io("remove", &path))?;
+        pintle_env::remove_file(disk, &path).map_err(Error::io("remove", &path))?;
         removed.push(name);
     }
     Ok(removed)

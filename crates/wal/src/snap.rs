@@ -8,8 +8,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Access, Disk};
-use proto::{Message, raftpb, snappb, walpb};
+use pintle_env::{Access, Disk};
+use pintle_proto::{Message, raftpb, snappb, walpb};
 
 use crate::error::Error;
 use crate::segment::parse_hex;
@@ -240,7 +240,7 @@ pub fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>
 
 /// Removes a file, unless another thread has just done so.
 fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    match env::remove_file(disk, path) {
+    match pintle_env::remove_file(disk, path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(Error::io("remove", path)(error))
         }

@@ -6,8 +6,8 @@
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
-use proto::Message as _;
-use proto::raftpb::Entry;
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::Entry;
 
 use crate::decoder::{Decoder, RecordPosition};
 use crate::error::Error;

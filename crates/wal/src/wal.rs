@@ -2,9 +2,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use env::{Access, Disk, File, failpoint};
-use proto::raftpb::HardState;
-use proto::{Message, walpb};
+use pintle_env::{Access, Disk, File, failpoint};
+use pintle_proto::raftpb::HardState;
+use pintle_proto::{Message, walpb};
 
 use crate::decoder::Decoder;
 use crate::error::{Error, LOCK};

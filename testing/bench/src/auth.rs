@@ -1,7 +1,7 @@
 //! Authentication for a load: a user with one role that permits only the keys of loads.
 
-use proto::authpb::{Permission, permission};
-use proto::etcdserverpb::{
+use pintle_proto::authpb::{Permission, permission};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, AuthenticateResponse,
 };

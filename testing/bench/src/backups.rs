@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use env::{Clock, RealClock};
-use proto::etcdserverpb::StatusRequest;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::StatusRequest;
 use tokio::task::LocalSet;
 
 use crate::compare::alternate;

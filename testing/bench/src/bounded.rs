@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
+use pintle_proto::rpc;
 use tokio::task::LocalSet;
 
 use crate::compare::name_servers;

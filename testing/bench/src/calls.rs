@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use proto::Rpc;
+use pintle_proto::Rpc;
 use tokio::task::LocalSet;
 
 use crate::grpc::Connection;

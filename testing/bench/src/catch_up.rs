@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
+use pintle_proto::rpc;
 use tokio::sync::Notify;
 use tokio::task::{JoinSet, LocalSet};
 

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use env::{Clock, RealClock};
-use proto::json::encode_base64;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::json::encode_base64;
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
 

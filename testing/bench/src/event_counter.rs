@@ -122,8 +122,8 @@ impl EventCounter {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{ResponseHeader, WatchResponse};
-    use proto::mvccpb::{Event, KeyValue};
+    use pintle_proto::etcdserverpb::{ResponseHeader, WatchResponse};
+    use pintle_proto::mvccpb::{Event, KeyValue};
 
     use super::{CountedEvents, EventCounter};
     use crate::grpc::frame;

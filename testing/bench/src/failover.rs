@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::PutRequest;
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::PutRequest;
+use pintle_proto::rpc;
 use rustix::process::Signal;
 use tokio::sync::Notify;
 use tokio::task::LocalSet;

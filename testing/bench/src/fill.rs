@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
-use proto::rpc;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
+    LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use pintle_proto::rpc;
 
 use crate::grpc::Connection;
 use crate::requests::{key, value};

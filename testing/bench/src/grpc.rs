@@ -8,8 +8,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::RecvStream;
 use h2::client::{ResponseFuture, SendRequest};
 use http::{Method, Request, Uri};
-use net::{ClientTls, Scheme, Stream, TlsInfo, Url, parse_urls};
-use proto::{Message, Rpc};
+use pintle_net::{ClientTls, Scheme, Stream, TlsInfo, Url, parse_urls};
+use pintle_proto::{Message, Rpc};
 
 /// Flow control windows of a stream and a connection, large enough never to limit a load.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 24;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context, bail};
 use bytes::{Buf, BytesMut};
-use net::Stream;
+use pintle_net::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::grpc::{connect, connect_from};

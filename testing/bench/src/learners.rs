@@ -4,9 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{MemberAddRequest, WatchCreateRequest, WatchRequest, WatchResponse};
-use proto::rpc;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
+    MemberAddRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+};
+use pintle_proto::rpc;
 use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use pintle_proto::rpc;
 
 use crate::grpc::{Body, Connection, frame};
 

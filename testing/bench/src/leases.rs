@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{LeaseLeasesRequest, MoveLeaderRequest};
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{LeaseLeasesRequest, MoveLeaderRequest};
 use rustix::process::Signal;
 use tokio::task::LocalSet;
 

@@ -10,7 +10,7 @@ mod sampler;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock};
 
 use crate::server::{Server, ServerFeatures};
 use host::Host;

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
+use pintle_env::{Clock, RealClock};
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
 

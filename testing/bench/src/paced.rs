@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::rpc;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::Interval;
 

@@ -60,7 +60,7 @@ impl Usage {
 /// Lowers the priority of the current thread, for the load of clients that usually run on other
 /// machines, so that it takes no CPU time from the server.
 pub(crate) fn lower_priority() {
-    env::lower_priority(10);
+    pintle_env::lower_priority(10);
 }
 
 /// Sets the peak of the resident memory of a process to its current value.

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
@@ -165,7 +165,7 @@ mod tests {
     use std::net::{Shutdown, TcpListener, TcpStream};
     use std::time::Duration;
 
-    use env::{Clock, RealClock};
+    use pintle_env::{Clock, RealClock};
 
     use super::Relay;
     use crate::requests::value;

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock};
 
 use crate::compare::alternate;
 use crate::load;

@@ -66,7 +66,7 @@ struct Growth {
 /// Runs each runaway on a new cluster of each server, and prints the table row by row.
 pub(crate) fn runaway(options: &RunawayOptions, print: &dyn Fn(&str)) -> anyhow::Result<()> {
     let servers = name_servers(&options.servers)?;
-    net::raise_descriptor_limit().context("raise the limit of open files")?;
+    pintle_net::raise_descriptor_limit().context("raise the limit of open files")?;
     print(&heading(options));
     for &runaway in &options.runaways {
         for (name, program) in &servers {

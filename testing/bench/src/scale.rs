@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock};
 use tokio::task::LocalSet;
 
 use crate::compare::alternate;

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use proto::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
+use pintle_proto::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::LocalSet;
 

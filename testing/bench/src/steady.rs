@@ -4,12 +4,12 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use env::{Clock, RealClock};
 use hdrhistogram::Histogram;
-use proto::etcdserverpb::{
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, RangeRequest, SnapshotRequest, WatchCreateRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::task::LocalSet;
 
 use crate::catch_up::{start_watchers, wait_until};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::{Bytes, BytesMut};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::sync::Notify;
 
 use crate::fill::grant_leases;

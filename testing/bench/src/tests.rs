@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use http::{HeaderMap, Response};
-use proto::etcdserverpb::RangeResponse;
-use proto::mvccpb::KeyValue;
+use pintle_proto::etcdserverpb::RangeResponse;
+use pintle_proto::mvccpb::KeyValue;
 use tokio::net::TcpListener;
 
 use crate::grpc::frame;

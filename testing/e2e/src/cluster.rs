@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use proto::Rpc;
-use testkit::TempDir;
+use pintle_proto::Rpc;
+use pintle_testkit::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::background_client::{BackgroundClient, ClientOptions};

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Request, Response};
-use proto::Message as _;
-use proto::opentelemetry::{ExportTraceServiceRequest, ResourceSpans};
+use pintle_proto::Message as _;
+use pintle_proto::opentelemetry::{ExportTraceServiceRequest, ResourceSpans};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 

@@ -18,7 +18,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use testkit::{TempDir, require};
+use pintle_testkit::{TempDir, require};
 
 use crate::command;
 use crate::server::Server;

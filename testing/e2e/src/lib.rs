@@ -80,14 +80,14 @@ pub use dns_server::{DnsQuery, DnsServer};
 pub use grpc::{Call, GrpcClient, Status, reply_within};
 pub use hosts::{Hosts, rerun_in_namespaces};
 pub use member::{Member, member_flags};
+pub use pintle_testkit::{
+    TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_descriptions,
+    workspace_root,
+};
 pub use proxy::Proxy;
 pub use requests::{NormalizedReply, Request, RequestGenerator, RequestMix};
 pub use rpc::{Client, all_keys};
 pub use seeds::{jobs, long_run_seeds, round_seeds, rounds, seed};
 pub use server::{Server, xtask};
 pub use service_user::ServiceUser;
-pub use testkit::{
-    TempDir, etcd_binary, free_port, in_path, kubernetes_binary, without_descriptions,
-    workspace_root,
-};
 pub use time::{now, sleep, wait_until};

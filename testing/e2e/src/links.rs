@@ -261,7 +261,7 @@ mod tests {
     fn a_delay_holds_data_back_without_slowing_its_sender() {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let peer = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
+        let address = SocketAddr::from(([127, 0, 0, 1], pintle_testkit::free_port()));
         let links = Links::new();
         links.add(runtime.handle(), address, peer.local_addr().unwrap()).unwrap();
         links.register_process(0, || Ok(Some(std::process::id()))).unwrap();

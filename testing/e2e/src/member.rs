@@ -65,8 +65,8 @@ impl Member {
         Self {
             dir: dir.to_owned(),
             launch: Launch::Directly,
-            client_port: testkit::free_port(),
-            peer_port: testkit::free_port(),
+            client_port: pintle_testkit::free_port(),
+            peer_port: pintle_testkit::free_port(),
             identity,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
             server: server.clone(),

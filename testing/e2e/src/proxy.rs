@@ -6,8 +6,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use pintle_testkit::TempDir;
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::TempDir;
 
 use crate::member;
 use crate::server::Server;
@@ -56,7 +56,7 @@ impl Proxy {
         endpoints: &str,
         flags: impl FnOnce(SocketAddr) -> Vec<String>,
     ) -> anyhow::Result<Self> {
-        let address = SocketAddr::from(([127, 0, 0, 1], testkit::free_port()));
+        let address = SocketAddr::from(([127, 0, 0, 1], pintle_testkit::free_port()));
         let temp_dir = TempDir::new("proxy");
         let log = File::create(temp_dir.path().join("log")).context("creating the log file")?;
         let child = Command::new(&server.path)

@@ -7,9 +7,9 @@ mod kv;
 use std::any::Any;
 use std::fmt::Debug;
 
-use env::Random;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleDeleteRequest,
     AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
     AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthUserAddRequest,
@@ -20,7 +20,7 @@ use proto::etcdserverpb::{
     MemberListRequest, PutRequest, RangeRequest, RangeResponse, RangeStreamResponse, StatusRequest,
     TxnRequest,
 };
-use proto::{Message as _, Rpc, rpc};
+use pintle_proto::{Message as _, Rpc, rpc};
 
 use crate::grpc::{GrpcClient, Status};
 

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RangeRequest,
 };
-use proto::{Rpc, rpc};
+use pintle_proto::{Rpc, rpc};
 use tokio::runtime::Runtime;
 
 use crate::grpc::{GrpcClient, Status, reply_within};

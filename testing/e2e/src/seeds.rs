@@ -1,6 +1,6 @@
 //! Seeds and numbers of rounds, which environment variables can set.
 
-use env::Random;
+use pintle_env::Random;
 
 /// Returns the seed for the random choices of a test and prints it, so that a failure can be
 /// reproduced with `PINTLE_SEED`.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
-use testkit::{configured_path, etcd_binary, require, workspace_root};
+use pintle_testkit::{configured_path, etcd_binary, require, workspace_root};
 
 /// A server program: pintle, or an etcd to compare it with.
 #[derive(Debug, Clone)]

@@ -22,7 +22,7 @@ impl ServiceUser {
 
     /// Lets the user enter `dir`, the temporary directory of a test. Needs root.
     pub fn new(dir: &Path) -> anyhow::Result<Self> {
-        testkit::require("root", rustix::process::geteuid().is_root());
+        pintle_testkit::require("root", rustix::process::geteuid().is_root());
         open_to_all(dir)?;
         Ok(Self { dir: dir.to_owned() })
     }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use env::{Clock as _, RealClock};
+use pintle_env::{Clock as _, RealClock};
 
 /// Returns the time since the first call, to compute deadlines and durations.
 pub fn now() -> Duration {

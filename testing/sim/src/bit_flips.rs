@@ -9,8 +9,8 @@
 
 use std::path::Path;
 
-use env::{Access, Disk as _, Random, SimDisk};
-use node::{Fatal, Stepped};
+use pintle_env::{Access, Disk as _, Random, SimDisk};
+use pintle_node::{Fatal, Stepped};
 
 use crate::file_damage::DB;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -94,7 +94,7 @@ impl BitFlips {
         }
         if std::mem::take(&mut self.needs_repair) {
             // Not all damage is recorded.
-            let _ = env::remove_file(disk, Path::new(RECORD_OF_DAMAGE));
+            let _ = pintle_env::remove_file(disk, Path::new(RECORD_OF_DAMAGE));
             self.may_be_damaged = false;
         }
     }

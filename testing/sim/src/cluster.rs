@@ -1,7 +1,7 @@
 //! Simulation of a whole cluster in one thread from one seed.
 //!
 //! ```text
-//!   seed --> [ event_queue ] --next event--> [ hosts ]: disk, clock, node::Stepped
+//!   seed --> [ event_queue ] --next event--> [ hosts ]: disk, clock, pintle_node::Stepped
 //!               ^    |                         |   ^
 //!               |    '--> faults, member       |   '-- [ network ] <-- messages, snapshots
 //!               |         changes              v
@@ -47,8 +47,8 @@ mod watchers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use env::Random;
-use node::{Fatal, Stepped};
+use pintle_env::Random;
+use pintle_node::{Fatal, Stepped};
 
 use crate::check::Timestamp;
 use crate::digest::Digest;
@@ -148,7 +148,7 @@ struct Cluster {
     losses: DataLoss,
     /// Hosts by member id.
     by_id: BTreeMap<u64, HostIndex>,
-    common: node::Options,
+    common: pintle_node::Options,
     joining: Vec<JoiningMember>,
     network: Network,
     faults: FaultMix,
@@ -382,7 +382,7 @@ impl Cluster {
     fn call_member(
         &mut self,
         host: HostIndex,
-        call: impl FnOnce(&mut node::Stepped),
+        call: impl FnOnce(&mut pintle_node::Stepped),
     ) -> CheckResult {
         if let Some(member) = self.hosts[host].member.as_mut() {
             call(member);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Access, Disk as _, SimDisk};
+use pintle_env::{Access, Disk as _, SimDisk};
 
 use crate::run::{Bug, Run};
 
@@ -86,8 +86,12 @@ fn swap_leases(disk: &SimDisk) -> std::io::Result<()> {
 }
 
 /// Changes the db file if there is one with data in it.
-fn change_db(disk: &SimDisk, change: impl FnOnce(&mut bolt::WriteTx) -> Option<()>) {
-    let open = bolt::Db::open(Arc::new(disk.clone()), Path::new(DB), bolt::Options::default());
+fn change_db(disk: &SimDisk, change: impl FnOnce(&mut pintle_bolt::WriteTx) -> Option<()>) {
+    let open = pintle_bolt::Db::open(
+        Arc::new(disk.clone()),
+        Path::new(DB),
+        pintle_bolt::Options::default(),
+    );
     let Ok(db) = open else { return };
     let mut tx = db.write();
     if change(&mut tx).is_some() {

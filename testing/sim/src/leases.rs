@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use state::{LeaseId, Leases};
+use pintle_state::{LeaseId, Leases};
 
 use crate::proposals::ProposalList;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -48,7 +48,7 @@ impl LeaseChecker {
         let mut ended = 0;
         for (id, end) in removed {
             self.ends.remove(&id);
-            let revokes = |request: &proto::etcdserverpb::InternalRaftRequest| {
+            let revokes = |request: &pintle_proto::etcdserverpb::InternalRaftRequest| {
                 request.lease_revoke.as_ref().is_some_and(|revoke| revoke.id == id)
             };
             if proposals.recent().any(|proposal| revokes(&proposal.request)) {

@@ -4,10 +4,11 @@
 //! ```text
 //!             seed
 //!               |
-//!   workload ---+--> [ run ] --propose, step, commit, compact, ...--> [ node::Stepped ]
+//!   workload ---+--> [ run ] --propose, step, commit, compact, ...--> [ pintle_node::Stepped ]
 //!                       |  ^                                               |
 //!           crash and   |  '--- answers, reads, events                     v
-//!           recovery    v                                  [ RecordingDisk ] -> [ env::SimDisk ]
+//!           recovery    v                                  [ RecordingDisk ] -> [
+//!   pintle_env::SimDisk ]
 //!                   [ checks ]  log = proposals in order           (digest)        (faults)
 //!                       |       answers, rows, leases, alarms = [ Model ]
 //!                       '------ hashes = [ Reference ], a state that never crashed

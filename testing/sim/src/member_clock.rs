@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use env::{Clock, ManualClock};
+use pintle_env::{Clock, ManualClock};
 
 /// The wall-clock time at which simulations with the v2 API begin, in 2027. Its nodes are permanent
 /// if they expire before 2000.

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest, LeaseCheckpoint, PutRequest,
     RangeRequest, TxnRequest,
 };
-use proto::raftpb::{Entry, EntryType};
-use state::Rejected;
+use pintle_proto::raftpb::{Entry, EntryType};
+use pintle_state::Rejected;
 
 use crate::check::{Answer, Change, KvStore, Request, Rows, V2Store, compare_holds, read};
 use crate::model_reply::ModelReply;

@@ -1,7 +1,7 @@
 //! Replies in a form that both the model and a member can produce.
 
-use proto::etcdserverpb::AlarmMember;
-use state::{OpReply, Reply};
+use pintle_proto::etcdserverpb::AlarmMember;
+use pintle_state::{OpReply, Reply};
 
 use crate::check::{Answer, V2Answer, v2_answer};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use proto::etcdserverpb::{InternalRaftRequest, Request, RequestHeader};
-use proto::{DecodeError, Message as _};
-use state::Rejected;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request, RequestHeader};
+use pintle_proto::{DecodeError, Message as _};
+use pintle_state::Rejected;
 
 use crate::model_reply::ModelReply;
 use crate::violation::{CheckResult, Checker, ensure};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::{Access, Disk, File, SimDisk};
+use pintle_env::{Access, Disk, File, SimDisk};
 
 use crate::digest::Digest;
 

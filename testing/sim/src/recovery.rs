@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Access, Clock as _, Disk as _, SimDisk};
-use node::Stepped;
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest, Request};
-use proto::raftpb::Entry;
-use state::{LeaseId, Rejected, Views};
-use wal::{SnapshotId, Wal};
+use pintle_env::{Access, Clock as _, Disk as _, SimDisk};
+use pintle_node::Stepped;
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest, Request};
+use pintle_proto::raftpb::Entry;
+use pintle_state::{LeaseId, Rejected, Views};
+use pintle_wal::{SnapshotId, Wal};
 
 use crate::check::{decoded, keys_of_lease};
 use crate::file_damage;
@@ -212,8 +212,8 @@ impl Run {
         let complete_log =
             log_with_purged_segments(&self.disk, Path::new(WAL), &self.removed_segments);
         let complete_log = complete_log.map_err(|error| unreadable(error.to_string()))?;
-        let read = wal::read(&complete_log, Path::new(WAL), SnapshotId::default())
-            .and_then(wal::RecoveredLog::load);
+        let read = pintle_wal::read(&complete_log, Path::new(WAL), SnapshotId::default())
+            .and_then(pintle_wal::RecoveredLog::load);
         Ok(read.map_err(|error| unreadable(error.to_string()))?.entries)
     }
 
@@ -265,7 +265,7 @@ impl Run {
         let readers = [&views.reader, &self.reference.state().views().reader];
         // After a compaction to revision 0, a request for the current hash returns a stored one
         // until the next start, as in etcd.
-        let leftover = |reader: &&mvcc::Reader| {
+        let leftover = |reader: &&pintle_mvcc::Reader| {
             reader.compaction_hashes().iter().any(|hash| hash.revision == 0)
         };
         if !readers.iter().any(leftover) {
@@ -319,7 +319,7 @@ impl Run {
         self.recover(false)?;
         self.check_v2_watchers()?;
         self.disk.crash_after(u64::MAX);
-        let broken = |error: node::Fatal| (Checker::Bootstrap, error.to_string());
+        let broken = |error: pintle_node::Fatal| (Checker::Bootstrap, error.to_string());
         while self.member().step_compaction(1000).map_err(broken)?.is_some() {}
         while self.member().seal() || self.member().commit_sealed().map_err(broken)? {
             self.member().commit_sealed().map_err(broken)?;
@@ -389,7 +389,8 @@ pub(crate) fn compare(views: &Views, model: &Model, revisions: &[i64]) -> CheckR
     let expected = (model.revision(), model.compacted);
     same("revision and compaction", &numbers, &expected)?;
     for &revision in revisions {
-        let range = mvcc::Range { revision, ..mvcc::Range::of(mvcc::KeyRange::all()) };
+        let range =
+            pintle_mvcc::Range { revision, ..pintle_mvcc::Range::of(pintle_mvcc::KeyRange::all()) };
         let ranged = reader.range(&range);
         let ranged =
             ranged.map_err(|error| (Checker::State, format!("rows at {revision}: {error}")))?;

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::SimDisk;
-use mvcc::{Backend, CompactionProgress};
-use proto::Message as _;
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
-use state::{Effect, EntryId, EntryRequest, State, V2Tree};
-use v2store::{Snapshot, UnixTime};
+use pintle_env::SimDisk;
+use pintle_mvcc::{Backend, CompactionProgress};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
+use pintle_state::{Effect, EntryId, EntryRequest, State, V2Tree};
+use pintle_v2store::{Snapshot, UnixTime};
 
 use crate::check::without_member;
 use crate::violation::{CheckResult, Checker, ensure};
@@ -22,15 +22,15 @@ pub(crate) struct Reference {
 
 impl Reference {
     /// Creates the empty state of a member with these options.
-    pub(crate) fn new(member: &node::Options) -> CheckResult<Self> {
+    pub(crate) fn new(member: &pintle_node::Options) -> CheckResult<Self> {
         let disk = Arc::new(SimDisk::new(0));
-        let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default());
+        let backend = Backend::open(disk, Path::new("/db"), pintle_bolt::Options::default());
         let backend = backend.map_err(reference_error)?;
-        let options = state::Options {
-            min_lease_ttl: state::min_lease_ttl(member.raft.election_ticks, 100),
-            quota: state::QuotaBytes::from_flag(-1),
+        let options = pintle_state::Options {
+            min_lease_ttl: pintle_state::min_lease_ttl(member.raft.election_ticks, 100),
+            quota: pintle_state::QuotaBytes::from_flag(-1),
             v2_history_len: member.v2_history_len,
-            ..state::Options::default()
+            ..pintle_state::Options::default()
         };
         let state = State::open(backend, options).map_err(reference_error)?;
         let v2_snapshots = vec![state.views().v2_tree.snapshot()];

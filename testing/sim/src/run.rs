@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use env::{Clock as _, DiskCall, ManualClock, Random, SimDisk};
-use node::{Bootstrap, Environment, Error, Fatal, Options, RaftOptions, Stepped, StorageOptions};
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
-use proto::raftpb::Entry;
+use pintle_env::{Clock as _, DiskCall, ManualClock, Random, SimDisk};
+use pintle_node::{
+    Bootstrap, Environment, Error, Fatal, Options, RaftOptions, Stepped, StorageOptions,
+};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
+use pintle_proto::raftpb::Entry;
 
 use crate::bit_flips::BitFlips;
 use crate::check::Answer;
@@ -219,7 +221,7 @@ impl Run {
         let disk = SimDisk::new(random.next_u64());
         let (digest, removed_segments) = (Digest::default(), RemovedSegments::default());
         let options = options(&mut random);
-        let min_lease_ttl = state::min_lease_ttl(options.raft.election_ticks, 100);
+        let min_lease_ttl = pintle_state::min_lease_ttl(options.raft.election_ticks, 100);
         let recording_disk =
             RecordingDisk::new(disk.clone(), digest.clone(), Arc::clone(&removed_segments), None);
         let segment_bytes = [8 << 10, 16 << 10, 64 << 10][random.index(3)];
@@ -476,7 +478,7 @@ impl Run {
     fn compact(&mut self) -> CheckResult {
         let limit = 1 + self.random.index(20);
         let stepped = self.member().step_compaction(limit);
-        let done = matches!(stepped, Ok(Some(mvcc::CompactionProgress::Done)));
+        let done = matches!(stepped, Ok(Some(pintle_mvcc::CompactionProgress::Done)));
         self.report.compactions += u64::from(done);
         if self.check_failure(stepped)? == MemberState::Failed {
             self.recover_from_failure()
@@ -503,7 +505,7 @@ impl Run {
     fn vacuum(&mut self) -> CheckResult {
         let pages = 1 + self.random.index(8);
         let step = self.member().views().backend.db().vacuum(pages);
-        let step = step.map_err(|error| Fatal::Storage(mvcc::Error::from(error)));
+        let step = step.map_err(|error| Fatal::Storage(pintle_mvcc::Error::from(error)));
         if self.check_failure(step)? == MemberState::Failed {
             self.recover_from_failure()
         } else {
@@ -527,9 +529,9 @@ impl Run {
         let reader = self.member().views().reader.clone();
         let (current, compacted) = (reader.current_revision(), reader.compact_revision());
         let request = self.workload.range(current, compacted);
-        match reader.range(&state::to_mvcc_range(&request)) {
+        match reader.range(&pintle_state::to_mvcc_range(&request)) {
             Ok(ranged) => {
-                let mut reply = Answer::from(state::RangeReply::from(ranged));
+                let mut reply = Answer::from(pintle_state::RangeReply::from(ranged));
                 if self.plan.bug == Some(Bug::ExtraRow)
                     && let Answer::Range { kvs, .. } = &mut reply
                 {

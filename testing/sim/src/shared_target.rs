@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{
+use pintle_backup::{
     Catalog, Directory, Error, Keys, Plan, Point, Retention, Routes, RunId, Store, TargetStatus,
     UnixMillis, Uploader,
 };
-use env::{Clock as _, ManualClock, Random, SimDisk};
+use pintle_env::{Clock as _, ManualClock, Random, SimDisk};
 
 use crate::violation::{CheckResult, Checker, Violation, ensure};
 use site::{Site, Writes};
@@ -235,7 +235,7 @@ impl World {
     fn plan_plain_restore(&self, routes: &Routes<'_>) -> Result<Plan, Error> {
         let last = routes.all.iter().max_by_key(|route| route.end.time);
         let last = last.filter(|_| self.bug == Some(TargetBug::RestoreByClock));
-        routes.plan(Point::Newest, last.map(backup::Route::last_run))
+        routes.plan(Point::Newest, last.map(pintle_backup::Route::last_run))
     }
 
     /// Checks that these writes have all others that no operator has given up.
@@ -256,7 +256,7 @@ impl World {
                 self.find_old_runs(at, routes, time)
             }
             TargetStatus::Owner(own) => {
-                backup::find_expired(routes, own, Retention { time, daily_bases: 0 })
+                pintle_backup::find_expired(routes, own, Retention { time, daily_bases: 0 })
             }
             _ => return Ok(()),
         };
@@ -284,6 +284,6 @@ impl World {
             run.id.cluster_id == self.sites[at].identity.cluster_id
                 && run.end().is_some_and(|end| end.time < oldest)
         });
-        old.map_or(Ok(Vec::new()), |run| backup::find_objects_of_run(&self.store, run))
+        old.map_or(Ok(Vec::new()), |run| pintle_backup::find_objects_of_run(&self.store, run))
     }
 }

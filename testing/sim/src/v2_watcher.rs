@@ -2,8 +2,8 @@
 
 use std::task::{Context, Poll, Waker};
 
-use state::V2Tree;
-use v2store::{ErrorCode, WatchRequest, Watcher};
+use pintle_state::V2Tree;
+use pintle_v2store::{ErrorCode, WatchRequest, Watcher};
 
 use crate::check::{Timestamp, V2WatchHistory, V2WatchRecord};
 use crate::violation::{CheckResult, Checker, ensure};
@@ -69,7 +69,7 @@ impl V2Watcher {
         Ok(())
     }
 
-    fn watch(&self, tree: &V2Tree) -> Result<Watcher, v2store::Error> {
+    fn watch(&self, tree: &V2Tree) -> Result<Watcher, pintle_v2store::Error> {
         tree.watch(WatchRequest {
             path: &self.history.path,
             is_recursive: self.history.is_recursive,

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::Random;
-use proto::etcdserverpb::Request;
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::Request;
 
-use state::V2Tree;
-use v2store::UnixTime;
+use pintle_state::V2Tree;
+use pintle_v2store::UnixTime;
 
 use crate::check::{V2Answer, V2Store, without_member};
 use crate::violation::{CheckResult, Checker, ensure};
@@ -111,7 +111,7 @@ impl V2Workload {
             method: Some("PUT".to_owned()),
             path: Some(self.file().into()),
             val: Some(value.into()),
-            ..state::empty_v2_request()
+            ..pintle_state::empty_v2_request()
         };
         let mut has_ttl = self.chance(1, 4);
         match self.random.below(100) {

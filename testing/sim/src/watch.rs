@@ -3,7 +3,7 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use mvcc::{EventKind, Hub, WatchContent, WatchCreate, WatchNext, WatchStream};
+use pintle_mvcc::{EventKind, Hub, WatchContent, WatchCreate, WatchNext, WatchStream};
 
 use crate::check::{Change, SeenEvent, decoded};
 use crate::model::Model;

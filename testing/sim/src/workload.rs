@@ -1,16 +1,18 @@
 //! Random requests.
 
 use bytes::Bytes;
-use env::Random;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, Compare, DeleteRangeRequest, InternalRaftRequest,
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest};
+use pintle_proto::membershippb::{
+    Attributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest,
+};
 
 const KEYS: u64 = 12;
 const LEASES: u64 = 5;

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 
 use crate::outcome::{Outcome, Prerequisites};
 
-/// The start of the message of `testkit::require`.
+/// The start of the message of `pintle_testkit::require`.
 const MISSING: &str = "missing prerequisite: ";
 
 /// A script that kills its process group when its input ends.
@@ -92,7 +92,7 @@ impl EndedTest {
 mod tests {
     use std::io::Read as _;
 
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
 
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_missing_prerequisite_is_never_a_pass() {
         if std::env::var_os("INNER_RUN").is_some() {
-            return testkit::require("etcd", false);
+            return pintle_testkit::require("etcd", false);
         }
         let this_test = || {
             let mut command = Command::new(std::env::current_exe().unwrap());

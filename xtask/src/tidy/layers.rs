@@ -106,13 +106,15 @@ fn crate_of_manifest(path: &str) -> Option<&str> {
 }
 
 fn find_crate(name: &str) -> Option<&'static Crate> {
-    CRATES.iter().find(|one| one.name == name)
+    // A crate is in the table by its folder.
+    CRATES.iter().find(|one| one.name == name).or_else(|| find_crate(name.strip_prefix("pintle-")?))
 }
 
 /// Returns a message if `user` must not have this dependency.
 fn find_violation(user: &Crate, used: &Dependency<'_>) -> Option<String> {
     let (user_name, name) = (user.name, used.name);
     if let Some(used_crate) = find_crate(name) {
+        let name = used_crate.name;
         if used.is_dev {
             let is_binary = used_crate.layer == BINARY_LAYER && user.layer < BINARY_LAYER;
             return is_binary.then(|| format!("tests of {user_name} use the binary {name}"));

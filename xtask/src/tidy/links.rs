@@ -78,7 +78,7 @@ mod tests {
         let code = concat!("// docs", "/README.md#a-b-c.\n// `docs", "/none.md`\n");
         let (files, mut findings) =
             ([file("docs/README.md", page), file("a.rs", code)], Vec::new());
-        check(&testkit::workspace_root(), &files, &mut findings);
+        check(&pintle_testkit::workspace_root(), &files, &mut findings);
         let found: Vec<_> = findings.iter().map(|it| (it.path.as_str(), it.line)).collect();
         assert_eq!(found, [("docs/README.md", 3), ("docs/README.md", 4), ("a.rs", 2)]);
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use node::Node;
+use pintle_node::Node;
 use tokio::time::Instant;
 
 use super::{Audit, AuditedCall};

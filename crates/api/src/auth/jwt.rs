@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use node::AuthInfo;
+use pintle_node::AuthInfo;
 use serde_json::{Value, json};
 
 use self::keys::Keys;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bcrypt::Version;
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use proto::json::encode_base64;
+use pintle_proto::json::encode_base64;
 use sha2::Sha256;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -66,7 +66,7 @@ impl Passwords {
         }
         Self {
             cost: valid_cost.unwrap_or(DEFAULT_COST),
-            permits: Arc::new(Semaphore::new(env::pool_threads())),
+            permits: Arc::new(Semaphore::new(pintle_env::pool_threads())),
             key: random_bytes(),
             verified: Arc::default(),
         }
@@ -133,7 +133,7 @@ impl Passwords {
             let _permit = permit;
             work()
         };
-        node::spawn_blocking(work).await.map_err(|_| error::STOPPED)
+        pintle_node::spawn_blocking(work).await.map_err(|_| error::STOPPED)
     }
 
     fn tag(&self, username: &str, hash: &[u8], revision: u64, password: &str) -> Tag {
@@ -188,7 +188,7 @@ pub(super) fn random_bytes<const N: usize>() -> [u8; N] {
 
 #[cfg(test)]
 mod tests {
-    use proto::json::{Alphabet, decode_base64};
+    use pintle_proto::json::{Alphabet, decode_base64};
 
     use super::*;
 

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{RealClock, SimDisk};
-use proto::Message;
-use proto::authpb::{Permission, UserAddOptions};
-use proto::etcdserverpb as pb;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::v3electionpb::{
+use pintle_env::{RealClock, SimDisk};
+use pintle_proto::Message;
+use pintle_proto::authpb::{Permission, UserAddOptions};
+use pintle_proto::etcdserverpb as pb;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use proto::v3lockpb::{LockRequest, UnlockRequest};
+use pintle_proto::v3lockpb::{LockRequest, UnlockRequest};
 
 use super::{Auth, TokenOptions};
 use crate::limits::{Keepalive, Limits};
@@ -29,7 +29,7 @@ const AUTH: &str = "/etcdserverpb.Auth/";
 /// write the keys `a..c`.
 pub(crate) struct TestMember {
     pub(crate) services: Arc<Services>,
-    running: node::Running,
+    running: pintle_node::Running,
 }
 
 impl TestMember {
@@ -38,11 +38,11 @@ impl TestMember {
     }
 
     pub(crate) async fn with_limits(clients: crate::ClientLimits) -> Self {
-        let environment = node::Environment {
+        let environment = pintle_node::Environment {
             disk: Arc::new(SimDisk::new(1)),
             clock: Arc::new(RealClock::new()),
         };
-        let running = node::Running::start(environment, crate::grpc::test_options());
+        let running = pintle_node::Running::start(environment, crate::grpc::test_options());
         let running = running.expect("a member starts on an empty disk");
         running.publish().await.expect("a single member has a leader");
         let limits = Limits {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node::{AuthInfo, Error, Rejected, RequiredPermission};
+use pintle_node::{AuthInfo, Error, Rejected, RequiredPermission};
 
 use super::Authorizer;
 use crate::rpc::Caller;

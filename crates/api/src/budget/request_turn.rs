@@ -62,7 +62,7 @@ impl RequestTurn {
         &mut self,
         cx: &mut Context<'_>,
         received_bytes: usize,
-    ) -> Poll<Result<(), node::Error>> {
+    ) -> Poll<Result<(), pintle_node::Error>> {
         let Some(share) = &self.share else { return Poll::Ready(Ok(())) };
         if let Phase::Waiting { queue_progress } = &mut self.phase {
             if share.poll_granted(cx).is_pending() {
@@ -70,7 +70,7 @@ impl RequestTurn {
                 while self.check.as_mut().poll(cx).is_ready() {
                     let current = budget.queue_progress.load(Relaxed);
                     if std::mem::replace(queue_progress, current) == current {
-                        return Poll::Ready(Err(node::Error::Timeout));
+                        return Poll::Ready(Err(pintle_node::Error::Timeout));
                     }
                     self.check.as_mut().reset(Instant::now() + budget.request_timeout);
                 }
@@ -138,7 +138,7 @@ mod tests {
         turns
     }
 
-    fn poll(turn: &mut RequestTurn, received_bytes: usize) -> Poll<Result<(), node::Error>> {
+    fn poll(turn: &mut RequestTurn, received_bytes: usize) -> Poll<Result<(), pintle_node::Error>> {
         turn.poll_receive(&mut Context::from_waker(Waker::noop()), received_bytes)
     }
 
@@ -167,6 +167,6 @@ mod tests {
         sleep(TIMEOUT * 2).await;
         assert_eq!(poll(&mut turns[3], 0), Poll::Pending);
         sleep(TIMEOUT * 2).await;
-        assert_eq!(poll(&mut turns[3], 0), Poll::Ready(Err(node::Error::Timeout)));
+        assert_eq!(poll(&mut turns[3], 0), Poll::Ready(Err(pintle_node::Error::Timeout)));
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use node::Node;
+use pintle_node::Node;
 use tokio::time::Instant;
 
 use super::write_window::{AppliedWrite, WriteWindow};
@@ -69,7 +69,7 @@ impl<'a> WriteTurn<'a> {
         account: Option<&'a Arc<Account>>,
         client: impl FnOnce() -> C,
         bytes: usize,
-    ) -> Result<Self, node::Error> {
+    ) -> Result<Self, pintle_node::Error> {
         let Some(account) = account.filter(|account| account.is_limited(Stage::Writes)) else {
             return Ok(Self::Unlimited);
         };

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{Response, Version, request};
-use proto::json::Schema;
+use pintle_proto::json::Schema;
 use tokio::time::{Instant, timeout_at};
 
 use super::call_counter::CallCounter;

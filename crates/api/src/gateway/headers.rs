@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{Method, request};
-use http2::{Field, Head};
-use proto::json::{Alphabet, decode_base64};
+use pintle_http2::{Field, Head};
+use pintle_proto::json::{Alphabet, decode_base64};
 use tokio::time::Instant;
 
 use crate::grpc::Metadata;

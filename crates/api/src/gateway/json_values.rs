@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::Body as _;
-use proto::json::{Scanner, Schema, json_to_wire};
+use pintle_proto::json::{Scanner, Schema, json_to_wire};
 
 use crate::budget::SMALL_BYTES;
 use crate::http_body::RequestBody;
@@ -146,7 +146,8 @@ mod tests {
     use crate::http_body::Upload;
 
     fn read_all(parts: &[&str], limit: usize) -> Vec<Result<usize, String>> {
-        let schema = proto::json::method("/etcdserverpb.KV/Range").expect("is a call").request;
+        let schema =
+            pintle_proto::json::method("/etcdserverpb.KV/Range").expect("is a call").request;
         let upload = Arc::new(Upload::default());
         let mut values = JsonValues::new(upload.reader(), schema, limit);
         let mut cx = Context::from_waker(std::task::Waker::noop());

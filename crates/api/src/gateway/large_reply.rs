@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::unfold;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
-use proto::json::{Escaping, Kind, Schema};
+use pintle_proto::json::{Escaping, Kind, Schema};
 
 use super::host::GatewayHost;
 use super::reply;
@@ -54,7 +54,8 @@ fn encode_row(schema: &'static Schema, row: &Row<'_>, out: &mut Encoder) -> Resu
 
 /// Returns the schema of `KeyValue`.
 fn row_schema() -> &'static Schema {
-    let range = proto::json::method(proto::rpc::RANGE.path).expect("Range is a method");
+    let range =
+        pintle_proto::json::method(pintle_proto::rpc::RANGE.path).expect("Range is a method");
     let kvs = range.response.fields.iter().find(|field| field.name == "kvs");
     let Some(Kind::Message(schema)) = kvs.map(|field| field.kind) else {
         unreachable!("the rows of a range are messages")

@@ -1,7 +1,7 @@
 //! The paths of the gateway and their RPCs.
 
-use proto::json::{Method, method};
-use proto::rpc;
+use pintle_proto::json::{Method, method};
+use pintle_proto::rpc;
 
 /// The paths below `/v3/`, with their RPCs.
 const ROUTES: [(&str, &str); 51] = [
@@ -64,7 +64,7 @@ pub(super) type Route = &'static Method;
 /// Returns the RPC of a path.
 pub(super) fn route(path: &str) -> Option<Route> {
     let rest = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"))?;
-    let rest = urltext::unescape_valid(rest);
+    let rest = pintle_urltext::unescape_valid(rest);
     let (_, rpc) = ROUTES.iter().find(|(name, _)| name.as_bytes() == rest)?;
     method(rpc)
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
-use proto::json::{Escaping, Schema, wire_to_json, write_json_string};
+use pintle_proto::json::{Escaping, Schema, wire_to_json, write_json_string};
 
 use crate::http_body::HttpBody;
 use crate::status::{Code, Status};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame};
-use proto::json::Schema;
+use pintle_proto::json::Schema;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::call_counter::CallCounter;

@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, request};
 use hyper::body::Body as _;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use proto::json::encode_base64;
+use pintle_proto::json::encode_base64;
 use sha1::{Digest as _, Sha1};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -82,7 +82,7 @@ pub(super) fn answer<H: GatewayHost>(host: &Arc<H>, mut request: Request) -> Res
 
 /// Returns whether a key is 16 bytes in base64.
 fn is_key(key: &[u8]) -> bool {
-    use proto::json::{Alphabet, decode_base64};
+    use pintle_proto::json::{Alphabet, decode_base64};
     let mut bytes = Vec::new();
     decode_base64(key, Alphabet::Standard, true, &mut bytes).is_ok() && bytes.len() == 16
 }

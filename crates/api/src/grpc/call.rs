@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use http2::Head;
+use pintle_http2::Head;
 use tokio::time::Instant;
 
 use crate::budget::RequestTurn;
@@ -155,8 +155,8 @@ const CONTENT_TYPE: (&[u8], &[u8]) = (b"content-type", b"application/grpc");
 
 fn head_block(http_status: &str) -> Vec<u8> {
     let mut block = Vec::with_capacity(64);
-    http2::encode(&mut block, b":status", http_status.as_bytes());
-    http2::encode(&mut block, CONTENT_TYPE.0, CONTENT_TYPE.1);
+    pintle_http2::encode(&mut block, b":status", http_status.as_bytes());
+    pintle_http2::encode(&mut block, CONTENT_TYPE.0, CONTENT_TYPE.1);
     block
 }
 
@@ -166,7 +166,7 @@ static HEAD: LazyLock<Vec<u8>> = LazyLock::new(|| head_block("200"));
 /// The response headers of a call with compressed messages.
 static GZIP_HEAD: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut block = head_block("200");
-    http2::encode(&mut block, b"grpc-encoding", compression::GZIP.as_bytes());
+    pintle_http2::encode(&mut block, b"grpc-encoding", compression::GZIP.as_bytes());
     block
 });
 

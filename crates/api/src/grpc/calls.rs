@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
-use http2::StreamKey;
+use pintle_http2::StreamKey;
 
 /// The slots whose wakers were called, from any thread, since the connection's task took them.
 #[derive(Debug, Default)]
@@ -199,24 +199,24 @@ mod tests {
 
     #[test]
     fn a_call_is_found_only_by_the_key_of_its_stream() {
-        let mut connection = http2::Connection::new(http2::Config::default());
+        let mut connection = pintle_http2::Connection::new(pintle_http2::Config::default());
         let mut keys = Vec::new();
-        let mut open = |connection: &mut http2::Connection, id: u8, preface: &[u8]| {
+        let mut open = |connection: &mut pintle_http2::Connection, id: u8, preface: &[u8]| {
             let mut block = Vec::new();
             for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", "/")] {
-                http2::encode(&mut block, name.as_bytes(), value.as_bytes());
+                pintle_http2::encode(&mut block, name.as_bytes(), value.as_bytes());
             }
             let header = [0, 0, block.len() as u8, 1, 4, 0, 0, 0, id];
             let bytes = [preface, &header, &block].concat();
             match connection.next(&mut &bytes[..]) {
-                Some(http2::Event::Head { stream, .. }) => keys.push(stream),
+                Some(pintle_http2::Event::Head { stream, .. }) => keys.push(stream),
                 other => panic!("{other:?}"),
             }
         };
-        let preface = [http2::PREFACE, &[0, 0, 0, 4, 0, 0, 0, 0, 0]].concat();
+        let preface = [pintle_http2::PREFACE, &[0, 0, 0, 4, 0, 0, 0, 0, 0]].concat();
         open(&mut connection, 1, &preface);
-        connection.fail(http2::ErrorCode::NO_ERROR, b"");
-        let mut again = http2::Connection::new(http2::Config::default());
+        connection.fail(pintle_http2::ErrorCode::NO_ERROR, b"");
+        let mut again = pintle_http2::Connection::new(pintle_http2::Config::default());
         let _ = again.next(&mut &preface[..]);
         open(&mut again, 3, b"");
         let [first, second] = keys[..] else { panic!("{keys:?}") };

@@ -66,7 +66,7 @@ pub(super) fn large_reply(large: UnaryReply) -> BoxFuture<Result<(Bytes, bool), 
             Ok((message, is_compressed))
         };
         // The task only fails when the runtime shuts down.
-        node::spawn_blocking(work).await.unwrap_or(Err(error::STOPPED))
+        pintle_node::spawn_blocking(work).await.unwrap_or(Err(error::STOPPED))
     })
 }
 

@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use http2::{Config, Connection, ErrorCode, Event};
+use pintle_http2::{Config, Connection, ErrorCode, Event};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::yield_now;
@@ -455,7 +455,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, H: Host> ConnectionLoop<IO, H> {
 fn write_once(
     io: &mut (impl AsyncWrite + Unpin),
     cx: &mut Context<'_>,
-    output: &http2::Output,
+    output: &pintle_http2::Output,
 ) -> Poll<io::Result<usize>> {
     let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
     match output.chunks_vectored(&mut slices) {

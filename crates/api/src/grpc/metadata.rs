@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http2::Head;
+use pintle_http2::Head;
 
 use crate::grpc::compression::GZIP;
 use crate::grpc::message::unsupported_encoding;
@@ -105,17 +105,17 @@ fn timeout(value: &str) -> Result<Duration, String> {
 /// Appends `grpc-status` and `grpc-message`.
 pub(crate) fn put_status(block: &mut Vec<u8>, outcome: &Result<(), Status>) {
     let Err(status) = outcome else {
-        http2::encode(block, b"grpc-status", b"0");
+        pintle_http2::encode(block, b"grpc-status", b"0");
         return;
     };
     let code = (status.code as u16).to_string();
-    http2::encode(block, b"grpc-status", code.as_bytes());
-    http2::encode(block, b"grpc-message", percent_encode(&status.message).as_bytes());
+    pintle_http2::encode(block, b"grpc-status", code.as_bytes());
+    pintle_http2::encode(block, b"grpc-message", percent_encode(&status.message).as_bytes());
 }
 
 /// Encodes a text for `grpc-message`: all bytes but printable ASCII without `%` become `%XX`.
 fn percent_encode(text: &str) -> String {
-    urltext::percent_encode(text, |byte| (0x20..0x7f).contains(&byte) && byte != b'%')
+    pintle_urltext::percent_encode(text, |byte| (0x20..0x7f).contains(&byte) && byte != b'%')
 }
 
 #[cfg(test)]

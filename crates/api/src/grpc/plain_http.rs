@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::CONNECTION;
 use http::{HeaderName, HeaderValue, Method, Request, Response, request};
-use http2::Head;
+use pintle_http2::Head;
 
 use crate::connection_info::ConnectionInfo;
 use crate::host::Host;
@@ -55,13 +55,13 @@ fn bad_request() -> Response<Bytes> {
 /// Returns the header block of a response.
 pub(super) fn block(response: &Response<HttpBody>) -> Vec<u8> {
     let mut block = Vec::new();
-    http2::encode(&mut block, b":status", response.status().as_str().as_bytes());
+    pintle_http2::encode(&mut block, b":status", response.status().as_str().as_bytes());
     // The header `connection` is forbidden in HTTP/2.
     for (name, value) in response.headers().iter().filter(|(name, _)| *name != CONNECTION) {
-        http2::encode(&mut block, name.as_str().as_bytes(), value.as_bytes());
+        pintle_http2::encode(&mut block, name.as_str().as_bytes(), value.as_bytes());
     }
     if let HttpBody::Whole(body) = response.body() {
-        http2::encode(&mut block, b"content-length", body.len().to_string().as_bytes());
+        pintle_http2::encode(&mut block, b"content-length", body.len().to_string().as_bytes());
     }
     block
 }
@@ -76,7 +76,7 @@ mod tests {
             let mut head = Head::default();
             head.authority = Bytes::from(authority);
             (head.method, head.path) = (Bytes::from("GET"), Bytes::from("/health?serializable=x"));
-            head.fields.extend(header.map(|value| http2::Field {
+            head.fields.extend(header.map(|value| pintle_http2::Field {
                 name: Bytes::from("host"),
                 value: Bytes::from(value),
             }));

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http2::{Connection, StreamKey};
+use pintle_http2::{Connection, StreamKey};
 use tokio::time::Instant;
 
 /// Maximum number of replies that are tracked per connection at a time.

@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use env::{RealClock, SimDisk};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
-use node::{CompactionOptions, RaftOptions, StorageOptions};
+use pintle_env::{RealClock, SimDisk};
+use pintle_node::{CompactionOptions, RaftOptions, StorageOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::Notify;
 
@@ -106,22 +106,23 @@ fn rows() -> Vec<Row<Services>> {
 }
 
 /// Returns a member, which the services require. The handlers do not use it.
-fn node() -> node::Node {
-    static RUNNING: std::sync::LazyLock<Mutex<node::Running>> = std::sync::LazyLock::new(|| {
-        let environment = node::Environment {
-            disk: Arc::new(SimDisk::new(1)),
-            clock: Arc::new(RealClock::new()),
-        };
-        let started = node::Running::start(environment, options());
-        Mutex::new(started.expect("a member starts on an empty disk"))
-    });
+fn node() -> pintle_node::Node {
+    static RUNNING: std::sync::LazyLock<Mutex<pintle_node::Running>> =
+        std::sync::LazyLock::new(|| {
+            let environment = pintle_node::Environment {
+                disk: Arc::new(SimDisk::new(1)),
+                clock: Arc::new(RealClock::new()),
+            };
+            let started = pintle_node::Running::start(environment, options());
+            Mutex::new(started.expect("a member starts on an empty disk"))
+        });
     RUNNING.lock().expect("no holder of this lock panics").node().clone()
 }
 
-pub(crate) fn options() -> node::Options {
+pub(crate) fn options() -> pintle_node::Options {
     let url = "http://127.0.0.1:2380";
-    node::Options {
-        bootstrap: Some(node::Bootstrap::with_new([("n1", [url])], "")),
+    pintle_node::Options {
+        bootstrap: Some(pintle_node::Bootstrap::with_new([("n1", [url])], "")),
         compaction: CompactionOptions {
             pause: Duration::from_millis(1),
             ..CompactionOptions::default()
@@ -131,7 +132,7 @@ pub(crate) fn options() -> node::Options {
         storage: StorageOptions { no_fsync: true, ..StorageOptions::default() },
         value_budget_bytes: 1 << 20,
         page_cache_bytes: 1 << 20,
-        ..node::Options::new("n1", "/data")
+        ..pintle_node::Options::new("n1", "/data")
     }
 }
 
@@ -651,7 +652,7 @@ impl Raw {
     async fn with(keepalive: Keepalive, is_tls: bool) -> Self {
         let (io, server) = start_with(&services(keepalive), is_tls);
         let mut raw = Self { io, server };
-        raw.send(http2::PREFACE).await;
+        raw.send(pintle_http2::PREFACE).await;
         raw.send(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await;
         raw
     }
@@ -732,7 +733,7 @@ async fn any_authority_is_accepted() {
             (":authority", authority),
             ("content-type", "application/grpc"),
         ] {
-            http2::encode(&mut block, name.as_bytes(), value.as_bytes());
+            pintle_http2::encode(&mut block, name.as_bytes(), value.as_bytes());
         }
         let id = turn as u8 * 2 + 1;
         raw.send(&[0, 0, block.len() as u8, 1, 4, 0, 0, 0, id]).await;

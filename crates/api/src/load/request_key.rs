@@ -1,11 +1,11 @@
 //! The key to whose prefix a request is counted.
 
 use bytes::Bytes;
-use proto::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{TxnRequest, WatchRequest};
-use proto::v3lockpb::UnlockRequest;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{TxnRequest, WatchRequest};
+use pintle_proto::v3lockpb::UnlockRequest;
 
 /// Returns the first key of an encoded request, or the name of its lock or election. Empty if it
 /// has none, or is malformed.
@@ -36,14 +36,14 @@ fn first_key(txn: TxnRequest) -> Option<Bytes> {
         Request::RequestRange(range) => Some(range.key),
         Request::RequestPut(put) => Some(put.key),
         Request::RequestDeleteRange(delete) => Some(delete.key),
-        Request::RequestTxn(nested) => proto::descend(|| first_key(nested)),
+        Request::RequestTxn(nested) => pintle_proto::descend(|| first_key(nested)),
     });
     key.or_else(|| Some(txn.compare.into_iter().next()?.key))
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp};
+    use pintle_proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp};
 
     use super::*;
 

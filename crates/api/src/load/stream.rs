@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use proto::pintlepb::Load;
+use pintle_proto::pintlepb::Load;
 
 use super::{LoadRecorder, request_key};
 use crate::client_id::ClientId;

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 use bytes::Bytes;
-use proto::pintlepb::{Load, LoadRow, LoadTable};
+use pintle_proto::pintlepb::{Load, LoadRow, LoadTable};
 
 const KEPT: usize = 250;
 const MEASURES: usize = 4;
@@ -94,7 +94,7 @@ fn add(sum: &mut Load, load: Load) {
 
 #[cfg(test)]
 mod tests {
-    use env::Random;
+    use pintle_env::Random;
 
     use super::*;
 

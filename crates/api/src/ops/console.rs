@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use net::LocalDialer;
+use pintle_net::LocalDialer;
 use tokio::runtime::Handle;
 
 use crate::connection_info::{ConnectionInfo, ListenerKind};
@@ -78,7 +78,7 @@ fn dialer<H: Host>(host: &Arc<H>, info: ConnectionInfo) -> LocalDialer {
         let info = ConnectionInfo { listener_kind, account, ..info.clone() };
         runtime.spawn(async move {
             if let Ok(socket) = tokio::net::UnixStream::from_std(socket) {
-                http_connection::serve(host, net::Stream::Unix(socket), info, stop).await;
+                http_connection::serve(host, pintle_net::Stream::Unix(socket), info, stop).await;
             }
         });
     })

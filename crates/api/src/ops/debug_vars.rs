@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use node::Node;
+use pintle_node::Node;
 use serde_json::{Value, json};
 
 use super::process_metrics;
@@ -15,7 +15,7 @@ pub(super) fn answer(node: &Node) -> Response<Bytes> {
     let arguments: Vec<_> = std::env::args_os().map(|it| it.display().to_string()).collect();
     let facts = [
         ("cmdline", json!(arguments)),
-        ("file_descriptor_limit", json!(net::descriptor_limit())),
+        ("file_descriptor_limit", json!(pintle_net::descriptor_limit())),
         ("memstats", memstats()),
         ("raft.status", raft_status(node)),
     ];

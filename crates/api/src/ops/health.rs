@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use http::{Response, StatusCode, request};
-use node::Node;
+use pintle_node::Node;
+use pintle_proto::etcdserverpb::AlarmType;
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
-use proto::etcdserverpb::AlarmType;
 use scopeguard::ScopeGuard;
 
 use crate::http_response::{TEXT, text_response, typed_response};
@@ -143,7 +143,7 @@ impl Check {
     async fn run(self, node: &Node) -> Result<(), Cow<'static, str>> {
         match self {
             Self::DataCorruption => {
-                let corrupt = |alarm: &proto::etcdserverpb::AlarmMember| {
+                let corrupt = |alarm: &pintle_proto::etcdserverpb::AlarmMember| {
                     alarm.alarm == AlarmType::Corrupt as i32
                 };
                 if node.status().alarms().iter().any(corrupt) {

@@ -90,7 +90,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Updates all values. A value that cannot be read stays as it was.
 pub(super) fn refresh(process: &ProcessMetrics) {
-    process.dropped_log_lines.set(logging::dropped_lines() as f64);
+    process.dropped_log_lines.set(pintle_logging::dropped_lines() as f64);
     if let Ok(stat) = std::fs::read_to_string("/proc/self/stat") {
         read_stat(process, &stat);
     }

@@ -17,7 +17,7 @@ pub(super) fn location(
         return None;
     }
     let path = uri.path();
-    let mut clean = urltext::canonical_path(path);
+    let mut clean = pintle_urltext::canonical_path(path);
     if lacks_slash(&clean) {
         clean.to_mut().push('/');
     }

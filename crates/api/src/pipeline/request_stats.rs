@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use node::text;
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_node::text;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
     TxnRequest, TxnResponse,
 };
-use proto::pintlepb::Load;
-use proto::rpc;
+use pintle_proto::pintlepb::Load;
+use pintle_proto::rpc;
 use tokio::time::Instant;
 
 use super::{Call, Pipeline};
@@ -198,7 +198,7 @@ fn to_i64(len: usize) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::request_op::Request as Op;
+    use pintle_proto::etcdserverpb::request_op::Request as Op;
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! The space that a request may add to each prefix, and whether that is allowed. This is pure.
 
 use bytes::Bytes;
-use goformat::human_bytes;
-use mvcc::Usage;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest, TxnRequest};
+use pintle_goformat::human_bytes;
+use pintle_mvcc::Usage;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest, TxnRequest};
 
 use super::rules::{QuotaLimits, QuotaRules};
 
@@ -71,7 +71,7 @@ fn of_txn(txn: &TxnRequest, cost: &impl Fn(&PutRequest) -> Option<Cost>) -> Vec<
             match &op.request {
                 Some(Request::RequestPut(put)) => costs.extend(cost(put)),
                 Some(Request::RequestTxn(txn)) => {
-                    costs.extend(proto::descend(|| of_txn(txn, cost)))
+                    costs.extend(pintle_proto::descend(|| of_txn(txn, cost)))
                 }
                 _ => {}
             }
@@ -124,7 +124,7 @@ impl Cost {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::RequestOp;
+    use pintle_proto::etcdserverpb::RequestOp;
 
     use super::*;
 

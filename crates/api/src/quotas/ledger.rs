@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{Growth, KeyRange, Reader, Usage};
-use proto::key_range::{prefix_end, with_prefix};
+use pintle_mvcc::{Growth, KeyRange, Reader, Usage};
+use pintle_proto::key_range::{prefix_end, with_prefix};
 use tokio::time::Instant;
 
 use super::cost::Cost;
@@ -121,7 +121,7 @@ impl Ledger {
 
 /// Returns a prefix for a message or a label. Clients choose what a `*` matches, so it is cut.
 pub(super) fn quoted(prefix: &[u8]) -> String {
-    proto::json::quote(prefix.get(..256).unwrap_or(prefix))
+    pintle_proto::json::quote(prefix.get(..256).unwrap_or(prefix))
 }
 
 /// Returns the prefixes of a store that have a rule and begin with `within`, in their order.

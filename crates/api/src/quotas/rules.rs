@@ -1,7 +1,7 @@
 //! The rules of a quota file, and the prefixes to which they apply. This is pure.
 
 use bytes::Bytes;
-use mvcc::Usage;
+use pintle_mvcc::Usage;
 use sha2::{Digest as _, Sha256};
 
 /// The limits of a prefix, or of each prefix that matches a pattern.

@@ -6,9 +6,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mvcc::{Reader, Usage};
+use pintle_mvcc::{Reader, Usage};
+use pintle_proto::pintlepb::{PrefixQuota, QuotasResponse};
 use prometheus::{GaugeVec, IntCounterVec, IntGauge, Opts, Registry};
-use proto::pintlepb::{PrefixQuota, QuotasResponse};
 use tokio::time::Instant;
 
 use super::ledger::{find_prefixes, measure, quoted};
@@ -43,7 +43,7 @@ const COUNTERS: [(&str, &str); 2] = [
 
 impl Quotas {
     /// Returns all prefixes with a rule, the fullest first.
-    pub(crate) async fn survey(&self) -> Result<QuotasResponse, node::Error> {
+    pub(crate) async fn survey(&self) -> Result<QuotasResponse, pintle_node::Error> {
         let turn = Arc::clone(&self.survey_turn).lock_owned().await;
         let rules = Arc::clone(&self.ledger().rules);
         let store = self.node.reads().with_store(Reader::clone);
@@ -210,8 +210,8 @@ impl Report {
         if (0..sum).contains(&backend_bytes) && self.oversized_rules != survey.digest {
             self.oversized_rules.clone_from(&survey.digest);
             tracing::warn!(
-                "sum-of-limits" = goformat::human_bytes(sum.unsigned_abs()),
-                "quota-size" = goformat::human_bytes(backend_bytes.unsigned_abs()),
+                "sum-of-limits" = pintle_goformat::human_bytes(sum.unsigned_abs()),
+                "quota-size" = pintle_goformat::human_bytes(backend_bytes.unsigned_abs()),
                 "the quotas of the prefixes add up to more than --quota-backend-bytes, so together \
                  they can still fill the store"
             );

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use mvcc::RemainingRows;
-use proto::etcdserverpb::ResponseHeader;
-use state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
+use pintle_mvcc::RemainingRows;
+use pintle_proto::etcdserverpb::ResponseHeader;
+use pintle_state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
 
 use super::fields_len;
 use crate::encode::Encoder;
@@ -56,7 +56,7 @@ impl Rows {
         if self.loaded.len() == 0
             && let Some(remaining) = &mut self.remaining
         {
-            self.loaded = remaining.read_part().map_err(node::Error::from)?.into_iter();
+            self.loaded = remaining.read_part().map_err(pintle_node::Error::from)?.into_iter();
         }
         Ok(self.loaded.next())
     }
@@ -253,7 +253,7 @@ fn txn(header: ResponseHeader, reply: &mut TxnReply) -> Message {
                 response.nest(3, delete_range(header(reply.revision), reply));
             }
             OpReply::Txn(reply) => {
-                response.nest(4, proto::descend(|| txn(header(reply.revision), reply)));
+                response.nest(4, pintle_proto::descend(|| txn(header(reply.revision), reply)));
             }
             OpReply::Empty => {}
         }

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb as pb;
-use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
-use state::{AuthReply, Rejected, Reply};
+use pintle_proto::etcdserverpb as pb;
+use pintle_proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
+use pintle_state::{AuthReply, Rejected, Reply};
 
 use super::{Services, decode, encode, kv};
 use crate::error;
@@ -53,7 +53,7 @@ pub(super) async fn status(
     let proposal = InternalRaftRequest { auth_status, ..Default::default() };
     let node = &services.node;
     let (reply, revision) = match services.authorizer.propose(&caller, proposal).await {
-        Err(node::Error::OlderMembers { .. }) => {
+        Err(pintle_node::Error::OlderMembers { .. }) => {
             node.read_barrier().await?;
             let (enabled, revision) = (node.auth().is_enabled(), node.auth().store().revision());
             (Reply::Auth(AuthReply::Status { enabled, revision }), node.header().revision)
@@ -93,7 +93,7 @@ pub(super) async fn role_grant_permission(
 
 /// Refuses a name at which members of etcd would stop.
 fn check_name_length(name: &str) -> Result<(), Status> {
-    let (bytes, limit) = (name.len(), state::MAX_NAME_BYTES);
+    let (bytes, limit) = (name.len(), pintle_state::MAX_NAME_BYTES);
     if bytes <= limit {
         return Ok(());
     }

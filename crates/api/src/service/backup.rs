@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::pintlepb::{
+use pintle_proto::pintlepb::{
     BackupClaimRequest, BackupClaimResponse, BackupListRequest, BackupListResponse,
     BackupNowRequest, BackupNowResponse, BackupPoint,
 };

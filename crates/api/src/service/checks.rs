@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
-use proto::descend;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_proto::descend;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     range_request::{SortOrder, SortTarget},
 };

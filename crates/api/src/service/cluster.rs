@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
@@ -49,9 +49,9 @@ pub(super) async fn member_add(
 /// Returns the peer URLs of a new member sorted and as Go formats them; `None` if one is invalid.
 fn peer_urls(given: &[String]) -> Option<Vec<String>> {
     let mut urls: Vec<_> =
-        given.iter().map(|url| net::Url::parse(url).ok()).collect::<Option<_>>()?;
+        given.iter().map(|url| pintle_net::Url::parse(url).ok()).collect::<Option<_>>()?;
     urls.sort();
-    (!urls.is_empty()).then(|| urls.iter().map(net::Url::to_string).collect())
+    (!urls.is_empty()).then(|| urls.iter().map(pintle_net::Url::to_string).collect())
 }
 
 pub(super) async fn member_remove(

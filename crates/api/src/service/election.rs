@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{EventKind, WatchContent};
-use proto::Message;
-use proto::etcdserverpb::{ResponseHeader, TxnRequest};
-use proto::mvccpb::KeyValue;
-use proto::v3electionpb::{
+use pintle_mvcc::{EventKind, WatchContent};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{ResponseHeader, TxnRequest};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
@@ -197,7 +197,7 @@ impl Observer {
 
     /// Waits for the first put into the queue at or after a revision.
     async fn next_put(&self, revision: i64) -> Result<(ResponseHeader, KeyValue), Status> {
-        let range_end = proto::prefix_end(&self.prefix);
+        let range_end = pintle_proto::prefix_end(&self.prefix);
         let mut watcher = self.client.watch(self.prefix.clone(), range_end, revision).await?;
         loop {
             let batch = watcher.next().await?;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::health::health_check_response::ServingStatus;
-use proto::health::{
+use pintle_proto::health::health_check_response::ServingStatus;
+use pintle_proto::health::{
     HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
 };
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
-use node::Node;
+use pintle_node::Node;
 use prometheus::Registry;
 use tokio::runtime::Runtime;
 use tokio::sync::watch::{Receiver, Sender};
@@ -121,7 +121,10 @@ impl Services {
     }
 
     /// Refuses a token, forwarded by another member, whose user may not change the membership.
-    pub async fn require_admin_token(&self, token: Option<Bytes>) -> Result<(), node::Error> {
+    pub async fn require_admin_token(
+        &self,
+        token: Option<Bytes>,
+    ) -> Result<(), pintle_node::Error> {
         self.authorizer.require_admin_token(token).await
     }
 }

@@ -4,14 +4,14 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::RangeSize;
-use node::{RangeRead, RequiredPermission};
-use proto::etcdserverpb::range_request::SortTarget;
-use proto::etcdserverpb::{
+use pintle_mvcc::RangeSize;
+use pintle_node::{RangeRead, RequiredPermission};
+use pintle_proto::etcdserverpb::range_request::SortTarget;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest,
     ResponseHeader, TxnRequest,
 };
-use state::{RangeReply, Reply};
+use pintle_state::{RangeReply, Reply};
 
 use super::reply_share::{ReplyShare, rows_memory};
 use super::{Services, checks, decode, decode_received};
@@ -102,7 +102,7 @@ pub(super) async fn range_stream(
             rpc::send(&mut *replies, stream_response(&message)).await?;
             return services.authorizer.check_auth_revision(permitted);
         }
-        let last = rows.kvs.last().and_then(|kv| mvcc::KvFields::parse(kv).ok());
+        let last = rows.kvs.last().and_then(|kv| pintle_mvcc::KvFields::parse(kv).ok());
         request.key = last.map(|kv| next_key(kv.key)).unwrap_or_default();
         let message = reply::rows(&rows.kvs);
         chunk_rows = next_chunk_rows(chunk_rows, message.len(), services.limits.request_bytes);
@@ -179,7 +179,7 @@ pub(super) async fn put(
 ) -> Result<UnaryReply, Status> {
     let request_bytes = request.len();
     let request: PutRequest = decode(request)?;
-    services.node.maintenance().check_quota(state::put_cost(&request)).await?;
+    services.node.maintenance().check_quota(pintle_state::put_cost(&request)).await?;
     checks::put(&request)?;
     let caller = caller.with_child_span("put", || vec![trace::text("key", &request.key)]);
     let proposal = InternalRaftRequest { put: Some(request), ..Default::default() };
@@ -208,12 +208,12 @@ pub(super) async fn txn(
 ) -> Result<UnaryReply, Status> {
     let request_bytes = request.len();
     let request: TxnRequest = decode(request)?;
-    services.node.maintenance().check_quota(state::txn_cost(&request)).await?;
+    services.node.maintenance().check_quota(pintle_state::txn_cost(&request)).await?;
     checks::txn(&request, services.limits.txn_ops)?;
     let caller = caller.with_child_span("txn", || trace::txn_attributes(&request));
     let reads = services.node.reads();
     let size = reads.size_of_txn(&request);
-    if !state::is_read_only(&request) {
+    if !pintle_state::is_read_only(&request) {
         let proposal = InternalRaftRequest { txn: Some(request), ..Default::default() };
         return write(&services, &caller, proposal, request_bytes, size).await;
     }

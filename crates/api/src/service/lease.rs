@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use node::RequiredPermission;
-use proto::etcdserverpb::{
+use pintle_node::RequiredPermission;
+use pintle_proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
-use state::LeaseId;
+use pintle_state::LeaseId;
 
 use super::{Services, decode, decode_received, encode, kv};
 use crate::rpc::{self, Caller, Replies, Requests};
@@ -26,7 +26,7 @@ pub(super) async fn grant(
     request: Bytes,
 ) -> Result<Bytes, Status> {
     let mut request: LeaseGrantRequest = decode(request)?;
-    services.node.maintenance().check_quota(state::lease_cost()).await?;
+    services.node.maintenance().check_quota(pintle_state::lease_cost()).await?;
     if request.id == 0 {
         request.id = services.node.leases().next_id();
     }

@@ -8,9 +8,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{WatchBatch, WatchContent, WatchCreate, WatchFilters, WatchNext, WatchStream};
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_mvcc::{WatchBatch, WatchContent, WatchCreate, WatchFilters, WatchNext, WatchStream};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, LeaseGrantResponse, RangeRequest,
     RangeResponse, TxnRequest, TxnResponse,
 };
@@ -154,7 +154,7 @@ fn without_code(status: Status) -> Status {
     }
 }
 
-fn client_error(failure: node::Error) -> Status {
+fn client_error(failure: pintle_node::Error) -> Status {
     without_code(failure.into())
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::etcdserverpb::TxnRequest;
-use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+use pintle_proto::etcdserverpb::TxnRequest;
+use pintle_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::local_client::LocalClient;
 use super::queued_key::{self, OwnKeyError, QueuedKey};

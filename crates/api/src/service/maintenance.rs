@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goformat::human_bytes;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_goformat::human_bytes;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, DefragmentRequest, DefragmentResponse, DowngradeRequest, DowngradeResponse,
     HashKvRequest, HashKvResponse, HashRequest, HashResponse, InternalRaftRequest,
     MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
@@ -54,11 +54,11 @@ pub(super) async fn defragment(
     let DefragmentRequest {} = decode(request)?;
     // The work goes on if the client gives up. In a task of its own, its end is still reported.
     let task = tokio::spawn(async move { defragment_and_log(&services).await });
-    task.await.unwrap_or(Err(node::Error::Stopped))?;
+    task.await.unwrap_or(Err(pintle_node::Error::Stopped))?;
     Ok(encode(&DefragmentResponse::default()))
 }
 
-async fn defragment_and_log(services: &Services) -> Result<(), node::Error> {
+async fn defragment_and_log(services: &Services) -> Result<(), pintle_node::Error> {
     tracing::info!("starting defragment");
     let serving = health::begin_defragmentation(services);
     let outcome = services.node.maintenance().defragment().await;
@@ -131,7 +131,7 @@ pub(super) async fn snapshot(
     mut replies: Box<dyn Replies>,
 ) -> Result<(), Status> {
     if let Some(request) = rpc::next(&mut *requests).await {
-        let _: proto::etcdserverpb::SnapshotRequest = decode_received(request?)?;
+        let _: pintle_proto::etcdserverpb::SnapshotRequest = decode_received(request?)?;
     }
     let image = services.node.maintenance().db_snapshot().await?;
     let version = services.node.status().storage_version();

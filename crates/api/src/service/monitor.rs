@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{MAX_DIRECTORIES, Reader};
-use node::RequiredPermission;
-use proto::key_range::with_prefix;
-use proto::pintlepb::{
+use pintle_mvcc::{MAX_DIRECTORIES, Reader};
+use pintle_node::RequiredPermission;
+use pintle_proto::key_range::with_prefix;
+use pintle_proto::pintlepb::{
     Load, ProcessResponse, QuotasRequest, QuotasResponse, TopRequest, TopResponse, UsageRequest,
     UsageResponse,
 };
@@ -113,7 +113,7 @@ pub(super) async fn quotas(
         services.node.read_barrier().await?;
     }
     // An empty transaction needs no permission, so this only finds the user.
-    let nothing = proto::etcdserverpb::TxnRequest::default();
+    let nothing = pintle_proto::etcdserverpb::TxnRequest::default();
     let user = services.authorizer.permit(&caller, RequiredPermission::Txn(&nothing)).await?;
     let mut reply = match services.quotas.get() {
         Some(quotas) => quotas.survey().await?,

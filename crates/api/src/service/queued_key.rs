@@ -6,17 +6,17 @@
 //! deleted, either by their clients or with their leases.
 
 use bytes::Bytes;
-use mvcc::{EventKind, WatchBatch, WatchContent};
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_mvcc::{EventKind, WatchBatch, WatchContent};
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp,
     TxnRequest,
 };
-use proto::mvccpb::KeyValue;
-use proto::prefix_end;
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::prefix_end;
 
 use super::local_client::LocalClient;
 use crate::status::Status;
@@ -192,8 +192,8 @@ async fn delete_key(client: LocalClient, key: Bytes, create_revision: i64) {
 mod tests {
     use std::sync::Arc;
 
-    use proto::v3electionpb::CampaignRequest;
-    use proto::v3lockpb::LockRequest;
+    use pintle_proto::v3electionpb::CampaignRequest;
+    use pintle_proto::v3lockpb::LockRequest;
 
     use super::*;
     use crate::auth::TestMember;

@@ -3,10 +3,10 @@
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use mvcc::{RangeSize, RemainingRows};
-use node::{AuthInfo, RequiredPermission};
-use proto::etcdserverpb::ResponseHeader;
-use state::Reply;
+use pintle_mvcc::{RangeSize, RemainingRows};
+use pintle_node::{AuthInfo, RequiredPermission};
+use pintle_proto::etcdserverpb::ResponseHeader;
+use pintle_state::Reply;
 
 use super::Services;
 use crate::budget::{READ_BYTES, SMALL_BYTES, Share, Stage};
@@ -47,7 +47,7 @@ impl<'a> ReplyShare<'a> {
     pub(super) async fn wait_with_permission(
         &mut self,
         required: RequiredPermission<'_>,
-    ) -> Result<Option<AuthInfo>, node::Error> {
+    ) -> Result<Option<AuthInfo>, pintle_node::Error> {
         let (authorizer, caller) = (&self.services.authorizer, self.caller);
         if self.size.bytes > SMALL_BYTES {
             // An unknown token waits for its log entry, and must hold no share meanwhile.

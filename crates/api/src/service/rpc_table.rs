@@ -1,6 +1,6 @@
 //! The rpc table of a member.
 
-use proto::rpc;
+use pintle_proto::rpc;
 
 use super::{
     Services, auth, backup, cluster, election, health, kv, lease, lock, maintenance, monitor, watch,

@@ -12,13 +12,13 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{
+use pintle_mvcc::{
     WatchBatch, WatchContent, WatchCreate, WatchEvent, WatchFilters, WatchNext, WatchStream,
 };
-use proto::etcdserverpb::watch_create_request::FilterType;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest};
-use proto::pintlepb::Load;
+use pintle_proto::etcdserverpb::watch_create_request::FilterType;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest};
+use pintle_proto::pintlepb::Load;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Services, decode_received};

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use http::Response;
+use pintle_urltext::unescape_valid;
 use serde_json::Value;
-use urltext::unescape_valid;
 
 use super::{V2Api, is_below};
 use crate::audit::{AuditedUser, RunningCall, V2_KEYS};

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use http::{Response, request};
-use node::Node;
-use proto::etcdserverpb;
-use v2store::auth::{self, Call, Reply, Step};
+use pintle_node::Node;
+use pintle_proto::etcdserverpb;
+use pintle_v2store::auth::{self, Call, Reply, Step};
 
 use super::response::{add_header, status_code};
 use super::{V2Api, client};
@@ -12,7 +12,7 @@ use crate::http_body::{Request, read_body};
 use crate::status::Status;
 
 /// Maximum size of a body, which is that of etcd's forms. etcd has no limit here.
-const MAX_BODY_BYTES: usize = v2store::MAX_FORM_LEN;
+const MAX_BODY_BYTES: usize = pintle_v2store::MAX_FORM_LEN;
 
 /// Responds to a call. `path` is the decoded path after `/v2`.
 pub(super) async fn answer(api: &V2Api, path: &str, mut request: Request) -> Response<Bytes> {
@@ -49,7 +49,7 @@ async fn run(api: &V2Api, request: &request::Parts, call: Call<'_>) -> Result<Re
 
 /// Returns the request in the form of the log, which has almost all fields.
 fn with_all_fields(request: &etcdserverpb::Request) -> etcdserverpb::Request {
-    let empty = state::empty_v2_request();
+    let empty = pintle_state::empty_v2_request();
     let etcdserverpb::Request { method, path, val, dir, prev_exist, .. } = request.clone();
     let (val, dir) = (val.or(empty.val), dir.or(empty.dir));
     etcdserverpb::Request { method, path, val, dir, prev_exist, ..empty }

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::request;
-use proto::json::{Alphabet, decode_base64};
-use v2store::Reader;
-use v2store::auth::{self, Authentication, Client, Credentials};
+use pintle_proto::json::{Alphabet, decode_base64};
+use pintle_v2store::Reader;
+use pintle_v2store::auth::{self, Authentication, Client, Credentials};
 
 use crate::audit::AuditedUser;
 use crate::auth::Auth;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::ALLOW;
 use http::{HeaderValue, Response, StatusCode};
-use proto::json::{Escaping, write_json_string};
+use pintle_proto::json::{Escaping, write_json_string};
 
 use crate::http_response::{text_response, typed_response};
 

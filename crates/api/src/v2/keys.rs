@@ -5,14 +5,14 @@ use std::sync::Arc;
 use http::header::CONTENT_TYPE;
 use http::{Response, request};
 use http_body_util::BodyExt as _;
-use node::Node;
-use proto::Message as _;
-use tokio::sync::MutexGuard;
-use v2store::auth::KeyRequest;
-use v2store::{
+use pintle_node::Node;
+use pintle_proto::Message as _;
+use pintle_v2store::auth::KeyRequest;
+use pintle_v2store::{
     Error, ErrorCode, Found, HttpRequest, KeysReply, KeysRequest, MAX_FORM_LEN, Operation,
     RejectedRequest, WatchRequest, WriteTarget,
 };
+use tokio::sync::MutexGuard;
 
 use super::response;
 use super::watch::WatchBody;
@@ -115,9 +115,9 @@ async fn run(
 /// a lock to hold until the write is applied, so that the check of the next new key sees it.
 async fn check_original_key<'a>(
     api: &'a V2Api,
-    write: &proto::etcdserverpb::Request,
+    write: &pintle_proto::etcdserverpb::Request,
 ) -> Result<Option<MutexGuard<'a, ()>>, Error> {
-    if !v2store::is_ambiguous_key(write.path()) {
+    if !pintle_v2store::is_ambiguous_key(write.path()) {
         return Ok(None);
     }
     api.node.read_barrier().await.map_err(internal_error)?;
@@ -159,7 +159,7 @@ async fn reply_to_read(
         let _held = (permit, share);
         whole(member.reply_to_read(&found))
     };
-    node::spawn_blocking(encode).await.map_err(|_| stopped())
+    pintle_node::spawn_blocking(encode).await.map_err(|_| stopped())
 }
 
 async fn check_access(
@@ -176,10 +176,10 @@ async fn check_access(
 }
 
 /// Returns the error of a request that the member could not execute.
-fn internal_error(failure: node::Error) -> Error {
+fn internal_error(failure: pintle_node::Error) -> Error {
     with_text_of(&match failure {
         // The v2 API has one text for both.
-        node::Error::NeverProposed => error::TIMEOUT,
+        pintle_node::Error::NeverProposed => error::TIMEOUT,
         other => other.into(),
     })
 }

@@ -3,9 +3,9 @@
 use http::header::CONTENT_LENGTH;
 use http::{Response, request};
 use hyper::body::Body as _;
-use proto::pintlepb::Load;
+use pintle_proto::pintlepb::Load;
+use pintle_urltext::unescape_valid;
 use tokio::time::Instant;
-use urltext::unescape_valid;
 
 use super::V2Api;
 use crate::client_id::ClientId;

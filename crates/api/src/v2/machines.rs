@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};
-use node::Node;
+use pintle_node::Node;
 
 use super::error_response::method_not_allowed;
 use crate::http_response::{TEXT, typed_response};

@@ -5,12 +5,12 @@ use std::future::Future;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
-use net::Url;
-use node::{Error, Node, Rejected};
-use proto::etcdserverpb::Member;
-use proto::json::{Escaping, Scanner, write_json_string};
+use pintle_net::Url;
+use pintle_node::{Error, Node, Rejected};
+use pintle_proto::etcdserverpb::Member;
+use pintle_proto::json::{Escaping, Scanner, write_json_string};
+use pintle_v2store::auth::Client;
 use serde_json::Value;
-use v2store::auth::Client;
 
 use super::error_response::{JSON, json_error, method_not_allowed};
 use crate::http_body::{Request, read_body};
@@ -30,7 +30,7 @@ pub(super) async fn answer(node: &Node, client: &Client, request: Request) -> Re
     if method != Method::GET && !client.is_root() {
         return json_error(StatusCode::UNAUTHORIZED, "Insufficient credentials");
     }
-    let path = urltext::unescape_valid(request.parts.uri.path());
+    let path = pintle_urltext::unescape_valid(request.parts.uri.path());
     let path = String::from_utf8_lossy(&path).into_owned();
     let name = path.strip_prefix("/v2/members").unwrap_or_default();
     let name = name.strip_prefix('/').unwrap_or(name);
@@ -173,7 +173,7 @@ async fn read_peer_urls(mut request: Request) -> Result<Vec<String>, Response<By
         return Err(json_error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &text));
     }
     let bad_request = |text: String| json_error(StatusCode::BAD_REQUEST, &text);
-    let body = read_body(&mut request.body, v2store::MAX_FORM_LEN).await;
+    let body = read_body(&mut request.body, pintle_v2store::MAX_FORM_LEN).await;
     let body = body.map_err(|_| bad_request("unexpected EOF".to_owned()))?;
     peer_urls(&body).map_err(bad_request)
 }

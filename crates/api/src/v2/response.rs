@@ -1,7 +1,7 @@
 //! Conversion of the replies of `v2store` to HTTP responses.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
-use v2store::KeysReply;
+use pintle_v2store::KeysReply;
 
 /// Returns a response with an empty body.
 pub(super) fn head(reply: &KeysReply) -> Response<()> {

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use goformat::GoDuration;
 use http::{Method, Response, StatusCode, request};
-use node::{AppendRate, FollowerStats, MemberStats, Node};
-use proto::json::{Escaping, write_json_string};
-use v2store::UnixTime;
+use pintle_goformat::GoDuration;
+use pintle_node::{AppendRate, FollowerStats, MemberStats, Node};
+use pintle_proto::json::{Escaping, write_json_string};
+use pintle_v2store::UnixTime;
 
 use super::error_response::{JSON, json_error, method_not_allowed};
 use crate::http_response::typed_response;
@@ -20,7 +20,7 @@ pub(super) fn answer(node: &Node, request: &request::Parts) -> Response<Bytes> {
     if request.method != Method::GET {
         return method_not_allowed("GET");
     }
-    let path = urltext::unescape_valid(request.uri.path());
+    let path = pintle_urltext::unescape_valid(request.uri.path());
     let body = if path.ends_with(b"/self") {
         member_json(&node.v2().member_stats())
     } else if path.ends_with(b"/store") {
@@ -90,7 +90,7 @@ fn leader_json(leader: u64, followers: &[(u64, FollowerStats)]) -> String {
 mod tests {
     use std::time::Duration;
 
-    use node::{AppendStats, Latency};
+    use pintle_node::{AppendStats, Latency};
 
     use super::*;
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
-use proto::json::encode_base64;
+use pintle_proto::json::encode_base64;
 use tokio::sync::oneshot;
 
 use crate::audit::{Audit, AuditFilter};

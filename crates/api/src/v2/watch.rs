@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
-use v2store::{Event, Watcher, event_line};
+use pintle_v2store::{Event, Watcher, event_line};
 
 use super::V2Api;
 use crate::rpc::BoxFuture;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Disk;
-use proto::Message as _;
-use state::Image;
+use pintle_env::Disk;
+use pintle_proto::Message as _;
+use pintle_state::Image;
 
 use super::ShipperOptions;
 use crate::manifest::Manifest;

@@ -129,7 +129,7 @@ fn a_member_that_has_just_started_begins_no_new_history() {
 
         fn add_entry(&mut self) {}
 
-        fn poll_image(&mut self) -> Option<state::Image> {
+        fn poll_image(&mut self) -> Option<pintle_state::Image> {
             self.0.poll_image()
         }
     }
@@ -217,7 +217,7 @@ fn an_origin_has_what_others_have_uploaded_while_the_member_was_cut_off() {
 
         fn add_entry(&mut self) {}
 
-        fn poll_image(&mut self) -> Option<state::Image> {
+        fn poll_image(&mut self) -> Option<pintle_state::Image> {
             None
         }
     }

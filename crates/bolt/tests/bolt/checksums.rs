@@ -5,9 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bolt::{ChecksumEvent, ChecksumOptions, Db, Error, FreePageSearch, OpenError, Options, ReadTx};
 use bytes::Bytes;
-use env::{Access, Disk as _, DiskCall, Random, SimDisk};
+use pintle_bolt::{
+    ChecksumEvent, ChecksumOptions, Db, Error, FreePageSearch, OpenError, Options, ReadTx,
+};
+use pintle_env::{Access, Disk as _, DiskCall, Random, SimDisk};
 
 use crate::common::{Model, PATH, Workload, contents, open, options, seeds};
 
@@ -103,7 +105,7 @@ fn read_keys(tx: &ReadTx) -> Result<(), Error> {
     bucket.range(Bound::Unbounded, Bound::Unbounded).try_for_each(|record| record.map(drop))
 }
 
-fn salvaged(tx: &ReadTx) -> (Model, Vec<bolt::DamagedPage>) {
+fn salvaged(tx: &ReadTx) -> (Model, Vec<pintle_bolt::DamagedPage>) {
     let mut model = Model::new();
     let damaged = tx.salvage(&mut |bucket, records| {
         let records = records.iter().map(|(key, value)| (key.to_vec(), value.to_vec()));

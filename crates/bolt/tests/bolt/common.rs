@@ -5,9 +5,9 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use bolt::{Db, Options, ReadTx};
 use bytes::Bytes;
-use env::{Disk, Random, SimDisk};
+use pintle_bolt::{Db, Options, ReadTx};
+use pintle_env::{Disk, Random, SimDisk};
 
 pub(crate) type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 /// The expected content of a db: buckets of keys and values.
@@ -74,9 +74,9 @@ impl Workload {
     /// Makes the changes of one transaction. After an error the db and the model may differ.
     pub(crate) fn change(
         &mut self,
-        tx: &mut bolt::WriteTx,
+        tx: &mut pintle_bolt::WriteTx,
         model: &mut Model,
-    ) -> Result<(), bolt::Error> {
+    ) -> Result<(), pintle_bolt::Error> {
         for _ in 0..=self.random.below(4) {
             match self.random.below(10) {
                 0 => self.drop_bucket(tx, model)?,
@@ -97,9 +97,9 @@ impl Workload {
     fn bucket<'a>(
         &mut self,
         name: &[u8],
-        tx: &mut bolt::WriteTx,
+        tx: &mut pintle_bolt::WriteTx,
         model: &'a mut Model,
-    ) -> Result<&'a mut Keys, bolt::Error> {
+    ) -> Result<&'a mut Keys, pintle_bolt::Error> {
         assert_eq!(tx.create_bucket(name)?, !model.contains_key(name));
         Ok(model.entry(name.to_vec()).or_default())
     }
@@ -119,7 +119,11 @@ impl Workload {
         format!("{number:04}{}", "x".repeat((number % 40) as usize)).into()
     }
 
-    fn append(&mut self, tx: &mut bolt::WriteTx, model: &mut Model) -> Result<(), bolt::Error> {
+    fn append(
+        &mut self,
+        tx: &mut pintle_bolt::WriteTx,
+        model: &mut Model,
+    ) -> Result<(), pintle_bolt::Error> {
         let keys = self.bucket(b"sequential", tx, model)?;
         tx.set_fill_percent(b"sequential", 90)?;
         for _ in 0..self.random.below(self.keys) {
@@ -132,7 +136,11 @@ impl Workload {
         Ok(())
     }
 
-    fn put(&mut self, tx: &mut bolt::WriteTx, model: &mut Model) -> Result<(), bolt::Error> {
+    fn put(
+        &mut self,
+        tx: &mut pintle_bolt::WriteTx,
+        model: &mut Model,
+    ) -> Result<(), pintle_bolt::Error> {
         let name = self.name();
         let keys = self.bucket(&name, tx, model)?;
         for _ in 0..self.random.below(self.keys) {
@@ -145,9 +153,9 @@ impl Workload {
 
     fn delete_some(
         &mut self,
-        tx: &mut bolt::WriteTx,
+        tx: &mut pintle_bolt::WriteTx,
         model: &mut Model,
-    ) -> Result<(), bolt::Error> {
+    ) -> Result<(), pintle_bolt::Error> {
         let name = self.name();
         let keys = self.bucket(&name, tx, model)?;
         for _ in 0..self.random.below(self.keys * 2) {
@@ -161,9 +169,9 @@ impl Workload {
     /// Deletes the oldest keys, as a compaction does.
     fn delete_front(
         &mut self,
-        tx: &mut bolt::WriteTx,
+        tx: &mut pintle_bolt::WriteTx,
         model: &mut Model,
-    ) -> Result<(), bolt::Error> {
+    ) -> Result<(), pintle_bolt::Error> {
         let keys = self.bucket(b"sequential", tx, model)?;
         for _ in 0..self.random.index(keys.len() + 1) {
             let (key, _) = keys.pop_first().unwrap();
@@ -174,9 +182,9 @@ impl Workload {
 
     fn drop_bucket(
         &mut self,
-        tx: &mut bolt::WriteTx,
+        tx: &mut pintle_bolt::WriteTx,
         model: &mut Model,
-    ) -> Result<(), bolt::Error> {
+    ) -> Result<(), pintle_bolt::Error> {
         let name = self.name();
         if model.remove(&name).is_some() {
             return tx.delete_bucket(&name);

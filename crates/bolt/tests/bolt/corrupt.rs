@@ -4,9 +4,9 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use bolt::{Db, Error, OpenError, Options, ReadTx};
 use bytes::Bytes;
-use env::{Access, Disk, Random, SimDisk};
+use pintle_bolt::{Db, Error, OpenError, Options, ReadTx};
+use pintle_env::{Access, Disk, Random, SimDisk};
 
 use crate::common::{Model, PATH, Workload, bytes, contents, open, options, seeds};
 
@@ -204,7 +204,7 @@ fn a_cycle_of_pages_is_an_error() {
     assert!(bucket.range_reverse(Bound::Unbounded, Bound::Unbounded).any(|item| item.is_err()));
 }
 
-fn open_after(act: impl FnOnce(&dyn env::File)) -> Result<Db, OpenError> {
+fn open_after(act: impl FnOnce(&dyn pintle_env::File)) -> Result<Db, OpenError> {
     let disk = sample(3);
     act(&*disk.open(Path::new(PATH), Access::ReadWrite).unwrap());
     try_open(&disk)

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bolt::{Db, Error, Options};
 use bytes::Bytes;
-use env::{DiskCall, Random, SimDisk};
+use pintle_bolt::{Db, Error, Options};
+use pintle_env::{DiskCall, Random, SimDisk};
 
 use crate::common::{Model, PATH, Workload, assert_consistent, contents, open, options, seeds};
 

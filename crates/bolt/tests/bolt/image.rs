@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use bolt::{Db, OpenError};
-use env::{Access, Disk, SimDisk};
+use pintle_bolt::{Db, OpenError};
+use pintle_env::{Access, Disk, SimDisk};
 
 use crate::common::{Model, Workload, contents, open, options, seeds};
 

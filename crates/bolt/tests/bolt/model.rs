@@ -4,9 +4,9 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use bolt::{Db, Error, FreePageSearch, Options};
 use bytes::Bytes;
-use env::{Random, SimDisk};
+use pintle_bolt::{Db, Error, FreePageSearch, Options};
+use pintle_env::{Random, SimDisk};
 use proptest::prelude::*;
 
 use crate::common::{

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use bolt::{Db, Options, ReadTx};
 use bytes::Bytes;
-use env::RealDisk;
-use testkit::{ETCD_DATA, TempDir, etcd_binary, unpack_fixture};
+use pintle_bolt::{Db, Options, ReadTx};
+use pintle_env::RealDisk;
+use pintle_testkit::{ETCD_DATA, TempDir, etcd_binary, unpack_fixture};
 
 use crate::common::{Keys, Model, Workload, assert_consistent, contents};
 

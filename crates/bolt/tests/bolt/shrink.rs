@@ -1,7 +1,7 @@
 //! A shrunk file is within 5% of the bytes in use, for values of any size.
 
-use bolt::{Db, ShrinkStep};
-use env::{Random, SimDisk};
+use pintle_bolt::{Db, ShrinkStep};
+use pintle_env::{Random, SimDisk};
 
 use crate::common::{assert_consistent, contents, open, seeds};
 

@@ -9,9 +9,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use bolt::{Db, Options, ReadTx};
 use bytes::Bytes;
-use env::{Access, Disk, File, Random, SimDisk};
+use pintle_bolt::{Db, Options, ReadTx};
+use pintle_env::{Access, Disk, File, Random, SimDisk};
 
 use crate::common::{PATH, assert_consistent, bytes, options};
 
@@ -248,9 +248,9 @@ fn public_types_are_send_and_sync() {
     fn assert_send_sync<T: Send + Sync + 'static>() {}
     assert_send_sync::<Db>();
     assert_send_sync::<ReadTx>();
-    assert_send_sync::<bolt::Bucket>();
-    assert_send_sync::<bolt::Range>();
-    assert_send_sync::<bolt::WriteTx>();
-    assert_send_sync::<bolt::Error>();
-    assert_send_sync::<bolt::OpenError>();
+    assert_send_sync::<pintle_bolt::Bucket>();
+    assert_send_sync::<pintle_bolt::Range>();
+    assert_send_sync::<pintle_bolt::WriteTx>();
+    assert_send_sync::<pintle_bolt::Error>();
+    assert_send_sync::<pintle_bolt::OpenError>();
 }

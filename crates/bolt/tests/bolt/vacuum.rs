@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use bolt::{Db, VacuumStep};
 use bytes::Bytes;
-use env::{Access, Disk, Random, SimDisk};
+use pintle_bolt::{Db, VacuumStep};
+use pintle_env::{Access, Disk, Random, SimDisk};
 
 use crate::common::{Model, PATH, Workload, assert_consistent, bytes, contents, open, seeds};
 

@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use goformat::quoted;
+use pintle_goformat::quoted;
 
 use super::similar::similar_names;
 use super::{Command, HELP, Program, is_flag};

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
-use goformat::quoted;
+use pintle_goformat::quoted;
 
 use super::{Arguments, Command, HELP, Program, Topic, is_flag};
 use crate::flag::{Flag, FlagKind, Flags, UsageError};

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use net::{Dialer, LocalDialer, Url};
+use pintle_net::{Dialer, LocalDialer, Url};
 use tokio::time::timeout;
 
 use super::{Request, V2Response};

@@ -141,7 +141,8 @@ async fn only_reads_are_repeated_on_the_next_endpoint() {
 #[tokio::test]
 async fn sends_whole_urls_to_a_proxy() {
     let (proxy, mut requests) = serve(vec![ok()]).await;
-    let proxies = net::Proxies::only(&format!("http://me:p%40ss@{proxy}")).expect("it is valid");
+    let proxies =
+        pintle_net::Proxies::only(&format!("http://me:p%40ss@{proxy}")).expect("it is valid");
     let tls = crate::DialOptions { proxies, ..crate::DialOptions::default() };
     let client = client(&["http://example.invalid"], HttpOptions { tls, user: None });
     client.send(Method::GET, "/v2/keys/a", &[]).await.expect("the proxy responds");

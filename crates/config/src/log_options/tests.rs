@@ -1,6 +1,6 @@
 use std::ffi::OsString;
 
-use logging::{Format, Level, LogConfig, Rotation};
+use pintle_logging::{Format, Level, LogConfig, Rotation};
 
 use super::parse_rotation;
 use crate::options::command_line::{Parsed, parse};

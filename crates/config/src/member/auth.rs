@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{AuthError, JwtOptions, TokenOptions};
-use goformat::GoDuration;
+use pintle_api::{AuthError, JwtOptions, TokenOptions};
+use pintle_goformat::GoDuration;
 
 use crate::options::Settings;
 

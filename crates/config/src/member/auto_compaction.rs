@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use goformat::GoDuration;
-use node::AutoCompaction;
+use pintle_goformat::GoDuration;
+use pintle_node::AutoCompaction;
 
 /// Parses a number (of hours or revisions) or a duration. In revision mode, a duration counts
 /// as its number of nanoseconds, as in etcd.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use targets::TargetUrl;
+use pintle_targets::TargetUrl;
 
 use crate::options::Settings;
 
@@ -56,7 +56,8 @@ pub(super) fn backups(settings: &Settings) -> Result<Backups, String> {
 /// Returns the first option that is out of its range.
 pub(super) fn out_of_range(settings: &Settings) -> Option<String> {
     for (name, least) in DURATIONS {
-        let (given, least) = (settings.duration(name), goformat::GoDuration::from_std(least));
+        let (given, least) =
+            (settings.duration(name), pintle_goformat::GoDuration::from_std(least));
         if given.0 < least.0 {
             return Some(format!("--{name} must be at least {least}, not {given}"));
         }

@@ -2,8 +2,8 @@
 //!
 //! etcd stops at the first error. Here all errors are reported, in the same order.
 
-use goformat::GoDuration;
-use net::{check_advertised, check_bindable};
+use pintle_goformat::GoDuration;
+use pintle_net::{check_advertised, check_bindable};
 
 use super::{PROGRESS_INTERVAL_MIN, advertised_client_urls, backups, healing, initial_cluster};
 use crate::options::{Finding, OPTIONS, Settings, Source, Value, ValueKind, advice};
@@ -271,8 +271,8 @@ fn advertised_client(settings: &Settings) -> Option<String> {
     ))
 }
 
-fn join_urls(urls: &[net::Url]) -> String {
-    urls.iter().map(net::Url::as_str).collect::<Vec<_>>().join(",")
+fn join_urls(urls: &[pintle_net::Url]) -> String {
+    urls.iter().map(pintle_net::Url::as_str).collect::<Vec<_>>().join(",")
 }
 
 fn cluster_state(settings: &Settings) -> Option<String> {
@@ -316,7 +316,7 @@ fn discovery_service(settings: &Settings) -> Option<String> {
     if settings.text("discovery-token").is_empty() != endpoints.is_empty() {
         return Some("both --discovery-token and --discovery-endpoints must be set".to_owned());
     }
-    let empty = !endpoints.is_empty() && client::split_endpoints(&endpoints).is_empty();
+    let empty = !endpoints.is_empty() && pintle_client::split_endpoints(&endpoints).is_empty();
     empty.then(|| "--discovery-endpoints must not contain empty endpoints".to_owned())
 }
 
@@ -392,9 +392,10 @@ fn negative(settings: &Settings, name: &str) -> Option<String> {
 }
 
 fn unknown_audit_method(settings: &Settings) -> Option<String> {
-    let known = api::audit_methods();
+    let known = pintle_api::audit_methods();
     let unknown = super::audit_methods(settings).into_iter().find(|it| !known.contains(it))?;
-    let advice = match cli::most_similar(&unknown, known.iter().map(|it| (it.as_str(), it))) {
+    let advice = match pintle_cli::most_similar(&unknown, known.iter().map(|it| (it.as_str(), it)))
+    {
         Some(similar) => format!("did you mean {similar}?"),
         None => "write names such as DeleteRange, etcdserverpb.KV or v2.keys/PUT".to_owned(),
     };
@@ -446,7 +447,7 @@ fn tls_versions(settings: &Settings) -> Option<String> {
 
 /// Returns a warning for configured cipher suites that pintle does not support.
 pub fn cipher_suite_warning(names: &[String]) -> Option<Warning> {
-    let missing = net::unsupported_cipher_suites(names).ok()?;
+    let missing = pintle_net::unsupported_cipher_suites(names).ok()?;
     (!missing.is_empty()).then(|| Warning {
         message: "ignored cipher suites that pintle does not support",
         field: Some((WarningField::CipherSuites, missing.join(","))),

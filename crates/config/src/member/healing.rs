@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use net::Url;
-use targets::TargetUrl;
+use pintle_net::Url;
+use pintle_targets::TargetUrl;
 
 use crate::options::{Settings, Source};
 
@@ -13,7 +13,7 @@ use crate::options::{Settings, Source};
 pub struct Healing {
     /// Peer or client URLs of the cluster to join.
     pub join: Vec<Url>,
-    pub rejoin: node::RejoinOptions,
+    pub rejoin: pintle_node::RejoinOptions,
     /// Ask for the promotion of this member while it is a learner.
     pub auto_promote: bool,
     /// Whether a learner that an operator has added does not ask, as in etcd.
@@ -71,7 +71,7 @@ pub(super) fn healing(settings: &Settings) -> Healing {
             && settings.text("initial-cluster-state") == "existing",
         max_voters: usize::try_from(settings.uint("max-voters")).ok().filter(|most| *most > 0),
         learner_serves_clients: settings.flag("learner-serves-clients"),
-        rejoin: node::RejoinOptions {
+        rejoin: pintle_node::RejoinOptions {
             is_automatic: auto_rejoin,
             if_removed: settings.flag("rejoin-if-removed"),
             delay: settings.duration("rejoin-delay").to_std(),

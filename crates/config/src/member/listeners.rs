@@ -1,6 +1,6 @@
 //! Checks of the listen URLs that a start makes before it binds them.
 
-use net::Url;
+use pintle_net::Url;
 
 use super::{Listen, Tls};
 use crate::options::Finding;
@@ -12,7 +12,7 @@ impl Listen {
             (tls.peer_auto || !tls.peer.is_empty(), tls.client_auto || !tls.client.is_empty());
         let mut errors: Vec<String> = Vec::new();
         errors.extend(
-            net::unsupported_cipher_suites(&tls.peer.cipher_suites)
+            pintle_net::unsupported_cipher_suites(&tls.peer.cipher_suites)
                 .err()
                 .map(|error| error.to_string()),
         );
@@ -55,7 +55,7 @@ fn find_secure(urls: &[Url]) -> Option<&Url> {
 
 #[cfg(test)]
 mod tests {
-    use net::{SocketOptions, parse_urls};
+    use pintle_net::{SocketOptions, parse_urls};
 
     use crate::member::{Listen, Tls};
 

@@ -48,11 +48,11 @@ impl MemoryBudget {
             // They are in memory twice while the snapshot of a leader is opened.
             values: option(8, "value-memory-bytes"),
             page_cache: option(64, "page-cache-bytes"),
-            log_entries: share(4, node::Options::MAX_LOG_MEMORY_BYTES),
-            write_buffers: share(16, node::Options::MAX_WRITE_BUFFER_BYTES as u64),
+            log_entries: share(4, pintle_node::Options::MAX_LOG_MEMORY_BYTES),
+            write_buffers: share(16, pintle_node::Options::MAX_WRITE_BUFFER_BYTES as u64),
             requests: option(16, "request-memory-bytes"),
             recent_events: option(64, "recent-events-bytes"),
-            watches: share(16, node::Options::MAX_WATCH_MEMORY_BYTES as u64),
+            watches: share(16, pintle_node::Options::MAX_WATCH_MEMORY_BYTES as u64),
             // The targets and the log have the same entries, which are in memory only once.
             backup_buffer: option(6, "backup-buffer-bytes"),
         }

@@ -3,9 +3,9 @@
 use super::MemoryBudget;
 use crate::options::Settings;
 
-pub(super) fn of_member(settings: &Settings) -> node::Protections {
+pub(super) fn of_member(settings: &Settings) -> pintle_node::Protections {
     let duration = |name| Some(settings.duration(name).to_std()).filter(|it| !it.is_zero());
-    node::Protections {
+    pintle_node::Protections {
         disk_stall_timeout: duration("disk-stall-timeout"),
         slow_leader_transfer: settings.flag("slow-leader-transfer"),
         move_clients: settings.flag("move-clients"),
@@ -16,9 +16,12 @@ pub(super) fn of_member(settings: &Settings) -> node::Protections {
     }
 }
 
-pub(super) fn client_limits(settings: &Settings, memory: &MemoryBudget) -> api::ClientLimits {
+pub(super) fn client_limits(
+    settings: &Settings,
+    memory: &MemoryBudget,
+) -> pintle_api::ClientLimits {
     let limit = |value: u64| (value != 0).then(|| usize::try_from(value).unwrap_or(usize::MAX));
-    api::ClientLimits {
+    pintle_api::ClientLimits {
         memory_bytes: limit(memory.requests),
         fair_scheduling: settings.flag("fair-scheduling"),
         watches: limit(settings.uint("max-watches")),

@@ -60,9 +60,12 @@ fn sizes_that_the_user_has_set_win_over_the_memory_limit() {
 #[test]
 fn the_default_protections_are_those_of_the_libraries() {
     let settings = settings(&[]);
-    assert_eq!(super::protections::of_member(&settings), node::Protections::default());
+    assert_eq!(super::protections::of_member(&settings), pintle_node::Protections::default());
     let memory = MemoryBudget::new(&settings, None);
-    assert_eq!(super::protections::client_limits(&settings, &memory), api::ClientLimits::default());
+    assert_eq!(
+        super::protections::client_limits(&settings, &memory),
+        pintle_api::ClientLimits::default()
+    );
 }
 
 #[test]
@@ -316,7 +319,7 @@ fn disabled_options_are_none_or_zero() {
     let keepalive = config.keepalive;
     assert!(keepalive.min_time.is_zero() && keepalive.interval.is_zero());
     assert_eq!(config.checks.corrupt_check_time, None);
-    assert_eq!(config.compaction.auto, node::AutoCompaction::Revision(7));
+    assert_eq!(config.compaction.auto, pintle_node::AutoCompaction::Revision(7));
     assert_eq!(config.bootstrap.state, ClusterState::New);
 }
 

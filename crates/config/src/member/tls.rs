@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use net::{CertificateFiles, TlsInfo};
+use pintle_net::{CertificateFiles, TlsInfo};
 
 use crate::options::Settings;
 

@@ -1,7 +1,7 @@
 //! Advice for options and values that do not exist.
 
-use cli::most_similar;
-use goformat::{GoDuration, parse_bool};
+use pintle_cli::most_similar;
+use pintle_goformat::{GoDuration, parse_bool};
 
 use super::feature_gates::FEATURE_GATES;
 use super::removed::Replacement;
@@ -204,8 +204,8 @@ fn convert_unit(name: &str, given: &str) -> Option<String> {
 fn complete_url(url: &str, port: &str) -> String {
     let url = url.trim().trim_end_matches('/');
     let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-    match net::Url::parse(&url) {
-        Err(net::UrlError::NoPort(_)) => format!("{url}:{port}"),
+    match pintle_net::Url::parse(&url) {
+        Err(pintle_net::UrlError::NoPort(_)) => format!("{url}:{port}"),
         _ => url,
     }
 }

@@ -5,7 +5,7 @@
 
 use std::ffi::{OsStr, OsString};
 
-use cli::split_flag;
+use pintle_cli::split_flag;
 
 use super::old_settings::OldSetting;
 use super::removed::Replacement;

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use cli::NOT_UTF8;
-use goformat::{GoDuration, quoted};
+use pintle_cli::NOT_UTF8;
+use pintle_goformat::{GoDuration, quoted};
 use serde_json::{Map, Value as Json};
 
 use super::old_settings::OldSetting;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use goformat::parse_bool;
+use pintle_goformat::parse_bool;
 
 /// The stage of a feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

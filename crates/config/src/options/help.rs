@@ -156,6 +156,10 @@ mod tests {
 
     #[test]
     fn the_reference_in_the_manual_is_generated_from_the_table() {
-        testkit::check_generated_page("docs/reference/options.md", "pintle-config", &tables());
+        pintle_testkit::check_generated_page(
+            "docs/reference/options.md",
+            "pintle-config",
+            &tables(),
+        );
     }
 }

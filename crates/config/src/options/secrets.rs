@@ -2,8 +2,8 @@
 
 use std::ffi::OsStr;
 
-use goformat::quoted;
-use targets::TargetUrl;
+use pintle_goformat::quoted;
+use pintle_targets::TargetUrl;
 
 use super::find;
 
@@ -19,7 +19,7 @@ pub fn loggable(name: &str, value: &str) -> String {
     match find(&name).map(|row| row.name) {
         _ if value.is_empty() => String::new(),
         Some("backup-url" | "initial-backup") => loggable_backup_urls(value).to_owned(),
-        Some("discovery-proxy") => net::loggable_proxy_url(value).to_owned(),
+        Some("discovery-proxy") => pintle_net::loggable_proxy_url(value).to_owned(),
         Some("discovery-password") => HIDDEN.to_owned(),
         Some("discovery-user" | "join-user") => match value.split_once(':') {
             Some((user, _)) => format!("{user}:{HIDDEN}"),

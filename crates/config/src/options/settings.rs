@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 
-use goformat::{GoDuration, quoted};
-use net::Url;
+use pintle_goformat::{GoDuration, quoted};
+use pintle_net::Url;
 
 use super::feature_gates::FeatureGates;
 use super::old_settings::OldSetting;

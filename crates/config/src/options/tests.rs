@@ -159,7 +159,8 @@ fn sorts_the_lists_that_etcd_sorts() {
         "--cors=http://b:1,http://a:1",
         "--advertise-client-urls=",
     ]);
-    let urls: Vec<_> = all.urls("listen-client-urls").iter().map(net::Url::to_string).collect();
+    let urls: Vec<_> =
+        all.urls("listen-client-urls").iter().map(pintle_net::Url::to_string).collect();
     assert_eq!(urls, ["http://127.0.0.1:1", "http://127.0.0.1:2"]);
     assert_eq!(all.paths("log-outputs"), ["stderr", "stdout"]);
     assert_eq!(all.list("cipher-suites"), ["b", "a", "b"]);
@@ -438,7 +439,8 @@ fn a_config_file_sets_options_of_every_kind() {
     assert_eq!(all.text("name"), "123");
     assert_eq!((all.uint("snapshot-count"), all.uint("max-wals")), (1000, 5));
     assert_eq!(all.duration("grpc-keepalive-timeout").to_string(), "10m0s");
-    let urls: Vec<_> = all.urls("listen-client-urls").iter().map(net::Url::to_string).collect();
+    let urls: Vec<_> =
+        all.urls("listen-client-urls").iter().map(pintle_net::Url::to_string).collect();
     assert_eq!(urls, ["http://127.0.0.1:1", "http://127.0.0.1:2"]);
     assert_eq!(all.paths("log-outputs"), ["stderr", "stdout"]);
     assert_eq!(all.list("host-whitelist"), ["a", "b"]);

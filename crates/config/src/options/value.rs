@@ -4,9 +4,9 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::time::Duration;
 
-use cli::{NOT_UTF8, split_list};
-use goformat::{GoDuration, ParseNumberError, parse_bool, parse_int, parse_uint};
-use net::Url;
+use pintle_cli::{NOT_UTF8, split_list};
+use pintle_goformat::{GoDuration, ParseNumberError, parse_bool, parse_int, parse_uint};
+use pintle_net::Url;
 
 use super::feature_gates::FeatureGates;
 
@@ -177,7 +177,7 @@ impl ValueKind {
 }
 
 fn size<T: TryFrom<u64>>(text: &str) -> Result<T, &'static str> {
-    goformat::parse_bytes(text).and_then(|bytes| bytes.try_into().ok()).ok_or("not a size")
+    pintle_goformat::parse_bytes(text).and_then(|bytes| bytes.try_into().ok()).ok_or("not a size")
 }
 
 fn split(text: &str) -> Vec<String> {
@@ -192,7 +192,7 @@ fn paths(text: &OsStr) -> Vec<OsString> {
 }
 
 fn urls(text: &str) -> Result<Vec<Url>, String> {
-    let mut urls = net::parse_urls(text).map_err(|error| match text.contains('@') {
+    let mut urls = pintle_net::parse_urls(text).map_err(|error| match text.contains('@') {
         // The error could quote a part of the password, for example as a port.
         true => "invalid URL; leave out the user and the password".to_owned(),
         false => error.to_string(),

@@ -4,11 +4,11 @@
 //! creation needs a watch, for which the server searches all its history.
 
 use bytes::Bytes;
-use client::ClusterClient;
-use proto::etcdserverpb::watch_create_request::FilterType;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
+use pintle_client::ClusterClient;
+use pintle_proto::etcdserverpb::watch_create_request::FilterType;
+use pintle_proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
 use serde_json::{Value, json};
 
 use crate::error::{Error, Kind};
@@ -54,7 +54,7 @@ async fn find_deletion(client: &ClusterClient, key: Bytes, until: i64) -> Result
         let deleted = event.kv.as_ref().filter(|_| event.r#type() == EventType::Delete);
         last = deleted.map(|kv| kv.mod_revision).filter(|revision| *revision <= until).or(last);
     };
-    let compacted = client::read_past_events(client, watch, until, note).await?;
+    let compacted = pintle_client::read_past_events(client, watch, until, note).await?;
     let deletion = last.map(|revision| version(revision, 0, revision));
     let is_compacted = last.is_none() && compacted > 0;
     Ok(page(Vec::from_iter(deletion), last.map(|revision| revision - 1), is_compacted))

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::ClusterClient;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use pintle_client::ClusterClient;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -1,8 +1,8 @@
 //! Ranges of keys, and the parts of one that a user may read.
 
 use bytes::Bytes;
-use proto::authpb::Permission;
-use proto::key_range::{self, NO_END};
+use pintle_proto::authpb::Permission;
+use pintle_proto::key_range::{self, NO_END};
 
 /// The keys from `start` up to, but without, `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,10 +4,10 @@
 //! still has the revision that the page was told.
 
 use bytes::Bytes;
-use client::{ClusterClient, ConditionalPut, KeyWriter, PutOutcome};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
-use proto::mvccpb::KeyValue;
+use pintle_client::{ClusterClient, ConditionalPut, KeyWriter, PutOutcome};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_proto::mvccpb::KeyValue;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! The keys of the v2 API. It has no pages, so each call reads a whole directory or tree.
 
 use bytes::Bytes;
-use client::{V2Error, V2Node};
 use http::Method;
+use pintle_client::{V2Error, V2Node};
 use serde_json::{Value, json};
 
 use super::page::{Entry, LISTED_ENTRIES, Listing, Search};
@@ -18,7 +18,7 @@ fn text<'a>(bytes: &'a [u8], name: &str) -> Result<&'a str, Error> {
 /// Returns the path of a key. With `..`, it cannot lead out of the keys. A slash at the end stays,
 /// since a permission for `/a/*` covers `/a/` but not `/a`.
 fn path(key: &[u8]) -> Result<String, Error> {
-    Ok(format!("/v2/keys{}", urltext::canonical_path(&format!("/{}", text(key, "key")?))))
+    Ok(format!("/v2/keys{}", pintle_urltext::canonical_path(&format!("/{}", text(key, "key")?))))
 }
 
 /// Returns a node if it exists, and the index of the store.

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, PageReader, Watcher, has_revision};
 use futures_util::future::select_all;
-use proto::Code;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error as CallError, PageReader, Watcher, has_revision};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
     TxnResponse, WatchCreateRequest,
 };
-use proto::key_range::{self, NO_END};
-use proto::mvccpb::KeyValue;
+use pintle_proto::key_range::{self, NO_END};
+use pintle_proto::mvccpb::KeyValue;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

@@ -1,8 +1,8 @@
 //! `alarm`: lists and disarms alarms.
 
-use client::ClusterClient;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmResponse};
+use pintle_client::ClusterClient;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmResponse};
 
 use super::words::exactly;
 use super::{Command, MAINTENANCE};
@@ -55,7 +55,9 @@ async fn list(context: &mut Context) -> Result<(), Error> {
 }
 
 /// Asks for the alarms of all members.
-pub(super) async fn active_alarms(client: &ClusterClient) -> Result<AlarmResponse, client::Error> {
+pub(super) async fn active_alarms(
+    client: &ClusterClient,
+) -> Result<AlarmResponse, pintle_client::Error> {
     let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
     client.read(&request).await
 }

@@ -1,7 +1,7 @@
 //! `auth`: enables and disables authentication.
 
-use client::Error as CallError;
-use proto::etcdserverpb::{
+use pintle_client::Error as CallError;
+use pintle_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
     AuthUserGrantRoleRequest,
 };

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use cli::{FlagKind, flag};
-use client::{ClusterClient, Error as CallError};
-use print::backup::Report;
-use print::finding::{Finding, Findings};
-use print::json::{self, Object};
-use proto::Code;
-use proto::etcdserverpb::{MemberListRequest, StatusRequest};
-use proto::pintlepb::{BackupClaimRequest, BackupNowRequest, BackupPoint};
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_print::backup::Report;
+use pintle_print::finding::{Finding, Findings};
+use pintle_print::json::{self, Object};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{MemberListRequest, StatusRequest};
+use pintle_proto::pintlepb::{BackupClaimRequest, BackupNowRequest, BackupPoint};
 
 use super::{Command, MAINTENANCE};
 use crate::{Context, Error};

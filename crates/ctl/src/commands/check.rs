@@ -7,9 +7,9 @@ mod test_keys;
 
 use std::time::Duration;
 
-use cli::{Flag, FlagKind, Flags, flag};
-use client::ClusterClient;
-use proto::etcdserverpb::{CompactionRequest, DefragmentRequest};
+use pintle_cli::{Flag, FlagKind, Flags, flag};
+use pintle_client::ClusterClient;
+use pintle_proto::etcdserverpb::{CompactionRequest, DefragmentRequest};
 use tokio::time::Instant;
 
 use super::{Command, UTILITY};

@@ -1,5 +1,5 @@
-use cli::{FlagKind, flag};
-use proto::etcdserverpb::CompactionRequest;
+use pintle_cli::{FlagKind, flag};
+use pintle_proto::etcdserverpb::CompactionRequest;
 
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;

@@ -1,4 +1,4 @@
-use cli::program::SHELLS;
+use pintle_cli::program::SHELLS;
 
 use super::{Command, PROGRAM, UTILITY};
 use crate::{Context, Error};

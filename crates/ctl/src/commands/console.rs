@@ -2,8 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use cli::{FlagKind, flag};
-use console::{Console, Options};
+use pintle_cli::{FlagKind, flag};
+use pintle_console::{Console, Options};
 use tokio::net::TcpListener;
 
 use super::signals::Signals;
@@ -54,7 +54,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     context.flush()?;
     context.write_error_line("Open this URL in a browser. Ctrl-C ends the console.")?;
     tokio::select! {
-        never = console::serve(console, listener) => match never {},
+        never = pintle_console::serve(console, listener) => match never {},
         _ = signals.next() => Ok(()),
     }
 }

@@ -1,6 +1,6 @@
 //! `context`: settings of clusters under a name.
 
-use cli::FlagKind;
+use pintle_cli::FlagKind;
 use serde_json::Value;
 
 use super::{Command, UTILITY};

@@ -1,11 +1,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cli::program::Arguments;
-use cli::{FlagKind, flag};
-use print::text::quote;
-use proto::etcdserverpb::DeleteRangeRequest;
-use proto::key_range;
+use pintle_cli::program::Arguments;
+use pintle_cli::{FlagKind, flag};
+use pintle_print::text::quote;
+use pintle_proto::etcdserverpb::DeleteRangeRequest;
+use pintle_proto::key_range;
 use tokio::time::sleep;
 
 use super::{Command, KEY_VALUE};

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli::{FlagKind, flag};
-use diagnose::{Checks, Cluster};
-use env::RealDisk;
-use print::finding::{Finding, Findings};
+use pintle_cli::{FlagKind, flag};
+use pintle_diagnose::{Checks, Cluster};
+use pintle_env::RealDisk;
+use pintle_print::finding::{Finding, Findings};
 
 use super::{Command, MAINTENANCE};
 use crate::{Context, Error};
@@ -37,16 +37,16 @@ async fn run(context: &mut Context) -> Result<(), Error> {
     let findings = match context.flags().path("data-dir").is_empty() {
         true => {
             let checks = Checks { keys: with_keys, hashes: !context.flags().bool("skip-hashes") };
-            diagnose::findings(&examine(context, checks).await?)
+            pintle_diagnose::findings(&examine(context, checks).await?)
         }
         false => {
             let (data_dir, wal_dir) = data_dirs(context);
-            let mut findings = utl::check(data_dir, wal_dir);
+            let mut findings = pintle_utl::check(data_dir, wal_dir);
             if with_keys {
                 let lock_timeout = Some(Duration::ZERO);
-                let opener = utl::DbOpener { disk: Arc::new(RealDisk), lock_timeout };
+                let opener = pintle_utl::DbOpener { disk: Arc::new(RealDisk), lock_timeout };
                 // If the db file cannot be read, there is a finding for that already.
-                let usage = utl::key_usage(&opener, data_dir);
+                let usage = pintle_utl::key_usage(&opener, data_dir);
                 findings.extend(usage.map(|usage| usage.findings()).unwrap_or_default());
             }
             findings
@@ -59,13 +59,14 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 pub(super) async fn examine(context: &mut Context, checks: Checks) -> Result<Cluster, Error> {
     let connector = context.connector().await?;
     let timeout = context.flags().duration("command-timeout").to_std();
-    let mut cluster =
-        diagnose::examine(&connector, timeout, checks).await.map_err(|error| match error {
-            diagnose::Error::Login(text) => {
+    let mut cluster = pintle_diagnose::examine(&connector, timeout, checks).await.map_err(
+        |error| match error {
+            pintle_diagnose::Error::Login(text) => {
                 Error::bad_connection(format!("{text}; check --user and --password"))
             }
-            diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
-        })?;
+            pintle_diagnose::Error::Client(error) => Error::bad_connection(error.to_string()),
+        },
+    )?;
     cluster.has_endpoints_variable = context.variable("ETCDCTL_ENDPOINTS").is_some();
     Ok(cluster)
 }

@@ -4,10 +4,10 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
-use cli::{FlagKind, flag};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{RangeResponse, TxnRequest};
-use proto::prefix_end;
+use pintle_cli::{FlagKind, flag};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{RangeResponse, TxnRequest};
+use pintle_proto::prefix_end;
 
 use super::session::{Session, key_value, operation, wait_for_change};
 use super::signals::Signals;
@@ -85,7 +85,7 @@ async fn observe(context: &mut Context, name: &OsStr) -> Result<(), Error> {
 
 /// Prints each leader and its new proposals. Ends only with an error.
 async fn show_leaders(context: &mut Context, session: &Session) -> Result<(), Error> {
-    let lost = |_: client::Error| Error::failed("elect: observer lost");
+    let lost = |_: pintle_client::Error| Error::failed("elect: observer lost");
     let mut shown_revision = 0;
     loop {
         let reply = session.client.read(&session.get_owner()).await;

@@ -3,14 +3,14 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use cli::{Flag, FlagKind, flag};
-use client::{ClusterClient, Error as CallError};
-use goformat::GoDuration;
-use net::{DnsLookup as _, Stream, SystemDns, Url};
-use print::Format;
-use print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
-use proto::Code;
-use proto::etcdserverpb::{
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_goformat::GoDuration;
+use pintle_net::{DnsLookup as _, Stream, SystemDns, Url};
+use pintle_print::Format;
+use pintle_print::endpoint::{EndpointHashKv, EndpointHealth, EndpointStatus, unhealthy_text};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{
     AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use tokio::task::JoinSet;
@@ -175,7 +175,8 @@ async fn hash_kv(context: &mut Context) -> Result<(), Error> {
 async fn probe(context: &mut Context) -> Result<(), Error> {
     let time_limit = context.flags().duration("dial-timeout").to_std();
     for endpoint in context.endpoints().await? {
-        context.write_line(port_state(&client::endpoint_url(&endpoint)?, time_limit).await)?;
+        context
+            .write_line(port_state(&pintle_client::endpoint_url(&endpoint)?, time_limit).await)?;
     }
     Ok(())
 }

@@ -3,13 +3,13 @@
 use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
-use cli::{FlagKind, flag};
-use client::{Error as CallError, PageReader};
-use print::progress::{Progress, Unit};
-use proto::Code;
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::key_range;
-use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{Error as CallError, PageReader};
+use pintle_print::progress::{Progress, Unit};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use pintle_proto::key_range;
+use pintle_utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG};
 
 use super::history::{FROM_BACKUP, check_time_flag, with_backup};
 use super::{Command, KEY_VALUE};

@@ -1,12 +1,12 @@
 use bytes::Bytes;
-use cli::program::Arguments;
-use cli::{FlagKind, Flags, did_you_mean, flag};
-use client::ClusterClient;
-use print::Format;
-use print::kv::Values;
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
-use proto::{key_range, rpc};
+use pintle_cli::program::Arguments;
+use pintle_cli::{FlagKind, Flags, did_you_mean, flag};
+use pintle_client::ClusterClient;
+use pintle_print::Format;
+use pintle_print::kv::Values;
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
+use pintle_proto::{key_range, rpc};
 use tokio::time::timeout_at;
 
 use super::{Command, KEY_VALUE};
@@ -65,7 +65,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         false => client.read(&request).await?,
         true => {
             let reply = timeout_at(context.deadline(), read_stream(&client, &request)).await;
-            reply.unwrap_or(Err(client::Error::Timeout))?
+            reply.unwrap_or(Err(pintle_client::Error::Timeout))?
         }
     };
     let format = context.style().await?.format;
@@ -85,7 +85,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
 async fn read_stream(
     client: &ClusterClient,
     request: &RangeRequest,
-) -> Result<RangeResponse, client::Error> {
+) -> Result<RangeResponse, pintle_client::Error> {
     let mut stream = client.stream(rpc::RANGE_STREAM).await?;
     stream.send_last(request)?;
     let mut reply = RangeResponse::default();

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cli::{Flag, FlagKind, flag};
-use client::ClusterClient;
-use env::RealDisk;
-use print::key_history::{History, KeyVersion};
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
-use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, Backup};
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_client::ClusterClient;
+use pintle_env::RealDisk;
+use pintle_print::key_history::{History, KeyVersion};
+use pintle_proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
+use pintle_utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, Backup};
 
 use super::{Command, KEY_VALUE};
 use crate::{Context, Error};
@@ -69,7 +69,7 @@ async fn read_from_cluster(context: &mut Context, key: Vec<u8>) -> Result<Histor
         let get = RangeRequest { key: watch.key, revision: compact_revision, ..Default::default() };
         let kept = client.read(&get).await?.kvs.into_iter();
         let kept = kept.filter(|kv| kv.mod_revision < compact_revision);
-        let version = |kv: proto::mvccpb::KeyValue| KeyVersion {
+        let version = |kv: pintle_proto::mvccpb::KeyValue| KeyVersion {
             revision: kv.mod_revision,
             kv: Some(kv),
             time: None,
@@ -89,10 +89,12 @@ pub(super) async fn read_changes(
     let probe =
         RangeRequest { key: watch.key.clone(), count_only: true, ..RangeRequest::default() };
     let current = client.read(&probe).await?.header.unwrap_or_default().revision;
-    client::read_past_events(client, watch, current, on_event).await.map_err(|error| match error {
-        client::Error::Timeout => Error::failed("the server does not send its history"),
-        client::Error::Canceled(reason) => Error::failed(reason),
-        other => other.into(),
+    pintle_client::read_past_events(client, watch, current, on_event).await.map_err(|error| {
+        match error {
+            pintle_client::Error::Timeout => Error::failed("the server does not send its history"),
+            pintle_client::Error::Canceled(reason) => Error::failed(reason),
+            other => other.into(),
+        }
     })
 }
 
@@ -114,7 +116,7 @@ pub(super) fn check_time_flag(context: &Context) -> Result<(), Error> {
 /// Runs work with the backup of `--from-backup` and the value of `--run`, on a thread of its own.
 pub(super) async fn with_backup<T: Send + 'static>(
     context: &Context,
-    work: impl FnOnce(&Backup, &str) -> Result<T, utl::Error> + Send + 'static,
+    work: impl FnOnce(&Backup, &str) -> Result<T, pintle_utl::Error> + Send + 'static,
 ) -> Result<T, Error> {
     let flags = context.flags();
     let (url, run) = (flags.text("from-backup").to_owned(), flags.text("run").to_owned());

@@ -7,12 +7,12 @@
 mod batch;
 mod checked_file;
 
-use cli::{FlagKind, flag};
 use futures_util::{StreamExt as _, stream};
-use print::Format;
-use print::json::Object;
-use print::progress::{Progress, Unit};
-use print::text::quote;
+use pintle_cli::{FlagKind, flag};
+use pintle_print::Format;
+use pintle_print::json::Object;
+use pintle_print::progress::{Progress, Unit};
+use pintle_print::text::quote;
 
 use self::batch::{Importer, LeaseRule, Outcome};
 use self::checked_file::{CheckedFile, Selection};
@@ -77,7 +77,7 @@ async fn run(context: &mut Context) -> Result<(), Error> {
         ));
     }
     file.notes(leases).into_iter().try_for_each(|note| context.write_error_line(note))?;
-    let writer = client::KeyWriter::new(client, is_dry_run);
+    let writer = pintle_client::KeyWriter::new(client, is_dry_run);
     let importer = Importer { writer, lease_rule: leases, overwrites, is_dry_run };
     let counts = import_all(context, &importer, &mut file, !is_json).await?;
     context.write(summary(counts, is_dry_run, is_json).as_bytes())?;

@@ -2,11 +2,11 @@
 
 pub(super) mod keep_alive;
 
-use cli::{FlagKind, flag};
-use client::Error as CallError;
-use print::Format;
-use print::lease::{LeaseRevoke, LeaseTimeToLive, id_text};
-use proto::etcdserverpb::{
+use pintle_cli::{FlagKind, flag};
+use pintle_client::Error as CallError;
+use pintle_print::Format;
+use pintle_print::lease::{LeaseRevoke, LeaseTimeToLive, id_text};
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 

@@ -8,11 +8,11 @@ use std::process::{Command as Process, ExitStatus, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cli::{Flag, FlagKind, flag};
-use goformat::os_error_text;
-use print::text::quote;
-use proto::etcdserverpb::TxnRequest;
-use proto::etcdserverpb::request_op::Request;
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_goformat::os_error_text;
+use pintle_print::text::quote;
+use pintle_proto::etcdserverpb::TxnRequest;
+use pintle_proto::etcdserverpb::request_op::Request;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;

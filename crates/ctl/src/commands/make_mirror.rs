@@ -4,11 +4,11 @@ mod report;
 
 use std::time::Duration;
 
-use cli::{FlagKind, flag};
-use client::{HttpClient, HttpOptions, Options, User};
-use mirror::v2::Migration;
-use mirror::v3::{Goal, Mirror, Session, Source, Target};
-use net::TlsInfo;
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{HttpClient, HttpOptions, Options, User};
+use pintle_mirror::v2::Migration;
+use pintle_mirror::v3::{Goal, Mirror, Session, Source, Target};
+use pintle_net::TlsInfo;
 
 use self::report::Output;
 use super::signals::Signals;
@@ -150,7 +150,7 @@ async fn target_options(context: &mut Context) -> Result<Options, Error> {
     let user = read_user(context, user, password, "Destination Password: ").await?;
     let flags = context.flags();
     let destination = context.arguments().text(0).unwrap_or_default();
-    let endpoints = client::split_endpoints(&[destination]);
+    let endpoints = pintle_client::split_endpoints(&[destination]);
     let info = TlsInfo {
         cert_file: flags.path("dest-cert").to_owned(),
         key_file: flags.path("dest-key").to_owned(),

@@ -1,9 +1,9 @@
 //! `member`: adds, removes, updates, promotes and lists members.
 
-use cli::{FlagKind, flag};
-use net::Url;
-use print::cluster::{MemberAdd, MemberChange};
-use proto::etcdserverpb::{
+use pintle_cli::{FlagKind, flag};
+use pintle_net::Url;
+use pintle_print::cluster::{MemberAdd, MemberChange};
+use pintle_proto::etcdserverpb::{
     MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
     MemberUpdateRequest,
 };

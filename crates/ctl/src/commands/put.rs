@@ -1,7 +1,7 @@
 use bytes::Bytes;
-use cli::program::Arguments;
-use cli::{FlagKind, flag};
-use proto::etcdserverpb::PutRequest;
+use pintle_cli::program::Arguments;
+use pintle_cli::{FlagKind, flag};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::{Command, KEY_VALUE};
 use crate::go_number::parse_int;

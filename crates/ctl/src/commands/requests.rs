@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use cli::program::{Arguments, Request};
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use pintle_cli::program::{Arguments, Request};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 
 use super::{PROGRAM, del, get, put};
 

@@ -1,17 +1,17 @@
 //! `role`: manages roles and their permissions.
 
 use bytes::Bytes;
-use cli::program::Arguments;
-use cli::{FlagKind, did_you_mean, flag};
-use print::auth::{AuthChange, RoleGet};
-use proto::authpb::Permission;
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::{
+use pintle_cli::program::Arguments;
+use pintle_cli::{FlagKind, did_you_mean, flag};
+use pintle_print::auth::{AuthChange, RoleGet};
+use pintle_proto::authpb::Permission;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
-use proto::key_range::NO_END;
-use proto::prefix_end;
+use pintle_proto::key_range::NO_END;
+use pintle_proto::prefix_end;
 
 use super::words::exactly;
 use super::{AUTHENTICATION, Command};
@@ -195,7 +195,7 @@ fn permission_range(
 
 #[cfg(test)]
 mod tests {
-    use cli::program::Request;
+    use pintle_cli::program::Request;
 
     use super::permission_range;
     use crate::commands::PROGRAM;

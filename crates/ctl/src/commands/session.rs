@@ -9,20 +9,20 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError};
-use print::text::quote;
-use proto::Code;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_print::text::quote;
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, TxnResponse, WatchCreateRequest, WatchRequest,
 };
-use proto::mvccpb::KeyValue;
-use proto::{prefix_end, rpc};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::{prefix_end, rpc};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};

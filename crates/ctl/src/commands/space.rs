@@ -1,10 +1,10 @@
 //! `du` and `quota status`: the space that prefixes use.
 
-use cli::{Flag, FlagKind, flag};
-use client::Error as CallError;
-use proto::Code;
-use proto::Rpc;
-use proto::pintlepb::{QuotasRequest, UsageRequest};
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_client::Error as CallError;
+use pintle_proto::Code;
+use pintle_proto::Rpc;
+use pintle_proto::pintlepb::{QuotasRequest, UsageRequest};
 
 use super::{Command, KEY_VALUE, MAINTENANCE};
 use crate::{Context, Error};

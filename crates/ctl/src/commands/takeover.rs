@@ -6,11 +6,11 @@ mod options;
 
 use std::path::Path;
 
-use cli::{FlagKind, flag};
-use client::{HttpClient, HttpOptions, V2Event};
-use diagnose::{Checks, Cluster};
 use http::Method;
-use print::finding::Finding;
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{HttpClient, HttpOptions, V2Event};
+use pintle_diagnose::{Checks, Cluster};
+use pintle_print::finding::Finding;
 
 use super::diagnose::{data_dirs, examine, report};
 use super::{Command, MAINTENANCE};
@@ -62,12 +62,12 @@ async fn check(context: &mut Context) -> Result<(), Error> {
     };
     if !context.flags().path("data-dir").is_empty() {
         let (data_dir, wal_dir) = data_dirs(context);
-        findings.extend(utl::check(data_dir, wal_dir));
-        findings.extend(utl::check_takeover(data_dir, wal_dir));
+        findings.extend(pintle_utl::check(data_dir, wal_dir));
+        findings.extend(pintle_utl::check_takeover(data_dir, wal_dir));
     } else {
         let cluster = examine(context, Checks::default()).await?;
         findings.extend(certificates::check(context, &cluster).await);
-        findings.extend(diagnose::findings(&cluster));
+        findings.extend(pintle_diagnose::findings(&cluster));
         findings.extend(version_findings(&cluster));
         findings.extend(v2_findings(&cluster, read_v2_root(context).await?.as_ref()));
     }

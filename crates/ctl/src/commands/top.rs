@@ -5,13 +5,13 @@ mod live;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use cli::{FlagKind, flag};
-use client::{ClusterClient, Error as CallError};
 use futures_util::future::join_all;
-use print::Format;
-use print::top::{ClusterLoad, Order, Top};
-use proto::Code;
-use proto::pintlepb::TopRequest;
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_print::Format;
+use pintle_print::top::{ClusterLoad, Order, Top};
+use pintle_proto::Code;
+use pintle_proto::pintlepb::TopRequest;
 
 use super::endpoint::{CLUSTER, endpoints};
 use super::{Command, MAINTENANCE};

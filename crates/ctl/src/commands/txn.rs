@@ -3,8 +3,8 @@
 mod compare;
 mod request;
 
-use cli::{FlagKind, flag};
-use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
+use pintle_cli::{FlagKind, flag};
+use pintle_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
 use super::{Command, KEY_VALUE};
 use crate::input::{has_more_lines, name_line};

@@ -8,17 +8,17 @@ mod namespace;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use cli::{FlagKind, flag};
-use client::{ClusterClient, ConditionalPut, KeyWriter, PageReader, PutOutcome};
-use print::key_history::{Deletion, Deletions, Undeleted};
-use print::kubernetes::is_marked_for_deletion;
-use print::progress::{Progress, Unit};
-use proto::Code;
-use proto::etcdserverpb::watch_create_request::FilterType;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
-use proto::key_range;
-use proto::mvccpb::{Event, KeyValue};
-use utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{ClusterClient, ConditionalPut, KeyWriter, PageReader, PutOutcome};
+use pintle_print::key_history::{Deletion, Deletions, Undeleted};
+use pintle_print::kubernetes::is_marked_for_deletion;
+use pintle_print::progress::{Progress, Unit};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::watch_create_request::FilterType;
+use pintle_proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use pintle_proto::key_range;
+use pintle_proto::mvccpb::{Event, KeyValue};
+use pintle_utl::{BACKUP_KEY_FLAG, BACKUP_RUN_FLAG, OldKeys};
 
 use super::history::{FROM_BACKUP, check_time_flag, read_changes, with_backup};
 use super::{Command, KEY_VALUE};
@@ -117,9 +117,9 @@ async fn restore_marked(
     Ok(())
 }
 
-fn explain_compaction(error: client::Error) -> Error {
+fn explain_compaction(error: pintle_client::Error) -> Error {
     match error {
-        client::Error::Status { code: Code::OutOfRange, message } => {
+        pintle_client::Error::Status { code: Code::OutOfRange, message } => {
             Error::failed(format!("{message}; a backup may have it: use --from-backup URL"))
         }
         other => other.into(),
@@ -211,7 +211,7 @@ async fn find_deletions(client: &ClusterClient, range: RangeRequest) -> Result<D
 async fn read_keys(
     client: &ClusterClient,
     range: RangeRequest,
-) -> Result<Vec<KeyValue>, client::Error> {
+) -> Result<Vec<KeyValue>, pintle_client::Error> {
     if range.limit > 0 {
         return Ok(client.read(&range).await?.kvs);
     }

@@ -1,9 +1,9 @@
 //! `user`: manages users and their roles.
 
-use cli::{FlagKind, flag};
-use print::auth::{AuthChange, RoleGet, UserGet};
-use proto::authpb::UserAddOptions;
-use proto::etcdserverpb::{
+use pintle_cli::{FlagKind, flag};
+use pintle_print::auth::{AuthChange, RoleGet, UserGet};
+use pintle_proto::authpb::UserAddOptions;
+use pintle_proto::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };

@@ -4,9 +4,9 @@ mod event_command;
 mod interactive;
 mod target;
 
-use cli::{FlagKind, flag};
-use client::Watcher;
-use proto::etcdserverpb::WatchResponse;
+use pintle_cli::{FlagKind, flag};
+use pintle_client::Watcher;
+use pintle_proto::etcdserverpb::WatchResponse;
 
 use self::target::{Environment, Target};
 use super::{Command, KEY_VALUE};
@@ -69,7 +69,7 @@ async fn show(
 ) -> Result<(), Error> {
     let revision = response.header.as_ref().map_or(0, |header| header.revision);
     if response.canceled {
-        let reason = client::cancel_reason(response);
+        let reason = pintle_client::cancel_reason(response);
         context.write_error_line(format_args!("watch was canceled ({reason})"))?;
     } else if response.events.is_empty() && response.compact_revision == 0 && revision != 0 {
         context.write_line(format_args!("progress notify: {revision}"))?;

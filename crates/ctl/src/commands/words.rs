@@ -1,6 +1,6 @@
 //! The arguments of commands that take a fixed number of them.
 
-use cli::program::Arguments;
+use pintle_cli::program::Arguments;
 
 use crate::Error;
 

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use proto::etcdserverpb::PutRequest;
+use pintle_proto::etcdserverpb::PutRequest;
 use serde::Deserialize;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess,

@@ -24,7 +24,7 @@ pub(crate) fn read(
     file.by_ref()
         .take(START_BYTES)
         .read_to_end(&mut start)
-        .map_err(|it| goformat::os_error_text(&it))?;
+        .map_err(|it| pintle_goformat::os_error_text(&it))?;
     let line = Cell::new(1);
     let text = LineCounter { text: BufReader::new(start.chain(file)), line: &line, last_byte: 0 };
     let mut json = serde_json::Deserializer::from_reader(text);

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::run;
 
 /// Runs a command with the contexts of a directory, and returns exit code, output and errors.
-fn run_in(directory: &testkit::TempDir, line: &str) -> (u8, String, String) {
+fn run_in(directory: &pintle_testkit::TempDir, line: &str) -> (u8, String, String) {
     let directory = directory.path().display().to_string();
     let words: Vec<_> = line.split(' ').collect();
     let (code, output, errors) = run(&words, &[("XDG_CONFIG_HOME", &directory)], "");
@@ -15,7 +15,7 @@ fn run_in(directory: &testkit::TempDir, line: &str) -> (u8, String, String) {
 
 #[test]
 fn contexts_are_stored_selected_and_deleted() {
-    let directory = testkit::TempDir::new("contexts");
+    let directory = pintle_testkit::TempDir::new("contexts");
     let run = |line| {
         let (code, output, errors) = run_in(&directory, line);
         assert_eq!((code, errors.as_str()), (0, ""), "{line}");
@@ -38,7 +38,7 @@ fn contexts_are_stored_selected_and_deleted() {
 
 #[test]
 fn passwords_are_not_stored() {
-    let directory = testkit::TempDir::new("contexts");
+    let directory = pintle_testkit::TempDir::new("contexts");
     let (code, _, errors) =
         run_in(&directory, "context set a --user=root:secret --password=secret");
     assert!(code == 0 && errors.contains("passwords and tokens are not stored"), "{errors}");
@@ -48,7 +48,7 @@ fn passwords_are_not_stored() {
 
 #[test]
 fn files_of_people_are_read_and_errors_name_them() {
-    let directory = testkit::TempDir::new("contexts");
+    let directory = pintle_testkit::TempDir::new("contexts");
     let path = directory.path().join("pintle/contexts.yml");
     fs::create_dir(path.parent().unwrap()).unwrap();
     for (text, line, code, expected) in [

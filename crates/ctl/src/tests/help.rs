@@ -47,7 +47,7 @@ fn global_flags_are_those_of_etcdctl() {
          Options that etcdctl does not have:\n  --context string\n  --decode string\n",
         include_str!("global_flags.txt")
     );
-    assert_eq!(testkit::without_descriptions(&format!("Usage:\n{output}")), expected);
+    assert_eq!(pintle_testkit::without_descriptions(&format!("Usage:\n{output}")), expected);
 }
 
 #[test]

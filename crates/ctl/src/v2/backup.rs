@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cli::{FlagKind, flag};
-use env::RealDisk;
-use utl::{DbOpener, V2Backup, back_up_v2};
+use pintle_cli::{FlagKind, flag};
+use pintle_env::RealDisk;
+use pintle_utl::{DbOpener, V2Backup, back_up_v2};
 
 use super::refused;
 use crate::commands::Command;

@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{DialOptions, HttpClient, HttpOptions, User, V2Error, V2Event, V2Response};
 use http::Method;
-use net::{ClientTls, Proxies, TlsInfo};
+use pintle_client::{DialOptions, HttpClient, HttpOptions, User, V2Error, V2Event, V2Response};
+use pintle_net::{ClientTls, Proxies, TlsInfo};
+use pintle_urltext::canonical_path;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
-use urltext::canonical_path;
 
 use super::member::MemberList;
 use super::{failed, refused};
@@ -198,7 +198,7 @@ impl Client {
         parameters: &[(&str, &str)],
     ) -> Result<KeysReply, Error> {
         let path = canonical_path(&format!("/v2/keys/{key}")).into_owned();
-        let path = proto::byte_text::unescape(&path);
+        let path = pintle_proto::byte_text::unescape(&path);
         let is_watch = parameters.contains(&("wait", "true"));
         loop {
             let reply = match self.send(context, method.clone(), &path, parameters).await? {
@@ -295,7 +295,7 @@ async fn read_endpoints(context: &mut Context) -> Result<Vec<String>, Error> {
         _ if endpoint.contains("://") => endpoint.trim_end_matches('/').to_owned(),
         _ => format!("http://{}", endpoint.trim_end_matches('/')),
     };
-    Ok(client::split_endpoints(&[list]).into_iter().map(url).collect())
+    Ok(pintle_client::split_endpoints(&[list]).into_iter().map(url).collect())
 }
 
 fn accepts_insecure_discovery(context: &Context) -> bool {

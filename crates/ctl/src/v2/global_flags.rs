@@ -1,4 +1,4 @@
-use cli::{Flag, FlagKind, flag};
+use pintle_cli::{Flag, FlagKind, flag};
 
 /// A flag that every command has.
 pub(super) const HELP: Flag = flag("help", FlagKind::Bool, "", "explain this command").letter('h');

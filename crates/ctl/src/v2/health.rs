@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cli::{FlagKind, flag};
 use http::Method;
+use pintle_cli::{FlagKind, flag};
 use serde_json::Value;
 
 use super::client::Client;

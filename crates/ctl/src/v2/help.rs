@@ -1,6 +1,6 @@
 //! Help texts in the layout of Go's library `urfave/cli`.
 
-use cli::{Flag, FlagKind};
+use pintle_cli::{Flag, FlagKind};
 
 use super::global_flags::HELP;
 use super::parse::names;

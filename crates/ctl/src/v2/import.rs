@@ -1,10 +1,10 @@
 //! `import`, which copies the keys of a snapshot of etcd 0.4.
 
-use cli::{FlagKind, flag};
-use client::{V2Event, V2Node};
-use env::{Clock as _, RealClock};
 use futures_util::{StreamExt as _, stream};
-use v2store::{Snapshot, Store, UnixTime};
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{V2Event, V2Node};
+use pintle_env::{Clock as _, RealClock};
+use pintle_v2store::{Snapshot, Store, UnixTime};
 
 use super::client::{Client, explain};
 use super::refused;
@@ -36,7 +36,7 @@ async fn import(context: &mut Context) -> Result<(), Error> {
     let shown = path.display();
     let directories = [&["/".to_owned()][..], flags.list("hidden")].concat();
     let snapshot = std::fs::read(&path).map_err(|error| {
-        let reason = goformat::os_error_text(&error);
+        let reason = pintle_goformat::os_error_text(&error);
         refused(format!("cannot read snapshot file {shown}: {reason}"))
     })?;
     let files = read_files(&snapshot, &directories)

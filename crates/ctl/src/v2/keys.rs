@@ -1,8 +1,8 @@
 //! The commands that read and write keys.
 
-use cli::{Flag, FlagKind, flag};
-use client::V2Node;
 use http::Method;
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_client::V2Node;
 
 use super::client::{Client, KeysReply};
 use super::{failed, reply};
@@ -262,5 +262,5 @@ fn ttl_parameter(ttl: &str) -> Vec<(&'static str, &str)> {
 /// Returns the first argument. Bytes that are not UTF-8 are escaped; the client restores them.
 pub(super) fn key(context: &Context) -> Result<String, Error> {
     let key = context.arguments().bytes(0).ok_or_else(|| failed(1, "key required"))?;
-    Ok(proto::byte_text::escape(&key).into_owned())
+    Ok(pintle_proto::byte_text::escape(&key).into_owned())
 }

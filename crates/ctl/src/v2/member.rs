@@ -1,7 +1,7 @@
 //! `member`.
 
 use http::Method;
-use net::parse_urls;
+use pintle_net::parse_urls;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::ffi::{OsStr, OsString};
 
-use cli::program::Arguments;
-use cli::{Flag, FlagKind, Flags, split_flag};
-use goformat::quoted;
+use pintle_cli::program::Arguments;
+use pintle_cli::{Flag, FlagKind, Flags, split_flag};
+use pintle_goformat::quoted;
 
 use super::global_flags::HELP;
 use super::help;
@@ -158,7 +158,7 @@ fn set(flags: &mut Flags, flag: &Flag, name: &str, value: &OsStr) -> Result<(), 
     flags.set_text(flag.name, value).map_err(|reason| {
         let reason = match flag.kind {
             FlagKind::Text | FlagKind::List | FlagKind::Path => reason.to_string(),
-            _ if matches!(reason, cli::UsageError::OutOfRange(_)) => {
+            _ if matches!(reason, pintle_cli::UsageError::OutOfRange(_)) => {
                 "value out of range".to_owned()
             }
             _ => "parse error".to_owned(),

@@ -1,7 +1,7 @@
 //! Output of the commands about keys.
 
-use client::V2Node;
-use print::json::{self, Object};
+use pintle_client::V2Node;
+use pintle_print::json::{self, Object};
 
 use super::client::KeysReply;
 use crate::{Context, Error};

@@ -1,7 +1,7 @@
 //! `role`.
 
-use cli::{FlagKind, flag};
 use http::Method;
+use pintle_cli::{FlagKind, flag};
 use serde_json::json;
 
 use super::client::Client;
@@ -110,7 +110,7 @@ async fn change_permission(context: &mut Context, change: &str) -> Result<(), Er
     if path.is_empty() {
         return Err(refused("No path specified; please use `--path`"));
     }
-    let canonical = urltext::canonical_path(&path).into_owned();
+    let canonical = pintle_urltext::canonical_path(&path).into_owned();
     if canonical != path {
         return Err(refused(format!("Not canonical path; please use `--path={canonical}`")));
     }

@@ -1,7 +1,7 @@
 //! `user`.
 
-use cli::{Flag, FlagKind, flag};
 use http::Method;
+use pintle_cli::{Flag, FlagKind, flag};
 use serde_json::{Value, json};
 
 use super::client::Client;

@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use cli::{Flag, FlagKind, flag};
-use client::V2Event;
 use http::Method;
+use pintle_cli::{Flag, FlagKind, flag};
+use pintle_client::V2Event;
 use tokio::task::spawn_blocking;
 
 use super::client::{Client, KeysReply};
@@ -91,7 +91,7 @@ async fn exec_watch(context: &mut Context) -> Result<(), Error> {
         ];
         let child = event_process::spawn(context, program, arguments, &variables, value.as_bytes());
         let mut child = child.map_err(|error| {
-            let reason = goformat::os_error_text(&error);
+            let reason = pintle_goformat::os_error_text(&error);
             refused(format!("cannot run {}: {reason}", program.display()))
         })?;
         // The next change may come before the command has ended.

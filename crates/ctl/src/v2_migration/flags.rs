@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cli::{Command, FlagKind, Flags, flag};
-use client::{DialOptions, HttpClient, HttpOptions, Options, User};
-use mirror::v2::Failure;
-use net::{ClientTls, Proxies, TlsInfo};
+use pintle_cli::{Command, FlagKind, Flags, flag};
+use pintle_client::{DialOptions, HttpClient, HttpOptions, Options, User};
+use pintle_mirror::v2::Failure;
+use pintle_net::{ClientTls, Proxies, TlsInfo};
 
 /// The command `v2-migration start`.
 pub const COMMAND: Command = Command {
@@ -120,7 +120,7 @@ pub(super) fn target_options(flags: &Flags) -> Result<Options, Failure> {
         endpoints => endpoints,
     };
     Ok(Options {
-        endpoints: client::split_endpoints(endpoints),
+        endpoints: pintle_client::split_endpoints(endpoints),
         dial_timeout: DIAL_TIMEOUT,
         request_timeout: REQUEST_TIMEOUT,
         keepalive_time: Duration::ZERO,

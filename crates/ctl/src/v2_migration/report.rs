@@ -1,7 +1,7 @@
 //! The output of a migration: progress, results, and errors with the flags that resolve them.
 
-use mirror::v2::{Comparison, Failure, Preview, Report, count, examples};
-use print::progress::{Progress, Unit};
+use pintle_mirror::v2::{Comparison, Failure, Preview, Report, count, examples};
+use pintle_print::progress::{Progress, Unit};
 
 use crate::Error;
 

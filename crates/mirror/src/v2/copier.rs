@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::V2Error;
+use pintle_client::V2Error;
 use tokio::time::timeout;
 
 use super::history::Evidence;
@@ -392,7 +392,7 @@ impl Copier {
     /// Commits writes. A value that is too large for the target is reported with its key.
     async fn commit(&mut self, writes: &[Write<'_>], position: &Position) -> Result<bool, Failure> {
         let result = self.target.commit(writes, position).await;
-        let (Err(Failure::Target(error @ client::Error::Status { .. })), [write]) =
+        let (Err(Failure::Target(error @ pintle_client::Error::Status { .. })), [write]) =
             (&result, writes)
         else {
             return result;

@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{HttpClient, V2Error, V2Event, V2Node, V2Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use http::Method;
 use jiff::Timestamp;
+use pintle_client::{HttpClient, V2Error, V2Event, V2Node, V2Response};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;

@@ -12,13 +12,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::{ClusterClient, PageReader, has_revision};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, PageReader, has_revision};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
@@ -221,7 +221,7 @@ impl Target {
         keys_only: bool,
         mut visit: impl FnMut(&KeyValue),
     ) -> Result<(), Failure> {
-        let range_end = proto::prefix_end(&start);
+        let range_end = pintle_proto::prefix_end(&start);
         let range = RangeRequest { key: start, range_end, keys_only, ..Default::default() };
         Ok(PageReader::default().for_each(&self.client, range, |kv| visit(&kv)).await?)
     }
@@ -299,7 +299,7 @@ impl Target {
     /// Deletes the records of all keys, but not the position.
     pub(super) async fn delete_records(&mut self) -> Result<(), Failure> {
         let first = self.record_key("/");
-        let end = proto::prefix_end(&first);
+        let end = pintle_proto::prefix_end(&first);
         let mut names = Vec::new();
         self.for_each_key(first.clone(), true, |kv| names.push(kv.key.clone())).await?;
         let mut starts = vec![first];

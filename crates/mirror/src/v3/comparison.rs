@@ -12,7 +12,7 @@
 //! - Keys without a lease are gone, and no member of the source has kept running.
 
 use bytes::Bytes;
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use super::position::Position;
 
@@ -146,7 +146,7 @@ impl Comparison {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use env::Random;
+    use pintle_env::Random;
 
     use super::{Comparison, KeyValue, Pair, Position};
 

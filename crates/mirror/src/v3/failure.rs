@@ -1,6 +1,6 @@
 //! The errors of a mirror.
 
-use client::Error as CallError;
+use pintle_client::Error as CallError;
 
 use crate::retry::is_transient;
 

@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use proto::Code;
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse};
+use pintle_client::{Channel, ChannelOptions, ClusterClient, Error as CallError, Options};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveResponse,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{fmt, io};
 
-use client::cancel_reason;
-use proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
-use proto::mvccpb::event::EventType;
-use proto::mvccpb::{Event, KeyValue};
+use pintle_client::cancel_reason;
+use pintle_proto::etcdserverpb::{RequestOp, ResponseHeader, WatchResponse};
+use pintle_proto::mvccpb::event::EventType;
+use pintle_proto::mvccpb::{Event, KeyValue};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::failure::Failure;

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use client::{ClusterClient, Error, Options, Watcher};
-use proto::mvccpb::event::EventType;
+use pintle_client::{ClusterClient, Error, Options, Watcher};
+use pintle_proto::mvccpb::event::EventType;
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

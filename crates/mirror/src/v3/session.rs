@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::{ClusterClient, Error as CallError, Options};
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error as CallError, Options};
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError, HttpClient, PageReader, Stream, Watcher};
-use proto::Code;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error as CallError, HttpClient, PageReader, Stream, Watcher};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, ResponseHeader,
     StatusRequest, StatusResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest,
     WatchResponse,
 };
-use proto::key_range::with_prefix;
-use proto::rpc;
+use pintle_proto::key_range::with_prefix;
+use pintle_proto::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failure::Failure;

@@ -1,15 +1,15 @@
 //! The cluster with the copies.
 
 use bytes::Bytes;
-use client::has_revision;
-use client::{ClusterClient, Error as CallError, Options, PageReader};
-use proto::Code;
-use proto::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
-use proto::key_range::{NO_END, from_key};
-use proto::mvccpb::KeyValue;
-use proto::prefix_end;
+use pintle_client::has_revision;
+use pintle_client::{ClusterClient, Error as CallError, Options, PageReader};
+use pintle_proto::Code;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::key_range::{NO_END, from_key};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::prefix_end;
 
 use super::failure::Failure;
 use super::position::Position;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use bolt::{ChecksumEvent, ChecksumOptions};
-use datadir::{MemberDir, OwnFile};
-use env::Disk;
+use pintle_bolt::{ChecksumEvent, ChecksumOptions};
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::Disk;
 
 use crate::Bucket;
 

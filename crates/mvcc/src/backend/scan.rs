@@ -82,7 +82,7 @@ impl Backend {
 mod tests {
     use std::path::Path;
 
-    use env::SimDisk;
+    use pintle_env::SimDisk;
 
     use super::*;
     use crate::Revision;
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_scan_of_large_values_stops_early_and_can_be_continued() {
         let disk = Arc::new(SimDisk::new(1));
-        let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default())
+        let backend = Backend::open(disk, Path::new("/db"), pintle_bolt::Options::default())
             .expect("the db file can be created");
         let key = |main| RecordKey::put(Revision::new(main, 0));
         let value = Bytes::from(vec![1; 1_000_000]);

@@ -103,7 +103,7 @@ impl WriteBuffer {
     }
 
     /// Writes the buffer into a transaction of the db file.
-    pub(super) fn write_to(&self, tx: &mut bolt::WriteTx) -> Result<(), bolt::Error> {
+    pub(super) fn write_to(&self, tx: &mut pintle_bolt::WriteTx) -> Result<(), pintle_bolt::Error> {
         tx.set_fill_percent(KEY_BUCKET, RECORD_PAGE_FILL_PERCENT)?;
         for (key, value) in &self.records {
             if !self.deleted_records.contains(key) {

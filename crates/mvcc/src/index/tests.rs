@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use env::Random;
+use pintle_env::Random;
 
 use super::*;
 use crate::kv::KvFields;

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use proto::prefix_end;
+use pintle_proto::prefix_end;
 
 use super::Reader;
 use crate::index::ScanRange;
@@ -26,7 +26,7 @@ impl Reader {
     /// Returns the space that the keys with a prefix use now.
     pub fn usage_of_prefix(&self, prefix: &Bytes) -> Usage {
         // A restored store may have a record with an empty key, which no client sees.
-        let (key, end) = proto::key_range::with_prefix(prefix.clone());
+        let (key, end) = pintle_proto::key_range::with_prefix(prefix.clone());
         self.usage(&KeyRange::new(key, end))
     }
 

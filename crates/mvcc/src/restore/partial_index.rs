@@ -11,7 +11,7 @@ use crate::{Backend, Options};
 /// which is quick to read again.
 #[derive(Debug, Default)]
 pub struct PartialIndex {
-    parser: bolt::ImageParser,
+    parser: pintle_bolt::ImageParser,
     /// By page id. Some are in free pages, and will not be used.
     leaves: HashMap<u64, DecodedLeaf>,
     bytes: usize,
@@ -23,7 +23,7 @@ pub struct PartialIndex {
 impl PartialIndex {
     /// Begins with a file that will be opened with these options.
     pub fn new(options: &Options) -> Self {
-        let parser = bolt::ImageParser::new(options.value_budget_bytes as u64);
+        let parser = pintle_bolt::ImageParser::new(options.value_budget_bytes as u64);
         Self { parser, max_bytes: options.open_buffer_bytes, ..Self::default() }
     }
 

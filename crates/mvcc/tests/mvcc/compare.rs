@@ -1,6 +1,6 @@
 //! The comparison of a store with a later one.
 
-use mvcc::Store;
+use pintle_mvcc::Store;
 
 use crate::helpers::{empty_store, finish, flush, put_each};
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mvcc::{CompactionProgress, KeyRange, Range, Reader, Store};
+use pintle_mvcc::{CompactionProgress, KeyRange, Range, Reader, Store};
 
 use crate::helpers::{all, empty_store, fields};
 
@@ -44,7 +44,7 @@ fn read_all(reader: &Reader) {
 fn read_old(reader: &Reader) {
     let revision = (reader.current_revision() - 3).max(2);
     match reader.range(&Range { revision, limit: 1500, ..all() }) {
-        Err(mvcc::Error::Compacted) => {}
+        Err(pintle_mvcc::Error::Compacted) => {}
         rows => {
             let rows = rows.unwrap();
             assert_eq!((rows.kvs.len(), rows.count), (1500, KEYS as i64));
@@ -59,7 +59,7 @@ fn readers_see_whole_transactions_during_compactions_and_commits() {
     write_all(&mut store);
     let reader = store.reader.clone();
     let stop = AtomicBool::new(false);
-    let (compactions, jobs) = std::sync::mpsc::channel::<mvcc::CompactJob>();
+    let (compactions, jobs) = std::sync::mpsc::channel::<pintle_mvcc::CompactJob>();
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {

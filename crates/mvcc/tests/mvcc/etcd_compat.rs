@@ -4,10 +4,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use env::Random;
-use mvcc::{Error, Range, Reader};
+use pintle_env::Random;
+use pintle_mvcc::{Error, Range, Reader};
+use pintle_testkit::{ETCD_DATA, TempDir, etcd_binary, free_port, unpack_fixture};
 use serde_json::Value;
-use testkit::{ETCD_DATA, TempDir, etcd_binary, free_port, unpack_fixture};
 
 use crate::helpers::{all, fields, finish, flush, open_file};
 
@@ -88,8 +88,8 @@ fn compare_history(reader: &Reader) {
     for revision in from + 1..=reader.current_revision() {
         while let Some(event) = events.next_if(|event| event.revision.main == revision) {
             match event.kind {
-                mvcc::EventKind::Delete => live -= 1,
-                mvcc::EventKind::Put => live += i64::from(fields(&event.kv).version == 1),
+                pintle_mvcc::EventKind::Delete => live -= 1,
+                pintle_mvcc::EventKind::Put => live += i64::from(fields(&event.kv).version == 1),
             }
         }
         let rows = reader.range(&Range { revision, ..all() }).unwrap();
@@ -230,7 +230,7 @@ impl Drop for Etcd {
 }
 
 /// Applies the same transaction of a few puts and deletes to etcd and to our store.
-fn apply_to_both(random: &mut Random, etcd: &Etcd, store: &mut mvcc::Store) {
+fn apply_to_both(random: &mut Random, etcd: &Etcd, store: &mut pintle_mvcc::Store) {
     let mut script = String::from("\n");
     let mut txn = store.writer.txn();
     let first = random.below(12);

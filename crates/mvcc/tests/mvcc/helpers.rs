@@ -5,16 +5,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, RealDisk, SimDisk};
-use mvcc::{
+use pintle_env::{Disk, RealDisk, SimDisk};
+use pintle_mvcc::{
     Backend, CompactJob, CompactionProgress, Error, KeyRange, KvFields, Options, Range, Store,
 };
 
 pub(crate) const PATH: &str = "/db";
 
 /// Options with a small growth step, because the tests create thousands of db files in memory.
-fn bolt_options() -> bolt::Options {
-    bolt::Options { cache_bytes: 1 << 20, grow_bytes: 64 << 10, ..bolt::Options::default() }
+fn bolt_options() -> pintle_bolt::Options {
+    pintle_bolt::Options {
+        cache_bytes: 1 << 20,
+        grow_bytes: 64 << 10,
+        ..pintle_bolt::Options::default()
+    }
 }
 
 pub(crate) fn open_backend(disk: &SimDisk) -> Backend {

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use env::{Access, Disk as _, Random, SimDisk};
-use mvcc::{Backend, Options, PartialIndex, Range, Store};
+use pintle_env::{Access, Disk as _, Random, SimDisk};
+use pintle_mvcc::{Backend, Options, PartialIndex, Range, Store};
 
 use crate::helpers::{PATH, all, finish, flush, open, open_backend, records, single};
 
@@ -72,7 +72,7 @@ fn a_compaction_by_the_index_takes_steps_only_for_what_it_deletes() {
     }
     flush(store.reader.backend());
     let mut job = store.writer.compact(store.reader.current_revision()).unwrap();
-    assert!((0..3).any(|_| job.step(10).unwrap() == mvcc::CompactionProgress::Done));
+    assert!((0..3).any(|_| job.step(10).unwrap() == pintle_mvcc::CompactionProgress::Done));
     assert_eq!((job.deleted(), job.hash()), (2, None));
 }
 
@@ -91,8 +91,8 @@ fn a_file_that_is_indexed_while_it_arrives_gives_the_same_store() {
 
         let mut partial = PartialIndex::new(&options);
         image.chunks(1 + random.index(10_000)).for_each(|chunk| partial.feed(chunk));
-        let free_pages = bolt::FreePageSearch::Branches;
-        let db = bolt::Options { free_pages, defers_free_pages: true, ..Default::default() };
+        let free_pages = pintle_bolt::FreePageSearch::Branches;
+        let db = pintle_bolt::Options { free_pages, defers_free_pages: true, ..Default::default() };
         let backend = Backend::open_with(&disk, Path::new(PATH), db, None).unwrap();
         let copy = Store::open_with(backend.clone(), options, partial).unwrap();
         assert_eq!(copy.lease_attachments, attachments);
@@ -123,10 +123,10 @@ fn a_get_brings_a_value_back_into_memory_and_a_list_does_not() {
 #[test]
 fn an_update_of_an_evicted_value_leaves_its_watcher_synced() {
     let mut store = open(&SimDisk::new(1), 0);
-    let hub = mvcc::Hub::new(std::sync::Arc::new(store.reader.clone()), Default::default());
+    let hub = pintle_mvcc::Hub::new(std::sync::Arc::new(store.reader.clone()), Default::default());
     let mut stream = hub.open_stream();
     stream
-        .create(mvcc::WatchCreate { key: "a".into(), prev_kv: true, ..Default::default() })
+        .create(pintle_mvcc::WatchCreate { key: "a".into(), prev_kv: true, ..Default::default() })
         .unwrap();
     for _ in 0..3 {
         let mut txn = store.writer.txn();

@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use mvcc::{Error, HashKv, KeyRange, Range, RangeResult, SortOrder, SortTarget};
+use pintle_mvcc::{Error, HashKv, KeyRange, Range, RangeResult, SortOrder, SortTarget};
+use pintle_proto::mvccpb::KeyValue;
 use prost::Message;
-use proto::mvccpb::KeyValue;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Change {

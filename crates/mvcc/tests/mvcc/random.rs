@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use env::{Random, SimDisk};
-use mvcc::{
+use pintle_env::{Random, SimDisk};
+use pintle_mvcc::{
     CompactJob, CompactionProgress, Event, EventKind, EventPrevKv, KeyRange, Range, RangeResult,
     Reader, Revision, SortOrder, SortTarget, Store, TxnResult, WriteTxn, Writer,
 };
+use pintle_proto::mvccpb::KeyValue;
 use prost::Message;
-use proto::mvccpb::KeyValue;
 
 use crate::helpers::{flush, open, records};
 use crate::model::{Change, Model};
@@ -22,7 +22,7 @@ struct RandomTest {
     value_budget: usize,
     writer: Writer,
     reader: Reader,
-    jobs: Vec<(CompactJob, Option<mvcc::HashKv>)>,
+    jobs: Vec<(CompactJob, Option<pintle_mvcc::HashKv>)>,
     model: Model,
     /// The revision of the last finished compaction.
     finished: i64,
@@ -174,7 +174,9 @@ impl RandomTest {
         let expected = readable.then(|| self.model.state(revision).remove(&key)).flatten();
         assert_eq!(previous, expected.map(|kv| kv.encode_to_vec().into()));
         let compacted = self.reader.history(self.model.compacted - 1, 1);
-        assert!(self.model.compacted < 0 || matches!(compacted, Err(mvcc::Error::Compacted)));
+        assert!(
+            self.model.compacted < 0 || matches!(compacted, Err(pintle_mvcc::Error::Compacted))
+        );
     }
 
     fn compare_hash(&mut self) {
@@ -197,8 +199,8 @@ impl RandomTest {
                 self.model.compacted = revision;
                 self.jobs.push((job, hash));
             }
-            Err(mvcc::Error::Compacted) => assert!(revision <= previous),
-            Err(mvcc::Error::FutureRevision) => assert!(revision > self.model.current),
+            Err(pintle_mvcc::Error::Compacted) => assert!(revision <= previous),
+            Err(pintle_mvcc::Error::FutureRevision) => assert!(revision > self.model.current),
             Err(error) => panic!("{error}"),
         }
     }
@@ -327,8 +329,8 @@ impl Operation {
 }
 
 fn compare(
-    answer: &Result<RangeResult, mvcc::Error>,
-    expected: &Result<RangeResult, mvcc::Error>,
+    answer: &Result<RangeResult, pintle_mvcc::Error>,
+    expected: &Result<RangeResult, pintle_mvcc::Error>,
     request: &Range,
 ) {
     match (answer, expected) {

@@ -1,8 +1,8 @@
 //! Estimates of the size of ranges.
 
 use bytes::Bytes;
-use env::SimDisk;
-use mvcc::{KeyRange, Range, RangeSize, SortOrder};
+use pintle_env::SimDisk;
+use pintle_mvcc::{KeyRange, Range, RangeSize, SortOrder};
 
 use crate::helpers::{all, flush, open};
 

@@ -1,8 +1,8 @@
 //! Large ranges that are read in parts.
 
 use bytes::Bytes;
-use env::{Random, SimDisk};
-use mvcc::{CompactionProgress, Error, KeyRange, Range, RangeResult, RemainingRows, Store};
+use pintle_env::{Random, SimDisk};
+use pintle_mvcc::{CompactionProgress, Error, KeyRange, Range, RangeResult, RemainingRows, Store};
 
 use crate::helpers::{all, finish, flush, open, put_each};
 
@@ -87,7 +87,7 @@ fn keys_that_were_created_later_do_not_end_a_read() {
 fn sorted_and_filtered_ranges_are_read_at_once() {
     let mut store = open(&SimDisk::new(1), usize::MAX);
     put_each(&mut store, &["a", "b", "c"]);
-    let descending = Range { order: mvcc::SortOrder::Descend, ..all() };
+    let descending = Range { order: pintle_mvcc::SortOrder::Descend, ..all() };
     let filtered = Range { min_mod_revision: 3, ..all() };
     for range in [descending, filtered, Range { count_only: true, ..all() }] {
         let (first, remaining) = store.reader.range_up_to(&range, 1).unwrap();
@@ -140,7 +140,7 @@ fn rows_that_cannot_be_loaded_end_the_read_and_not_the_compaction() {
     let mut remaining = store.reader.range_up_to(&all(), 1).unwrap().1.unwrap();
     put_each(&mut store, &["a"]);
     let mut job = store.writer.compact(store.reader.current_revision()).unwrap();
-    disk.fail(env::DiskCall::Read, "db", 0);
+    disk.fail(pintle_env::DiskCall::Read, "db", 0);
     finish(&mut job);
     assert!(matches!(remaining.read_part(), Err(Error::Damaged(_))));
 }

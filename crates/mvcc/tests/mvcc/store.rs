@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, SimDisk};
-use mvcc::{
+use pintle_env::{Disk, SimDisk};
+use pintle_mvcc::{
     Backend, Bucket, CompactionProgress, Error, KeyRange, Range, SortOrder, SortTarget, Store, Task,
 };
 
@@ -22,7 +22,7 @@ fn keys(kvs: &[Bytes]) -> Vec<String> {
 fn write_raw_records(disk: &SimDisk, records: &[(&[u8], &[u8])]) {
     drop(open_backend(disk));
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let db = bolt::Db::open(disk, Path::new(PATH), bolt::Options::default()).unwrap();
+    let db = pintle_bolt::Db::open(disk, Path::new(PATH), pintle_bolt::Options::default()).unwrap();
     let mut tx = db.write();
     for (key, value) in records {
         tx.put(b"key", Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)).unwrap();
@@ -124,7 +124,8 @@ fn threads_can_share_the_work_of_opening() {
     let rows = store.reader.range(&all()).unwrap();
     assert_eq!(rows.count, 29_999);
     drop(store);
-    let options = mvcc::Options { run_tasks: run_on_threads, ..mvcc::Options::default() };
+    let options =
+        pintle_mvcc::Options { run_tasks: run_on_threads, ..pintle_mvcc::Options::default() };
     let store = Store::open(open_backend(&disk), options).unwrap();
     assert_eq!(store.reader.range(&all()).unwrap(), rows);
     let leased = rows.kvs.iter().map(|kv| fields(kv)).filter(|kv| kv.lease != 0);
@@ -152,10 +153,11 @@ fn a_damaged_file_causes_errors_but_no_panics() {
             damaged.flip_any_bit(Path::new(PATH)).unwrap();
         }
         let arc: Arc<dyn Disk> = Arc::new(damaged);
-        let Ok(backend) = Backend::open(arc, Path::new(PATH), bolt::Options::default()) else {
+        let Ok(backend) = Backend::open(arc, Path::new(PATH), pintle_bolt::Options::default())
+        else {
             continue;
         };
-        let options = mvcc::Options::without_values();
+        let options = pintle_mvcc::Options::without_values();
         let Ok(mut store) = Store::open(backend, options) else { continue };
         let revision = store.reader.current_revision();
         let _ = store.reader.range(&Range { revision: revision / 2, ..all() });

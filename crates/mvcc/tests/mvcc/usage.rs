@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use env::{Access, Disk as _, Random, SimDisk};
-use mvcc::{
+use pintle_env::{Access, Disk as _, Random, SimDisk};
+use pintle_mvcc::{
     CompactionProgress, KeyRange, KvFields, Options, PartialIndex, Range, Reader, Store, Usage,
 };
 
@@ -18,7 +18,9 @@ fn write(store: &mut Store, random: &mut Random) {
     for _ in 0..random.below(3000) {
         let (key, mut txn) = (random_key(random), store.writer.txn());
         match random.below(200) {
-            0 => drop(txn.delete_range(&KeyRange::new(key.clone(), proto::prefix_end(&key)))),
+            0 => {
+                drop(txn.delete_range(&KeyRange::new(key.clone(), pintle_proto::prefix_end(&key))))
+            }
             1..40 => drop(txn.delete_range(&KeyRange::Single(key))),
             _ => drop(txn.put(&key, &vec![1; random.index(300)], 0)),
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
-use mvcc::{
+use pintle_mvcc::{
     Event, EventKind, EventPrevKv, History, HistoryError, Hub, KeyChanges, KeyRange, Revision,
     WatchBatch, WatchContent, WatchCreate, WatchNext, WatchOptions, WatchStream,
 };

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{
+use pintle_mvcc::{
     Event, EventKind, EventPrevKv, History, Hub, WatchBatch, WatchContent, WatchCreate,
     WatchCreateError, WatchEvents, WatchFilters, WatchNext, WatchOptions, WatchStream,
 };
@@ -565,7 +565,7 @@ fn run(options: WatchOptions, store: impl WatchedStore, actions: &[Action]) {
     assert_eq!((stats.streams, stats.watchers), (simulation.clients.len() as u64, watchers as u64));
     assert_eq!((stats.slow_watchers, stats.pending_events), (0, 0));
     simulation.clients.clear();
-    assert_eq!(simulation.hub.stats(), mvcc::WatchStats::default());
+    assert_eq!(simulation.hub.stats(), pintle_mvcc::WatchStats::default());
 }
 
 fn cases(cases: u32) -> ProptestConfig {

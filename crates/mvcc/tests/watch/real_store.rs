@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::SimDisk;
-use mvcc::{Backend, CompactJob, CompactionProgress, Event, History, KeyRange, Options, Store};
+use pintle_env::SimDisk;
+use pintle_mvcc::{
+    Backend, CompactJob, CompactionProgress, Event, History, KeyRange, Options, Store,
+};
 
 use crate::memory_store::{Op, PrevKvMode};
 use crate::random::WatchedStore;
@@ -20,7 +22,8 @@ pub(crate) struct RealStore {
 impl RealStore {
     pub(crate) fn new(value_budget_bytes: usize) -> Self {
         let disk = Arc::new(SimDisk::new(1));
-        let options = bolt::Options { cache_bytes: 1 << 20, ..bolt::Options::default() };
+        let options =
+            pintle_bolt::Options { cache_bytes: 1 << 20, ..pintle_bolt::Options::default() };
         let backend = Backend::open(disk, Path::new("/db"), options).unwrap();
         let store =
             Store::open(backend.clone(), Options { value_budget_bytes, ..Options::default() })

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use mvcc::{WatchCreate, WatchOptions};
+use pintle_mvcc::{WatchCreate, WatchOptions};
 
 use crate::memory_store::{
     TestHub, WakeCounter, count_events, step_history_reader, take_batches, watch_range,

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{
+use pintle_mvcc::{
     Event, EventKind, EventPrevKv, History, HistoryError, Hub, Revision, WatchCreate,
     WatchCreateError, WatchFilters, WatchNext, WatchOptions, WatchStats,
 };
@@ -251,7 +251,7 @@ fn catch_up_sends_whole_revisions_in_bounded_batches() {
     let mut seen = Vec::new();
     for batch in &batches {
         assert_eq!(batch.revision, 13, "the header must have the current revision");
-        let mvcc::WatchContent::Events(events) = &batch.content else { panic!("{batch:?}") };
+        let pintle_mvcc::WatchContent::Events(events) = &batch.content else { panic!("{batch:?}") };
         let mut mains: Vec<_> =
             events.iter().map(|expected| expected.event.revision.main).collect();
         assert_eq!(mains.len() % 2, 0, "revisions must not be split");
@@ -670,7 +670,7 @@ fn responses_share_the_encoded_event() {
     for stream in &mut streams {
         let batch = next_batch(stream).unwrap();
         assert!(batch.fragment);
-        let mvcc::WatchContent::Events(events) = batch.content else {
+        let pintle_mvcc::WatchContent::Events(events) = batch.content else {
             panic!("the batch has no events")
         };
         assert_eq!(events.len(), 1);

@@ -7,8 +7,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use env::{Clock, RealClock};
-use mvcc::{
+use pintle_env::{Clock, RealClock};
+use pintle_mvcc::{
     Event, History, HistoryError, Hub, Revision, WatchBatch, WatchContent, WatchCreate, WatchNext,
     WatchOptions, WatchStream,
 };
@@ -248,7 +248,7 @@ fn run(compaction_distance: Option<i64>) -> (Vec<Event>, Vec<ReceivedEvents>) {
     for received in &received {
         check(&history, received, end);
     }
-    assert_eq!(hub.stats(), mvcc::WatchStats::default());
+    assert_eq!(hub.stats(), pintle_mvcc::WatchStats::default());
     (history, received)
 }
 

@@ -47,7 +47,7 @@ impl Proxy {
         let (user, rest) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
         let credentials = user.map(|user| {
             let (name, password) = user.split_once(':').unwrap_or((user, ""));
-            (urltext::unescape_valid(name), urltext::unescape_valid(password))
+            (pintle_urltext::unescape_valid(name), pintle_urltext::unescape_valid(password))
         });
         let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let (host, port) = split_host_port(address).unwrap_or((address, ""));

@@ -145,7 +145,7 @@ async fn opens_a_tunnel_by_socks5() {
 
 #[tokio::test]
 async fn a_proxy_that_is_down_does_not_look_like_a_server_that_is_down() {
-    let address = format!("127.0.0.1:{}", testkit::free_port());
+    let address = format!("127.0.0.1:{}", pintle_testkit::free_port());
     let proxies = Proxies::only(&format!("me:secret@{address}")).expect("the URL is valid");
     let dialer = Dialer { proxies, ..Dialer::default() };
     let error = dialer.connect(&url("http://far.test:1")).await.expect_err("nothing listens");

@@ -42,7 +42,7 @@ fn record(priority: u16, port: u16, target: &str) -> SrvRecord {
 }
 
 fn free_address() -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], testkit::free_port()))
+    SocketAddr::from(([127, 0, 0, 1], pintle_testkit::free_port()))
 }
 
 /// Answers one UDP query with each of these, in order, and a TCP query with the last one.

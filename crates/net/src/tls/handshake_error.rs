@@ -12,7 +12,7 @@ pub(super) fn describe(error: &io::Error) -> Option<String> {
     let Some(inner) = rustls_error(error) else {
         return (error.kind() != io::ErrorKind::UnexpectedEof).then(|| match error.kind() {
             io::ErrorKind::TimedOut => "i/o timeout".to_owned(),
-            _ => goformat::os_error_text(error),
+            _ => pintle_goformat::os_error_text(error),
         });
     };
     Some(match inner {

@@ -172,7 +172,7 @@ fn unless_recent(stamps: Vec<Option<FileStamp>>) -> Option<Vec<Option<FileStamp>
 fn read_files(paths: &[PathBuf]) -> Result<Vec<Vec<u8>>, String> {
     let read = |path: &PathBuf| {
         std::fs::read(path).map_err(|error| {
-            format!("open {}: {}", path.display(), goformat::os_error_text(&error))
+            format!("open {}: {}", path.display(), pintle_goformat::os_error_text(&error))
         })
     };
     paths.iter().map(read).collect()

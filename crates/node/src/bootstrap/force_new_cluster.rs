@@ -8,11 +8,11 @@
 //! after any election. Entries are added that remove all other members, and the whole log is
 //! committed at once, as nobody else is left to vote. The cluster keeps its id.
 
-use proto::Message as _;
-use proto::raftpb::{self, EntryType};
-use raft::EntryBody;
-use state::{EntryRequest, Member, MemberChange, MemberId, Membership, State};
-use wal::{EntryRef, LoadedLog, Wal};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{self, EntryType};
+use pintle_raft::EntryBody;
+use pintle_state::{EntryRequest, Member, MemberChange, MemberId, Membership, State};
+use pintle_wal::{EntryRef, LoadedLog, Wal};
 
 use crate::observability::lifecycle_log::MemberLog;
 use crate::wire::member_change;

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use proto::raftpb::Entry;
-use raft::EntryId;
-use state::State;
-use wal::{LoadedLog, RecoveredLog, SnapshotId, StoredEntries};
+use pintle_proto::raftpb::Entry;
+use pintle_raft::EntryId;
+use pintle_state::State;
+use pintle_wal::{LoadedLog, RecoveredLog, SnapshotId, StoredEntries};
 
 use crate::Options;
 use crate::log_memory::{ENTRY_OVERHEAD_BYTES, LogMemory, SMALL_LOG_BYTES};
@@ -21,7 +21,7 @@ pub(super) struct LogTail {
 
 impl LogTail {
     /// Returns the same entries, all of which are loaded.
-    pub(super) fn load_all(mut self) -> Result<Self, wal::Error> {
+    pub(super) fn load_all(mut self) -> Result<Self, pintle_wal::Error> {
         for entry in std::mem::take(&mut self.unread).read() {
             self.loaded.entries.push(entry?);
         }
@@ -35,7 +35,7 @@ pub(super) fn load(
     snapshot: SnapshotId,
     state: &State,
     options: &Options,
-) -> Result<LogTail, wal::Error> {
+) -> Result<LogTail, pintle_wal::Error> {
     let applied = state.applied().index;
     let has_peers = state.views().members.list().len() > 1;
     let max_bytes = if has_peers { LogMemory::new(options).kept_bytes } else { SMALL_LOG_BYTES };

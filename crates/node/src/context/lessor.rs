@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use state::{Lease, LeaseExpiry, LeaseExpiryOptions, LeaseId, Renewal};
+use pintle_state::{Lease, LeaseExpiry, LeaseExpiryOptions, LeaseId, Renewal};
 use tokio::sync::Notify;
 
 use crate::Options;

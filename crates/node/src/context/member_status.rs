@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use raft::StateRole;
+use pintle_raft::StateRole;
 use tokio::sync::{Notify, watch};
 
 use crate::Fatal;

@@ -4,8 +4,8 @@
 use std::ops::Deref;
 use std::sync::{MutexGuard, PoisonError};
 
-use proto::etcdserverpb::AlarmType;
-use state::Views;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_state::Views;
 
 use super::Context;
 use crate::PeerReport;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use env::nanos;
-use state::Auth;
+use pintle_env::nanos;
+use pintle_state::Auth;
 
 /// Largest number of tokens. Beyond it, the sixteenth of them that expires first is removed.
 const MAX_TOKENS: usize = 1 << 20;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use state::Version;
+use pintle_state::Version;
 
 use crate::{Error, PeerVersion};
 

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
-use env::{CpuUse, nanos};
+use pintle_env::{CpuUse, nanos};
 
 use crate::context::Context;
 
@@ -71,7 +71,7 @@ impl CpuHolder {
         let (clock, stopped) = (&context.environment.clock, &context.member_status.stopped);
         let holds = || nanos(clock.now()) < self.hold_until.load(Ordering::SeqCst);
         self.thread.get_or_init(std::thread::current);
-        env::lower_priority(19);
+        pintle_env::lower_priority(19);
         while !stopped.is_set() {
             if holds() {
                 std::thread::yield_now();

@@ -63,7 +63,7 @@ impl Driver {
         });
         // The reads of a step have no timeout: it cannot go on without them.
         let timeout = self.context.limits.disk_read_timeout;
-        while env::with_read_timeout(timeout, || runtime.block_on(&mut is_step_next)) {
+        while pintle_env::with_read_timeout(timeout, || runtime.block_on(&mut is_step_next)) {
             self.step_if_free(|step| {
                 let (runtime, since) = (Arc::clone(runtime), self.context.now());
                 *self.inline_step.lock() = Some(LeftRuntime { runtime, since, takeover: None });
@@ -99,7 +99,7 @@ impl Driver {
             let (runtime, timeout) =
                 (Arc::clone(&left.runtime), self.context.limits.disk_read_timeout);
             let run_tasks = move || runtime.block_on(step_ended);
-            tokio::task::spawn_blocking(move || env::with_read_timeout(timeout, run_tasks));
+            tokio::task::spawn_blocking(move || pintle_env::with_read_timeout(timeout, run_tasks));
         }
     }
 

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcdserverpb::InternalRaftRequest;
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_state::Reply;
 use scopeguard::ScopeGuard;
-use state::Reply;
 use tokio::sync::oneshot;
 
 use super::Driver;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use env::nanos;
+use pintle_env::nanos;
 
 use super::Driver;
 use crate::Fatal;

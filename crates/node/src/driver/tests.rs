@@ -18,13 +18,13 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use env::{Access, Disk as _, Random, SimDisk};
-use mvcc::{Backend, Bucket, KeyRange, Range};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_env::{Access, Disk as _, Random, SimDisk};
+use pintle_mvcc::{Backend, Bucket, KeyRange, Range};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
 };
-use state::State;
+use pintle_state::State;
 use tokio::runtime::{Builder, Runtime};
 
 use self::cluster::{Cluster, MIN_FREE_BYTES, TESTED};
@@ -102,7 +102,7 @@ impl Simulation {
         self.cluster.borrow_mut()
     }
 
-    fn store(&self) -> mvcc::Reader {
+    fn store(&self) -> pintle_mvcc::Reader {
         self.node.driver.views().reader.clone()
     }
 
@@ -199,9 +199,9 @@ impl Simulation {
         for offset in (0..db.len()).step_by(CHUNK_BYTES) {
             file.write_all_at(&db.read(offset, CHUNK_BYTES).await.unwrap(), offset).unwrap();
         }
-        let backend = Backend::open(Arc::new(disk), path, bolt::Options::default()).unwrap();
+        let backend = Backend::open(Arc::new(disk), path, pintle_bolt::Options::default()).unwrap();
         assert_eq!(backend.db().check(), []);
-        let state = State::open(backend, state::Options::default()).unwrap();
+        let state = State::open(backend, pintle_state::Options::default()).unwrap();
         assert!(self.cluster().hashes.contains(&state.views().reader.hash_kv(0).unwrap()));
         state.applied().index
     }

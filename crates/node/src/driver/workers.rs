@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, mpsc};
 
-use state::LongApply;
+use pintle_state::LongApply;
 
 use crate::context::Context;
 use crate::driver::Driver;
@@ -32,7 +32,7 @@ pub(crate) enum FileJob {
 pub(crate) struct Workers {
     pub(crate) committer: Committer,
     pub(crate) compactions: CompactionThread,
-    pub(crate) segments: mpsc::Sender<Option<wal::NextSegmentJob>>,
+    pub(crate) segments: mpsc::Sender<Option<pintle_wal::NextSegmentJob>>,
     pub(crate) log: mpsc::Sender<Option<LogJob>>,
     pub(crate) snapshots: mpsc::Sender<Option<FileJob>>,
     pub(crate) applies: mpsc::Sender<Option<LongApply>>,
@@ -43,7 +43,7 @@ pub(crate) struct Workers {
 pub(crate) struct WorkerStates {
     pub(crate) db: DbWorker,
     pub(crate) compaction: CompactionWorker,
-    pub(crate) segment_jobs: mpsc::Receiver<Option<wal::NextSegmentJob>>,
+    pub(crate) segment_jobs: mpsc::Receiver<Option<pintle_wal::NextSegmentJob>>,
     pub(crate) log_jobs: mpsc::Receiver<Option<LogJob>>,
     pub(crate) apply_jobs: mpsc::Receiver<Option<LongApply>>,
     pub(crate) snapshot_jobs: mpsc::Receiver<Option<FileJob>>,
@@ -58,7 +58,7 @@ impl Workers {
     ) -> (Self, WorkerStates) {
         let metrics = &context.metrics;
         let (clock, context) = (Arc::clone(&context.environment.clock), Arc::clone(context));
-        let committed = move |result: Result<(), bolt::Error>| match result {
+        let committed = move |result: Result<(), pintle_bolt::Error>| match result {
             Ok(()) => context.wake(),
             Err(failure) => context.fail(Fatal::Storage(failure.into())),
         };
@@ -132,7 +132,7 @@ impl Driver {
     }
 
     /// Passes a job to the thread `segments`, which ends only when the member stops.
-    pub(super) fn prepare_segment(&self, job: Option<wal::NextSegmentJob>) {
+    pub(super) fn prepare_segment(&self, job: Option<pintle_wal::NextSegmentJob>) {
         if job.is_some() {
             let _ = self.workers.segments.send(job);
         }

@@ -10,9 +10,9 @@
 
 use std::time::Duration;
 
-use mvcc::HashKv;
-use proto::etcdserverpb::AlarmType;
-use state::MemberId;
+use pintle_mvcc::HashKv;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_state::MemberId;
 
 use super::Maintenance;
 use crate::Error;

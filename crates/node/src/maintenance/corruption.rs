@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mvcc::HashKv;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest};
-use state::MemberId;
+use pintle_mvcc::HashKv;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest};
+use pintle_state::MemberId;
 
 use super::Maintenance;
 use crate::Error;

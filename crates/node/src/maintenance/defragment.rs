@@ -1,6 +1,6 @@
 //! Requests for a defragmentation, which the thread `db` runs.
 
-use goformat::human_bytes;
+use pintle_goformat::human_bytes;
 
 use super::Maintenance;
 use crate::Error;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use goformat::human_bytes;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
+use pintle_goformat::human_bytes;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
 use super::Maintenance;
 use crate::Error;
@@ -114,7 +114,7 @@ impl Maintenance<'_> {
         let largest = largest.await.unwrap_or_default().into_iter().take(LOGGED_PREFIXES);
         let sizes: Vec<_> = largest
             .map(|(prefix, it)| {
-                format!("{} {}", proto::json::quote(&prefix), human_bytes(it.total_bytes()))
+                format!("{} {}", pintle_proto::json::quote(&prefix), human_bytes(it.total_bytes()))
             })
             .collect();
         if !sizes.is_empty() {
@@ -127,7 +127,7 @@ impl Maintenance<'_> {
     }
 
     fn has_nospace_alarm(self) -> bool {
-        let is_own_alarm = |alarm: &proto::etcdserverpb::AlarmMember| {
+        let is_own_alarm = |alarm: &pintle_proto::etcdserverpb::AlarmMember| {
             alarm.alarm == AlarmType::Nospace as i32 && alarm.member_id == self.context.member_id
         };
         Status::new(self.driver).alarms().iter().any(is_own_alarm)

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::downgrade_request::DowngradeAction;
-use proto::etcdserverpb::{DowngradeRequest, InternalRaftRequest};
-use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
-use state::{Downgrade, Member, MemberId, Version};
+use pintle_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use pintle_proto::etcdserverpb::{DowngradeRequest, InternalRaftRequest};
+use pintle_proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
+use pintle_state::{Downgrade, Member, MemberId, Version};
 use tokio::time::{Instant, timeout_at};
 
 use crate::context::Context;

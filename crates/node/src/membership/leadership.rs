@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raft::NodeId;
-use state::MemberId;
+use pintle_raft::NodeId;
+use pintle_state::MemberId;
 
 use super::Membership;
 use crate::Error;

@@ -4,7 +4,7 @@
 //! addition. If it rejects what the others accept, their member lists differ for good. A member of
 //! pintle uses the limit in the entry.
 
-use state::{Member, MemberId, Rejected};
+use pintle_state::{Member, MemberId, Rejected};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Membership;

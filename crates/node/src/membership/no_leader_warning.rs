@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use state::Member;
+use pintle_state::Member;
 
 use super::Membership;
 use crate::observability::lifecycle_log::MemberLog;
@@ -104,7 +104,7 @@ fn warn(log: MemberLog, voters: &VoterConnectivity) {
 
 #[cfg(test)]
 mod tests {
-    use state::MemberId;
+    use pintle_state::MemberId;
 
     use super::*;
 

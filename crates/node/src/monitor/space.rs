@@ -62,7 +62,7 @@ pub(crate) async fn watch_space(driver: &Driver, options: &Options) {
 
 #[cfg(test)]
 mod tests {
-    use env::DiskSpace;
+    use pintle_env::DiskSpace;
 
     use super::*;
 

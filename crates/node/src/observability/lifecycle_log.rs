@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use goformat::human_bytes;
-use proto::etcdserverpb::InternalRaftRequest;
-use state::{Member, MemberChange, MemberId, Rejected, Version};
+use pintle_goformat::human_bytes;
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_state::{Member, MemberChange, MemberId, Rejected, Version};
 
 use crate::AutoCompaction;
 use crate::wire::version_compat::major_minor;
@@ -150,7 +150,7 @@ impl MemberLog {
     }
 
     /// Logs that this member lacks log entries that it had acknowledged.
-    pub(crate) fn raft_log_lost(self, fatal: &raft::Fatal) {
+    pub(crate) fn raft_log_lost(self, fatal: &pintle_raft::Fatal) {
         tracing::error!(
             "local-member-id" = self.member(),
             "cluster-id" = self.cluster(),

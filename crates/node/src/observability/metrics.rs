@@ -2,12 +2,12 @@
 
 use std::sync::OnceLock;
 
+use pintle_state::MemberId;
 use prometheus::core::Collector;
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     Opts, Registry, exponential_buckets,
 };
-use state::MemberId;
 
 use crate::observability::request_metrics::RequestDurations;
 use crate::observability::v2_metrics::V2Metrics;

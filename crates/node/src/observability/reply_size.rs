@@ -1,7 +1,7 @@
 //! Encoded sizes of responses, for the log. They are computed without encoding.
 
 use bytes::Bytes;
-use state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
+use pintle_state::{DeleteRangeReply, OpReply, PutReply, RangeReply, Reply, TxnReply};
 
 /// Formats the size of a response as in etcd's log, like `size:4`. Headers count with their
 /// revision only.
@@ -47,7 +47,7 @@ fn op_reply(op: &OpReply) -> usize {
         OpReply::Range(reply) => range(reply),
         OpReply::Put(reply) => put(reply),
         OpReply::DeleteRange(reply) => delete_range(reply),
-        OpReply::Txn(reply) => proto::descend(|| txn(reply)),
+        OpReply::Txn(reply) => pintle_proto::descend(|| txn(reply)),
         OpReply::Empty => return 0,
     })
 }

@@ -3,12 +3,12 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, Registry};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
 };
-use state::{OpReply, TxnReply};
+use pintle_state::{OpReply, TxnReply};
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, Registry};
 
 use crate::observability::metrics::{Metrics, histogram_opts, register};
 
@@ -231,7 +231,7 @@ impl KeyOpCounts {
                 (Some(Op::RequestDeleteRange(delete)), _) => self.delete(delete),
                 (Some(Op::RequestRange(_)), _) => self.ranges += 1,
                 (Some(Op::RequestTxn(request)), OpReply::Txn(reply)) => {
-                    proto::descend(|| self.txn(request, reply));
+                    pintle_proto::descend(|| self.txn(request, reply));
                 }
                 (Some(Op::RequestTxn(_)) | None, _) => {}
             }
@@ -242,8 +242,8 @@ impl KeyOpCounts {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use proto::etcdserverpb::{Compare, RangeRequest};
-    use state::{PutReply, RangeReply};
+    use pintle_proto::etcdserverpb::{Compare, RangeRequest};
+    use pintle_state::{PutReply, RangeReply};
 
     use super::*;
 

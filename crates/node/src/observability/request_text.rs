@@ -5,10 +5,10 @@
 
 use std::fmt::Write as _;
 
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     AlarmType, Compare, DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest,
     RequestHeader, RequestOp, TxnRequest,
 };
@@ -281,13 +281,15 @@ fn quoted(bytes: &[u8]) -> String {
 /// Quotes text as the older protobuf library does: bytes that are not printable ASCII become octal
 /// escapes.
 fn quoted_octal(bytes: &[u8]) -> String {
-    format!("\"{}\"", proto::json::escape_octal(bytes))
+    format!("\"{}\"", pintle_proto::json::escape_octal(bytes))
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use proto::etcdserverpb::{CompactionRequest, LeaseGrantRequest, range_request, request_op};
+    use pintle_proto::etcdserverpb::{
+        CompactionRequest, LeaseGrantRequest, range_request, request_op,
+    };
 
     use super::*;
 

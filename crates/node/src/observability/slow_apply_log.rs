@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Clock;
-use mvcc::RemainingRows;
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
-use state::{OpReply, Outcome, RangeReply, Rejected, TxnReply};
+use pintle_env::Clock;
+use pintle_mvcc::RemainingRows;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, RangeRequest, TxnRequest};
+use pintle_state::{OpReply, Outcome, RangeReply, Rejected, TxnReply};
 
 use crate::observability::metrics::Metrics;
 use crate::observability::{reply_size, request_text};

@@ -2,8 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use pintle_v2store::Stats;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
-use v2store::Stats;
 
 use crate::observability::metrics::register;
 

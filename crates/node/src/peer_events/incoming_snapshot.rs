@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Access, BulkWriter};
-use mvcc::PartialIndex;
+use pintle_env::{Access, BulkWriter};
+use pintle_mvcc::PartialIndex;
+use pintle_proto::raftpb;
+use pintle_raft::{Body, Message};
+use pintle_state::State;
 use prometheus::HistogramTimer;
-use proto::raftpb;
-use raft::{Body, Message};
-use state::State;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::PeerEvents;
@@ -132,7 +132,7 @@ impl ReceivedFile {
         let path = context.snap_dir().join(format!("tmp-{index:016x}.snap.db"));
         let disk = &*context.environment.disk;
         // An interrupted transfer may have left a file.
-        let _ = env::remove_file(disk, &path);
+        let _ = pintle_env::remove_file(disk, &path);
         let file = disk.open(&path, Access::Create);
         let file = file.map_err(|error| storage_error("create", &error))?;
         let timer = Some(context.metrics.snap_db_save.start_timer());
@@ -161,7 +161,7 @@ impl ReceivedFile {
         let state = self.open_state(writer.index, &mut message, cluster_id).map_err(|error| {
             Error::Storage(format!("the db file of the snapshot cannot be used: {error}"))
         })?;
-        let name = wal::snap::db_file_name(self.index);
+        let name = pintle_wal::snap::db_file_name(self.index);
         let path = self.path.with_file_name(name);
         let disk = &self.context.environment.disk;
         disk.rename(&self.path, &path).map_err(|error| storage_error("rename", &error))?;

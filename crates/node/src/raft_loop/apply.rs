@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcdserverpb::InternalRaftRequest;
-use raft::{ApplyTicket, ConfChange, Entry, EntryBody, LogIndex, StateRole, StorageApply};
-use state::{
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_raft::{ApplyTicket, ConfChange, Entry, EntryBody, LogIndex, StateRole, StorageApply};
+use pintle_state::{
     ApplyResult, ConfChangeResult, Effect, EntryId, EntryRequest, LongApplyResult, MemberChange,
     Outcome, Rejected, Reply,
 };
@@ -35,8 +35,8 @@ const BYTES_PER_STEP: u64 = 32 << 20;
 const BYTES_PER_ENTRY: u64 = 1024;
 
 /// A function that the raft loop calls after each newly applied entry. It must not wait.
-pub type Tap = Box<dyn FnMut(proto::raftpb::Entry, &state::State) + Send>;
-type MakeTap = Box<dyn FnOnce(&state::Views) -> Tap + Send>;
+pub type Tap = Box<dyn FnMut(pintle_proto::raftpb::Entry, &pintle_state::State) + Send>;
+type MakeTap = Box<dyn FnOnce(&pintle_state::Views) -> Tap + Send>;
 
 /// The committed entries that wait for the next step, or while another thread applies a request.
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub(super) struct PendingApplies {
     /// The request that the other thread applies.
     running: Option<(Arc<InternalRaftRequest>, BegunRequest)>,
     /// The entry that is being applied, if the tap gets it afterwards.
-    tapped: Option<proto::raftpb::Entry>,
+    tapped: Option<pintle_proto::raftpb::Entry>,
     /// The keys that the entries of this step have read or deleted.
     touched_keys: usize,
     /// The entries of this step, each with its size and [`BYTES_PER_ENTRY`].
@@ -162,7 +162,10 @@ impl RaftLoop {
         self.pending_applies.snapshot.take().map_or(Ok(()), |it| self.offer_snapshot(it))
     }
 
-    pub(crate) fn set_tap(&mut self, make_tap: impl FnOnce(&state::Views) -> Tap + Send + 'static) {
+    pub(crate) fn set_tap(
+        &mut self,
+        make_tap: impl FnOnce(&pintle_state::Views) -> Tap + Send + 'static,
+    ) {
         match self.parts.state.is_applying() {
             true => self.pending_applies.make_tap = Some(Box::new(make_tap)),
             false => self.tap = Some(make_tap(self.parts.state.views())),
@@ -282,7 +285,7 @@ impl RaftLoop {
         }
         self.handle_effect(applied.effect);
         if let Some(revoke) = &request.lease_revoke {
-            self.context.lessor.lock().committed_revokes.remove(&state::LeaseId(revoke.id));
+            self.context.lessor.lock().committed_revokes.remove(&pintle_state::LeaseId(revoke.id));
             self.context.lessor.changed.notify_waiters();
         }
         if applied.needs_no_space_alarm {
@@ -318,7 +321,7 @@ impl RaftLoop {
 
     fn lease_keys(&self, request: &InternalRaftRequest) -> usize {
         let Some(revoke) = &request.lease_revoke else { return 0 };
-        self.parts.state.views().leases.key_count(state::LeaseId(revoke.id))
+        self.parts.state.views().leases.key_count(pintle_state::LeaseId(revoke.id))
     }
 
     /// Updates the metrics for an applied request, and logs it if it was slow or rejected.
@@ -404,12 +407,13 @@ impl RaftLoop {
                     .state
                     .views()
                     .members
-                    .member(state::MemberId(self.context.member_id));
+                    .member(pintle_state::MemberId(self.context.member_id));
                 if let (MemberChange::Remove(id), Some(_)) = (&accepted, own) {
                     let Context { removals, environment, member_dir, .. } = &*self.context;
                     removals.record(&*environment.disk, member_dir, at.index, id.0);
                 }
-                if accepted == MemberChange::Remove(state::MemberId(self.context.member_id)) {
+                if accepted == MemberChange::Remove(pintle_state::MemberId(self.context.member_id))
+                {
                     self.stop_at = Some(self.now + REMOVAL_GRACE);
                 }
                 (change, Ok(()))
@@ -436,10 +440,10 @@ impl RaftLoop {
     }
 }
 
-fn stored_form(entry: &Entry<Payload>) -> proto::raftpb::Entry {
+fn stored_form(entry: &Entry<Payload>) -> pintle_proto::raftpb::Entry {
     let (kind, data) = wire::entry_data(&entry.body);
     let (index, term) = (Some(entry.id.index.0), Some(entry.id.term.0));
-    proto::raftpb::Entry { index, term, r#type: Some(kind.into()), data: Some(data) }
+    pintle_proto::raftpb::Entry { index, term, r#type: Some(kind.into()), data: Some(data) }
 }
 
 fn is_auth_change(effect: &Effect) -> bool {

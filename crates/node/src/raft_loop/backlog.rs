@@ -19,8 +19,8 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::InternalRaftRequest;
-use raft::{Body, EntryBody, LogIndex, Message, StateRole};
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_raft::{Body, EntryBody, LogIndex, Message, StateRole};
 
 use super::RaftLoop;
 use crate::log_memory::memory_after;

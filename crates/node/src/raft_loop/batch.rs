@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use raft::{LogIndex, Message, NodeId};
+use pintle_raft::{LogIndex, Message, NodeId};
 
 use super::RaftLoop;
 use crate::raft_loop::queue::Proposal;

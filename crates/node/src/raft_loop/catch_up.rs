@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use raft::Body;
+use pintle_raft::Body;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::RaftLoop;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mvcc::Backend;
+use pintle_mvcc::Backend;
 
 use crate::storage::snapshot::DueSnapshot;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::Random;
+use pintle_env::Random;
 
 /// Longest random delay of a campaign, so that members that lose the leader together do not all
 /// start at the same moment.

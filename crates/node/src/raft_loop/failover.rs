@@ -13,7 +13,7 @@
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
 
-use raft::{Body, EntryId, NodeId, StateRole};
+use pintle_raft::{Body, EntryId, NodeId, StateRole};
 
 use super::RaftLoop;
 

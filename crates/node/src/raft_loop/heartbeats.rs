@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft::NodeId;
+use pintle_raft::NodeId;
 
 /// Times of the last heartbeat to each member.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft::{Body, Message};
+use pintle_raft::{Body, Message};
 
 use super::RaftLoopOptions;
 use crate::log_memory::ENTRY_OVERHEAD_BYTES;

@@ -2,7 +2,8 @@
 //!
 //! The guarantee: a member that finds that the leader contradicts its committed data takes nothing
 //! from that leader, and stops with [`Fatal::AnotherHistory`] once a quorum has confirmed the
-//! leader. [`raft::HistoryCheck`] has the rules, and the reason why no healthy cluster meets them.
+//! leader. [`pintle_raft::HistoryCheck`] has the rules, and the reason why no healthy cluster meets
+//! them.
 //!
 //! A member that returns asks for its last committed request again, to have one to compare. If it
 //! wins an election first, the other pintle members ignore it and elect another leader. Members of
@@ -29,8 +30,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft::{Body, Contradiction, HistoryCheck, LogIndex, Message, NodeId, Term, Verdict};
-use state::{MemberId, State};
+use pintle_raft::{Body, Contradiction, HistoryCheck, LogIndex, Message, NodeId, Term, Verdict};
+use pintle_state::{MemberId, State};
 
 use super::read_index::round_context;
 use super::{RaftLoop, history_marker};

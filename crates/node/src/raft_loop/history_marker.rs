@@ -9,8 +9,8 @@
 
 use std::path::PathBuf;
 
-use datadir::OwnFile;
-use raft::{LogIndex, Storage as _, Term};
+use pintle_datadir::OwnFile;
+use pintle_raft::{LogIndex, Storage as _, Term};
 
 use super::{Parts, RaftLoop};
 use crate::Fatal;
@@ -49,7 +49,7 @@ impl RaftLoop {
             && (raft.storage().term(LogIndex(index)) != Ok(Term(term))
                 || raft.status().hard_state.commit.0 > last)
         {
-            return env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
+            return pintle_env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
         }
         Err(Fatal::AnotherHistory(format!("{} (recorded in {})", reason.trim(), path.display())))
     }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use raft::{Message, Snapshot};
-use state::State;
+use pintle_raft::{Message, Snapshot};
+use pintle_state::State;
 use tokio::sync::oneshot;
 
 use super::RaftLoop;

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use proto::Message as _;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
 };
-use raft::{Entry, EntryBody};
-use state::{EntryId, LeaseId};
+use pintle_raft::{Entry, EntryBody};
+use pintle_state::{EntryId, LeaseId};
 
 use super::read_index::round_context;
 use super::{RaftLoop, unrenewed_file};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
+use pintle_raft::{AppendTicket, Entry, LogIndex, Storage as _, StorageAppend};
 
 use super::RaftLoop;
 use crate::log_memory::{SMALL_LOG_BYTES, last_entry_to_drop, memory_after};
@@ -249,7 +249,7 @@ impl RaftLoop {
         let storage = self.parts.raft.storage_mut();
         match storage.create_snapshot(applied, conf_state, Payload::default()) {
             // There is one at this index already.
-            Ok(_) | Err(raft::StorageError::SnapshotOutOfDate) => Ok(()),
+            Ok(_) | Err(pintle_raft::StorageError::SnapshotOutOfDate) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }

@@ -6,8 +6,8 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use proto::{raftpb, walpb};
-use wal::{EntryRef, NextSegmentJob, Wal};
+use pintle_proto::{raftpb, walpb};
+use pintle_wal::{EntryRef, NextSegmentJob, Wal};
 
 use crate::context::Context;
 use crate::observability::slow_sync_log::SlowSyncLog;
@@ -76,7 +76,7 @@ impl LogWriter {
     }
 
     /// Writes the queued records. Returns the job that prepares the next segment, if that is due.
-    pub(crate) fn write(&self) -> Result<Option<NextSegmentJob>, wal::Error> {
+    pub(crate) fn write(&self) -> Result<Option<NextSegmentJob>, pintle_wal::Error> {
         // The log is locked first, so that records keep their order if two threads write.
         let mut wal = self.wal();
         let records = std::mem::take(&mut *lock(&self.queue));
@@ -100,7 +100,7 @@ impl LogWriter {
     }
 
     /// Makes the written records durable.
-    pub(crate) fn sync(&self) -> Result<(), wal::Error> {
+    pub(crate) fn sync(&self) -> Result<(), pintle_wal::Error> {
         let mut wal = self.wal();
         let begun = self.context.now();
         wal.sync()?;

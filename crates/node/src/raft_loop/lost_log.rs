@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use raft::{
+use pintle_raft::{
     Body, ConfChangeKind, EntryBody, LogIndex, Message, NodeId, ProgressState, StateRole,
     Storage as _,
 };
@@ -38,7 +38,8 @@ impl RaftLoop {
     /// Returns whether the log has the entries of a new cluster, and none of a leader. The first
     /// leader has the term 2.
     pub(crate) fn has_only_initial_entries(&self) -> bool {
-        self.parts.raft.storage().term(self.parts.raft.status().last_index) == Ok(raft::Term(1))
+        self.parts.raft.storage().term(self.parts.raft.status().last_index)
+            == Ok(pintle_raft::Term(1))
     }
 
     /// Logs once that this member has lost a part of its log. All other errors of raft stop it.
@@ -47,7 +48,9 @@ impl RaftLoop {
         if let Some(fatal) = self.parts.raft.fatal()
             && !log_lost.is_set()
         {
-            if let (raft::Fatal::LogLost { commit, .. }, true) = (fatal, self.options.auto_rejoin) {
+            if let (pintle_raft::Fatal::LogLost { commit, .. }, true) =
+                (fatal, self.options.auto_rejoin)
+            {
                 self.save_lost_position(commit.0)?;
                 return Err(Fatal::RolledBack);
             }

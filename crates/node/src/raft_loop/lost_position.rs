@@ -6,8 +6,8 @@
 //! The file has three decimal numbers: the version (1), the term of the leader, and the index that
 //! this leader has committed with the member's acknowledgement.
 
-use datadir::OwnFile;
-use raft::{Body, Message, Storage as _};
+use pintle_datadir::OwnFile;
+use pintle_raft::{Body, Message, Storage as _};
 
 use super::RaftLoop;
 use crate::Fatal;
@@ -37,7 +37,7 @@ impl RaftLoop {
         let storage = self.parts.raft.storage();
         let last = storage.last_index();
         if begins_anew || (storage.term(last)?.0, last.0) >= (term, index) {
-            return env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
+            return pintle_env::remove_file(disk, &path).map_err(Fatal::io("remove", &path));
         }
         tracing::warn!(
             path = %path.display(),

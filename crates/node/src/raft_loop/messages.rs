@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
-use state::{Image, SnapshotInfo};
+use pintle_raft::{Body, Message, NodeId, ProgressState, SnapshotStatus, StepError};
+use pintle_state::{Image, SnapshotInfo};
 use tokio::sync::oneshot;
 
 use super::RaftLoop;
@@ -88,7 +88,7 @@ impl RaftLoop {
         }
         // Raft would answer a removed member as if it still belonged to the cluster.
         let views = self.parts.state.views();
-        if views.members.is_removed(state::MemberId(message.from.get())) {
+        if views.members.is_removed(pintle_state::MemberId(message.from.get())) {
             return;
         }
         if let Body::Propose { entries } = &message.body {
@@ -127,7 +127,7 @@ impl RaftLoop {
         match self.parts.raft.step(message) {
             Ok(()) | Err(StepError::Dropped(_)) => {}
             Err(error) => {
-                let from = state::MemberId(from.get());
+                let from = pintle_state::MemberId(from.get());
                 tracing::debug!(%from, message = name, %error, "message was not taken");
             }
         }
@@ -183,7 +183,7 @@ impl RaftLoop {
         let interval = self.options.tick;
         let Some(exceeded) = self.heartbeats.record(to, self.now, interval) else { return };
         tracing::warn!(
-            to = %state::MemberId(to.get()),
+            to = %pintle_state::MemberId(to.get()),
             "heartbeat-interval" = ?interval,
             "expected-duration" = ?interval * 2,
             "exceeded-duration" = ?exceeded,
@@ -256,7 +256,8 @@ impl RaftLoop {
     /// Gives the transport the current list of other members.
     pub(crate) fn update_peers(&self) {
         let local_id = self.context.member_id;
-        let is_learner = self.parts.state.views().members.is_learner(state::MemberId(local_id));
+        let is_learner =
+            self.parts.state.views().members.is_learner(pintle_state::MemberId(local_id));
         self.context.member_status.learner.set(is_learner);
         let views = &self.parts.state.views().members;
         let Some(transport) = self.context.peers.get() else { return };
@@ -264,7 +265,7 @@ impl RaftLoop {
         // A new member must answer its leader before its own log lists that one.
         for bootstrap_peer in &self.parts.bootstrap_peers {
             let is_listed = peers.iter().any(|peer| peer.id == bootstrap_peer.id);
-            if !is_listed && !views.is_removed(state::MemberId(bootstrap_peer.id)) {
+            if !is_listed && !views.is_removed(pintle_state::MemberId(bootstrap_peer.id)) {
                 peers.push(bootstrap_peer.clone());
             }
         }

@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Disk;
-use raft::{EntryId, NodeId, Progress, ProgressState, StateRole};
-use state::MemberId;
-use wal::{Bookmark, CommittedEntries, CommittedRead};
+use pintle_env::Disk;
+use pintle_raft::{EntryId, NodeId, Progress, ProgressState, StateRole};
+use pintle_state::MemberId;
+use pintle_wal::{Bookmark, CommittedEntries, CommittedRead};
 
 use super::RaftLoop;
 use crate::storage::kept_log::{KeptLog, LogNeed};
@@ -86,7 +86,7 @@ pub(crate) struct LogReadJob {
 #[derive(Debug)]
 pub(crate) struct LogRead {
     job: LogReadJob,
-    pub(crate) result: Result<Option<CommittedEntries>, wal::Error>,
+    pub(crate) result: Result<Option<CommittedEntries>, pintle_wal::Error>,
 }
 
 impl LogReadJob {
@@ -180,7 +180,7 @@ impl RaftLoop {
                 let commit = status.hard_state.commit;
                 let index = if is_leader { matched.min(commit) } else { commit };
                 // The member may ask for its last entries again, to compare them.
-                lag.known_index = index.0.saturating_sub(raft::MAX_OVERLAP + 1);
+                lag.known_index = index.0.saturating_sub(pintle_raft::MAX_OVERLAP + 1);
             }
             let has_acknowledged = is_leader && matched.0 > 0;
             if is_current || has_acknowledged || lag.peak_bytes.is_some() {

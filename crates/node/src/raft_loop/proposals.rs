@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use raft::ConfChange;
+use pintle_raft::ConfChange;
 
 use super::RaftLoopOptions;
 use super::held_forwarded::HeldForwarded;

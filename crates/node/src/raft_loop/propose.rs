@@ -1,10 +1,10 @@
 //! Proposes requests of callers and of the member itself.
 
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, LeaseRevokeRequest,
 };
-use raft::{DropReason, StateRole, StepError};
+use pintle_raft::{DropReason, StateRole, StepError};
 
 use super::RaftLoop;
 use super::proposals::{MemberChangeProposal, PendingRequest};
@@ -191,7 +191,7 @@ impl RaftLoop {
     pub(super) fn raise_no_space_alarm(&mut self) {
         let is_compacting = self.parts.state.views().reader.is_compacting_to(i64::MAX);
         let members = &self.parts.state.views().members;
-        let is_listed = members.member(state::MemberId(self.context.member_id)).is_some();
+        let is_listed = members.member(pintle_state::MemberId(self.context.member_id)).is_some();
         if !is_listed
             || self.context.is_serving_learner()
             || (!self.leads() && is_compacting.unwrap_or(false))

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use proto::etcdserverpb::InternalRaftRequest;
-use raft::{ConfChange, Message, NodeId};
-use state::Version;
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_raft::{ConfChange, Message, NodeId};
+use pintle_state::Version;
 use tokio::sync::oneshot;
 
 use crate::raft_loop::{AppliedRequest, LogRead, RaftLoop, ReceivedSnapshot};
@@ -75,13 +75,13 @@ pub(crate) enum Command {
     /// Replaces the state by a received snapshot.
     Install(Box<ReceivedSnapshot>),
     /// Reports the end of a sync that a step has requested.
-    Synced { number: u64, outcome: Result<(), wal::Error> },
+    Synced { number: u64, outcome: Result<(), pintle_wal::Error> },
     /// Reports that the file of a snapshot is written, or has failed.
     SnapshotWritten(Result<WrittenSnapshot, Fatal>),
     /// Reports old entries for another member.
     LogRead(Box<LogRead>),
     /// Reports that another thread has applied a request.
-    Applied(Box<state::LongApplyResult>),
+    Applied(Box<pintle_state::LongApplyResult>),
     /// Calls a function with the raft loop.
     Call(Box<dyn FnOnce(&mut RaftLoop) + Send>),
 }

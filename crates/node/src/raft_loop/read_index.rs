@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::StepError;
+use pintle_raft::StepError;
 
 use super::RaftLoop;
 use crate::Error;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use proto::etcdserverpb::AlarmType;
-use raft::{NodeId, Progress, ProgressState, StateRole};
-use state::MemberId;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_raft::{NodeId, Progress, ProgressState, StateRole};
+use pintle_state::MemberId;
 
 use super::{Parts, RaftLoop};
 use crate::Question;
@@ -112,7 +112,7 @@ impl RaftLoop {
     }
 }
 
-fn leads(status: &raft::Status<'_>) -> bool {
+fn leads(status: &pintle_raft::Status<'_>) -> bool {
     status.soft_state.role == StateRole::Leader && status.transferee.is_none()
 }
 
@@ -150,14 +150,14 @@ fn list_members(context: &Context, parts: &Parts) -> Vec<KnownMember> {
 }
 
 /// Returns the highest index that a leader has synced itself.
-fn own_index(status: &raft::Status<'_>) -> Option<u64> {
+fn own_index(status: &pintle_raft::Status<'_>) -> Option<u64> {
     status.progress.iter().find(|(id, _)| *id == status.id).map(|(_, own)| own.matched().0)
 }
 
 /// Returns the highest index that a quorum of all voters has without the leader. `None` if the
 /// others are too few for a quorum. Silent voters count as having the longest log of the others.
 fn index_of_others(
-    status: &raft::Status<'_>,
+    status: &pintle_raft::Status<'_>,
     is_silent: impl Fn(NodeId, &Progress) -> bool,
 ) -> Option<u64> {
     let others = status.progress.iter().filter(|(id, it)| *id != status.id && !it.is_learner());

@@ -15,9 +15,9 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
-use datadir::OwnFile;
-use env::Access;
-use state::{EntryId, LeaseId};
+use pintle_datadir::OwnFile;
+use pintle_env::Access;
+use pintle_state::{EntryId, LeaseId};
 
 use crate::context::Context;
 

@@ -1,7 +1,7 @@
 //! Requests of the v2 API.
 
-use proto::etcdserverpb::{InternalRaftRequest, Request};
-use state::{EntryId, Reply};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request};
+use pintle_state::{EntryId, Reply};
 
 use super::{AppliedRequest, RaftLoop};
 use crate::observability::slow_request_log::RequestTimings;
@@ -35,7 +35,7 @@ impl RaftLoop {
         let sync = Request {
             method: Some("SYNC".to_owned()),
             time: Some(until.0),
-            ..state::empty_v2_request()
+            ..pintle_state::empty_v2_request()
         };
         let v2 = Some(Box::new(sync));
         self.propose_as_leader(InternalRaftRequest { v2, ..Default::default() });

@@ -1,8 +1,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use env::{Clock, SimDisk};
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_env::{Clock, SimDisk};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use crate::{Bootstrap, Environment, Error, Fatal, Options, Running};
 

@@ -26,7 +26,7 @@ impl Threads {
         let WorkerStates { db, compaction, segment_jobs, log_jobs, apply_jobs, snapshot_jobs } =
             states;
         let mut threads = Self { driver, handles: Vec::new() };
-        if options.hold_cpu && !env::has_cpu_quota() {
+        if options.hold_cpu && !pintle_env::has_cpu_quota() {
             threads.spawn("cpu-holder", |driver| driver.workers.cpu_holder.run(&driver.context))?;
         }
         threads.spawn("db", |_| db.run())?;
@@ -62,7 +62,7 @@ impl Threads {
         work: impl FnOnce(&Driver) + Send + 'static,
     ) -> Result<(), Fatal> {
         let driver = Arc::clone(&self.driver);
-        let spawned = env::spawn_thread(name, move || {
+        let spawned = pintle_env::spawn_thread(name, move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| work(&driver))) {
                 driver.fail_after_panic(&mut driver.raft_loop(), &*panic);
             }
@@ -125,7 +125,7 @@ fn run_raft_loop(driver: &Driver) {
     driver.queue.take(&mut input);
 }
 
-fn prepare_segments(jobs: &mpsc::Receiver<Option<wal::NextSegmentJob>>) {
+fn prepare_segments(jobs: &mpsc::Receiver<Option<pintle_wal::NextSegmentJob>>) {
     while let Ok(Some(job)) = jobs.recv() {
         if let Err(error) = job.run() {
             // The log then creates the segment when it needs one, and reports its own error.

@@ -1,7 +1,7 @@
 //! The gauges that are updated when the metrics are read.
 
-use proto::etcdserverpb::AlarmType;
-use state::MemberId;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_state::MemberId;
 
 use super::Status;
 use crate::status::{quota_bytes, signed};

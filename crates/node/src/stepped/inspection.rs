@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto::raftpb;
-use state::{EntryId, LeaseId, State, Views};
+use pintle_proto::raftpb;
+use pintle_state::{EntryId, LeaseId, State, Views};
 
 use super::Stepped;
 
@@ -19,7 +19,7 @@ impl Stepped {
     }
 
     /// Returns the status of the raft node.
-    pub fn raft(&self) -> raft::Status<'_> {
+    pub fn raft(&self) -> pintle_raft::Status<'_> {
         self.raft_loop.status()
     }
 

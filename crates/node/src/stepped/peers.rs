@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use proto::raftpb;
-use raft::NodeId;
+use pintle_proto::raftpb;
+use pintle_raft::NodeId;
 
 use super::Stepped;
 use crate::peer_events::incoming_snapshot::{

@@ -1,9 +1,9 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Access, Clock as _, Disk as _, DiskCall, ManualClock, SimDisk};
-use proto::etcdserverpb::PutRequest;
-use state::LeaseId;
+use pintle_env::{Access, Clock as _, Disk as _, DiskCall, ManualClock, SimDisk};
+use pintle_proto::etcdserverpb::PutRequest;
+use pintle_state::LeaseId;
 
 use super::*;
 use crate::Bootstrap;
@@ -72,7 +72,7 @@ fn the_remaining_time_of_leases_is_checkpointed_if_enabled() {
         let mut member = Stepped::bootstrap(&environment(&disk, &clock), &options, 16 << 10)
             .expect("the member starts");
         member.step(clock.now()).expect("the step succeeds");
-        let grant = proto::etcdserverpb::LeaseGrantRequest { id: 7, ttl: 1000 };
+        let grant = pintle_proto::etcdserverpb::LeaseGrantRequest { id: 7, ttl: 1000 };
         let request =
             InternalRaftRequest { lease_grant: Some(grant), ..InternalRaftRequest::default() };
         member.propose(request);
@@ -339,7 +339,7 @@ fn a_sole_voter_confirms_reads_while_a_change_of_the_members_is_not_applied() {
     let mut member = bootstrap(&disk, &clock);
     put_acknowledged(&mut member, &clock);
     member.sync_inline(false);
-    member.change_members(&MemberChange::Promote(state::MemberId(2)));
+    member.change_members(&MemberChange::Promote(pintle_state::MemberId(2)));
     for is_applied in [false, true] {
         member.step(clock.now()).expect("the step succeeds");
         assert_eq!(member.context.member_status.reads_without_quorum.is_set(), is_applied);

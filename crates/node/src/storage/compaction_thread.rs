@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use env::Clock;
-use goformat::human_bytes;
-use mvcc::{Backend, CompactJob, CompactionProgress, Reader};
+use pintle_env::Clock;
+use pintle_goformat::human_bytes;
+use pintle_mvcc::{Backend, CompactJob, CompactionProgress, Reader};
 use tokio::sync::watch;
 
 use crate::observability::metrics::Metrics;
@@ -111,7 +111,7 @@ impl CompactionThread {
 
 impl CompactionWorker {
     /// Runs steps until the thread is stopped or fails.
-    pub(crate) fn run(mut self) -> Result<(), mvcc::Error> {
+    pub(crate) fn run(mut self) -> Result<(), pintle_mvcc::Error> {
         let mut pause = Duration::ZERO;
         while !self.is_stopped {
             match self.requests.recv_timeout(pause) {
@@ -139,7 +139,7 @@ impl CompactionWorker {
 
     /// Takes the new requests, and runs a step of the oldest job. Returns the pause until the next
     /// step, or `None` if there is nothing to do.
-    pub(crate) fn step(&mut self) -> Result<Option<Duration>, mvcc::Error> {
+    pub(crate) fn step(&mut self) -> Result<Option<Duration>, pintle_mvcc::Error> {
         while let Ok(request) = self.requests.try_recv() {
             self.handle(request);
         }
@@ -213,16 +213,18 @@ fn millis(time: Duration) -> f64 {
 mod tests {
     use std::path::Path;
 
-    use env::{ManualClock, SimDisk};
-    use mvcc::Store;
+    use pintle_env::{ManualClock, SimDisk};
+    use pintle_mvcc::Store;
 
     use super::*;
 
     #[test]
     fn a_compaction_needs_little_space_however_slow_the_commits_are() {
         let disk = Arc::new(SimDisk::new(1));
-        let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default()).unwrap();
-        let mut store = Store::open(backend.clone(), mvcc::Options::without_values()).unwrap();
+        let backend =
+            Backend::open(disk, Path::new("/db"), pintle_bolt::Options::default()).unwrap();
+        let mut store =
+            Store::open(backend.clone(), pintle_mvcc::Options::without_values()).unwrap();
         for number in 0..400_u32 {
             let mut txn = store.writer.txn();
             txn.put(&number.to_be_bytes(), &vec![1; 100_000], 0);

@@ -16,9 +16,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use bolt::{ChecksumEvent, ChecksumOptions};
-use datadir::{MemberDir, OwnFile};
-use env::{Access, Disk};
+use pintle_bolt::{ChecksumEvent, ChecksumOptions};
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::{Access, Disk};
 
 use crate::Fatal;
 
@@ -55,7 +55,7 @@ impl DamageGuard {
     /// Returns the options with which a db file reports its damage here.
     pub(crate) fn checksum_options(self: &Arc<Self>) -> ChecksumOptions {
         let guard = Arc::clone(self);
-        mvcc::checksum_options(&self.disk, &self.member_dir, move |event| match event {
+        pintle_mvcc::checksum_options(&self.disk, &self.member_dir, move |event| match event {
             ChecksumEvent::Damaged(error) => guard.report(&error.to_string()),
             ChecksumEvent::NotSaved(error) => tracing::warn!(
                 path = %guard.member_dir.own_file(OwnFile::DbChecksums).display(),
@@ -86,7 +86,7 @@ impl DamageGuard {
     }
 
     /// Fails if an earlier run has found damage, unless the db file is now provably intact.
-    pub(crate) fn check_earlier_damage(&self, db: &bolt::Db) -> Result<(), Fatal> {
+    pub(crate) fn check_earlier_damage(&self, db: &pintle_bolt::Db) -> Result<(), Fatal> {
         let path = self.record_path();
         // A directory that cannot be used must not keep a member from starting.
         if !self.disk.exists(&path).unwrap_or(false) {
@@ -99,11 +99,11 @@ impl DamageGuard {
                 path.display()
             )));
         }
-        db.read().verify().map_err(mvcc::Error::from)?;
+        db.read().verify().map_err(pintle_mvcc::Error::from)?;
         tracing::warn!(
             "the db file was damaged in an earlier run, and matches its checksums again"
         );
-        if let Err(error) = env::remove_file(&*self.disk, &path) {
+        if let Err(error) = pintle_env::remove_file(&*self.disk, &path) {
             tracing::warn!(path = %path.display(), %error, "cannot remove the record of damage");
         }
         Ok(())
@@ -143,5 +143,5 @@ impl DamageGuard {
 /// Removes the checksum file before another db file replaces the one that it belongs to.
 pub(crate) fn remove_checksums(disk: &dyn Disk, member_dir: &MemberDir) {
     // It need not exist. One that stays is recognized as outdated, short of a rare coincidence.
-    let _ = env::remove_file(disk, &member_dir.own_file(OwnFile::DbChecksums));
+    let _ = pintle_env::remove_file(disk, &member_dir.own_file(OwnFile::DbChecksums));
 }

@@ -12,8 +12,8 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use env::Clock;
-use mvcc::Backend;
+use pintle_env::Clock;
+use pintle_mvcc::Backend;
 use tokio::sync::{oneshot, watch};
 
 use crate::observability::metrics::Metrics;
@@ -63,7 +63,7 @@ pub(crate) struct DbWorker {
     callers: Vec<oneshot::Sender<Result<(), String>>>,
     /// Whether a vacuum or a defragmentation waits for another program to close the file.
     is_paused: bool,
-    done: Box<dyn Fn(Result<(), bolt::Error>) + Send>,
+    done: Box<dyn Fn(Result<(), pintle_bolt::Error>) + Send>,
 }
 
 impl Committer {
@@ -75,7 +75,7 @@ impl Committer {
         metrics: Arc<Metrics>,
         vacuum: Vacuum,
         scrub: Scrub,
-        done: impl Fn(Result<(), bolt::Error>) + Send + 'static,
+        done: impl Fn(Result<(), pintle_bolt::Error>) + Send + 'static,
     ) -> (Self, DbWorker) {
         let shared = Arc::new(Shared {
             pending: Mutex::default(),
@@ -205,7 +205,7 @@ impl DbWorker {
     }
 
     /// Runs a step of the defragmentation or the vacuum. Returns the time until the next one.
-    fn shrink(&mut self) -> Result<Duration, bolt::Error> {
+    fn shrink(&mut self) -> Result<Duration, pintle_bolt::Error> {
         let (db, now) = (self.backend.db(), self.clock.now());
         let due = if self.callers.is_empty() { self.vacuum.due(now, db) } else { Some(now) };
         let wait = due.map_or(IDLE_INTERVAL, |due| due.saturating_sub(now).min(IDLE_INTERVAL));
@@ -226,7 +226,7 @@ impl DbWorker {
         Ok(wait)
     }
 
-    fn defragment(&mut self) -> Result<Duration, bolt::Error> {
+    fn defragment(&mut self) -> Result<Duration, pintle_bolt::Error> {
         let job = self
             .defragmentation
             .get_or_insert_with(|| Defragmentation::new(&self.backend, &self.metrics));
@@ -260,7 +260,7 @@ impl DbWorker {
         }
     }
 
-    fn fail(&self, error: bolt::Error) -> Ended {
+    fn fail(&self, error: pintle_bolt::Error) -> Ended {
         (self.done)(Err(error));
         self.committer.shared.commits.send_modify(|count| *count += 1);
         Ended
@@ -280,9 +280,9 @@ impl Drop for DbWorker {
 mod tests {
     use std::io::Read as _;
 
-    use env::{ManualClock, RealDisk};
-    use mvcc::Bucket;
-    use testkit::TempDir;
+    use pintle_env::{ManualClock, RealDisk};
+    use pintle_mvcc::Bucket;
+    use pintle_testkit::TempDir;
 
     use super::*;
 
@@ -290,7 +290,8 @@ mod tests {
     fn a_copy_of_the_file_is_valid_whenever_it_begins_during_a_vacuum_or_defragmentation() {
         for (defragments, steps_before) in [(false, 0), (false, 2), (true, 0), (true, 3)] {
             let (dir, clock) = (TempDir::new("copy"), ManualClock::default());
-            let options = bolt::Options { grow_bytes: 0, no_sync: true, ..Default::default() };
+            let options =
+                pintle_bolt::Options { grow_bytes: 0, no_sync: true, ..Default::default() };
             let open = |name| Backend::open(Arc::new(RealDisk), &dir.join(name), options).unwrap();
             let backend = open("db");
             let keys = || (0..1000).map(|number| format!("{number:04}").into());

@@ -12,7 +12,7 @@ use crate::storage::blocking;
 /// A consistent snapshot of the db file.
 #[derive(Debug)]
 pub struct DbSnapshot {
-    tx: Arc<bolt::ReadTx>,
+    tx: Arc<pintle_bolt::ReadTx>,
     /// Measures how long the snapshot is kept.
     _taken: HistogramTimer,
 }
@@ -28,7 +28,7 @@ impl DbSnapshot {
     }
 
     /// Takes a snapshot of the last commit.
-    pub(crate) fn of(backend: &mvcc::Backend, metrics: &Metrics) -> Self {
+    pub(crate) fn of(backend: &pintle_mvcc::Backend, metrics: &Metrics) -> Self {
         let taken = metrics.backend_snapshot.start_timer();
         Self { tx: Arc::new(backend.snapshot()), _taken: taken }
     }

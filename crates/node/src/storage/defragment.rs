@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use bolt::ShrinkStep;
-use mvcc::Backend;
+use pintle_bolt::ShrinkStep;
+use pintle_mvcc::Backend;
 use prometheus::IntGauge;
 
 use crate::observability::metrics::Metrics;
@@ -20,9 +20,9 @@ const MAX_READER_PAUSES: u32 = 300;
 
 /// A defragmentation in progress. It fills the pages, then moves them to the start of the file.
 pub(crate) struct Defragmentation {
-    db: bolt::Db,
-    repack: Option<bolt::Repack>,
-    shrink: Option<bolt::Shrink>,
+    db: pintle_bolt::Db,
+    repack: Option<pintle_bolt::Repack>,
+    shrink: Option<pintle_bolt::Shrink>,
     reader_pauses: u32,
     inflight: IntGauge,
 }
@@ -40,7 +40,7 @@ impl Defragmentation {
     }
 
     /// Runs one small transaction. Returns the time until the next step, or `None` at the end.
-    pub(crate) fn step(&mut self) -> Result<Option<Duration>, bolt::Error> {
+    pub(crate) fn step(&mut self) -> Result<Option<Duration>, pintle_bolt::Error> {
         let pages = step_pages(&self.db);
         let Some(repack) = &mut self.repack else { return self.move_pages(pages) };
         match repack.step(pages) {
@@ -55,7 +55,7 @@ impl Defragmentation {
         Ok(Some(Duration::ZERO))
     }
 
-    fn move_pages(&mut self, pages: usize) -> Result<Option<Duration>, bolt::Error> {
+    fn move_pages(&mut self, pages: usize) -> Result<Option<Duration>, pintle_bolt::Error> {
         let step = self.shrink.get_or_insert_with(|| self.db.shrink()).step(pages)?;
         // The file is not truncated if another program has opened it during the step.
         if step == ShrinkStep::More || self.db.is_open_elsewhere() {

@@ -1,6 +1,6 @@
 //! The space that should stay free on the disk of a member.
 
-use env::DiskSpace;
+use pintle_env::DiskSpace;
 
 /// Space for four log segments.
 const LOG_RESERVE_BYTES: u64 = 256_000_000;

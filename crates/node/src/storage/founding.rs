@@ -12,10 +12,10 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use datadir::{MemberDir, OwnFile};
-use env::Disk;
-use proto::membershippb::ClusterMemberAttrSetRequest;
-use state::Member;
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::Disk;
+use pintle_proto::membershippb::ClusterMemberAttrSetRequest;
+use pintle_state::Member;
 
 use super::marker_file;
 use crate::Fatal;

@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use env::{Disk, DiskSpace};
+use pintle_env::{Disk, DiskSpace};
 
 use crate::storage::disk_reserve::wanted_bytes;
 
@@ -36,10 +36,10 @@ impl KeptLog {
         disk: &dyn Disk,
         dir: &Path,
         max_wals: usize,
-    ) -> Result<usize, wal::Error> {
+    ) -> Result<usize, pintle_wal::Error> {
         let mut most = 0;
         for need in self.needs.iter().filter(|need| need.max_segments > max_wals) {
-            let count = wal::count_segments_from(disk, dir, need.index)?;
+            let count = pintle_wal::count_segments_from(disk, dir, need.index)?;
             // One more is kept, because a member asks again for a few entries that it has.
             let extra = (count + usize::from(count > 1)).saturating_sub(max_wals);
             let fits = || disk.space(dir).is_none_or(|space| self.fits(extra, space));
@@ -59,7 +59,7 @@ impl KeptLog {
 
 #[cfg(test)]
 mod tests {
-    use env::{Access, SimDisk};
+    use pintle_env::{Access, SimDisk};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use env::{Access, Disk};
+use pintle_env::{Access, Disk};
 
 /// The number of bytes that are read from a file.
 const MAX_BYTES: usize = 4096;

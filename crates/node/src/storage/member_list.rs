@@ -7,10 +7,10 @@
 
 use std::path::Path;
 
-use env::Disk;
-use raft::{ConfState, NodeId, Snapshot};
-use state::{CorrectedMember, ReplayedState, State};
-use wal::SnapshotId;
+use pintle_env::Disk;
+use pintle_raft::{ConfState, NodeId, Snapshot};
+use pintle_state::{CorrectedMember, ReplayedState, State};
+use pintle_wal::SnapshotId;
 
 use crate::Fatal;
 use crate::wire::{self, Payload};
@@ -27,8 +27,8 @@ pub(crate) fn at_snapshot(
     if snapshot.index == 0 {
         return Some(ReplayedState::empty(history_len));
     }
-    let path = snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index));
-    let read = wal::snap::read(disk, &path).map_err(|error| error.to_string());
+    let path = snap_dir.join(pintle_wal::snap::file_name(snapshot.term, snapshot.index));
+    let read = pintle_wal::snap::read(disk, &path).map_err(|error| error.to_string());
     let replayed = read.and_then(|snapshot| {
         ReplayedState::at_snapshot(&snapshot, cluster_id, history_len)
             .map_err(|error| error.to_string())
@@ -46,8 +46,8 @@ pub(crate) fn at_snapshot(
 
 /// Returns whether etcd 2 has saved a snapshot. It had only the v2 API, and no db file.
 pub(crate) fn is_before_v3(disk: &dyn Disk, snap_dir: &Path, snapshot: SnapshotId) -> bool {
-    let path = snap_dir.join(wal::snap::file_name(snapshot.term, snapshot.index));
-    let Ok(snapshot) = wal::snap::read(disk, &path) else { return false };
+    let path = snap_dir.join(pintle_wal::snap::file_name(snapshot.term, snapshot.index));
+    let Ok(snapshot) = pintle_wal::snap::read(disk, &path) else { return false };
     // The raft configuration does not matter here.
     let replayed = ReplayedState::at_snapshot(&snapshot, 0, 1);
     let version = replayed.ok().and_then(|replayed| replayed.cluster_version());

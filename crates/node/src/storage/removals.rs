@@ -6,8 +6,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use datadir::{MemberDir, OwnFile};
-use env::{Access, Disk};
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::{Access, Disk};
 
 use super::marker_file;
 

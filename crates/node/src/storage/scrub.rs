@@ -32,7 +32,11 @@ impl Scrub {
     }
 
     /// Runs a step if one is due, and returns the time until the next one. Fails only for damage.
-    pub(crate) fn step(&mut self, db: &bolt::Db, now: Duration) -> Result<Duration, bolt::Error> {
+    pub(crate) fn step(
+        &mut self,
+        db: &pintle_bolt::Db,
+        now: Duration,
+    ) -> Result<Duration, pintle_bolt::Error> {
         let Some(due) = self.due else { return Ok(Duration::MAX) };
         if now < due {
             return Ok(due - now);
@@ -59,7 +63,7 @@ impl Scrub {
 }
 
 /// Writes a new checksum file for the db file that the member uses. Fails only for damage.
-pub(crate) fn save_checksums(db: &bolt::Db) -> Result<(), bolt::Error> {
+pub(crate) fn save_checksums(db: &pintle_bolt::Db) -> Result<(), pintle_bolt::Error> {
     match db.save_checksums() {
         Err(error) if !error.is_damage() => {
             tracing::warn!(%error, "cannot compute the checksums of the db file");

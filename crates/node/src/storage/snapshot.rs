@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use datadir::MemberDir;
-use env::{Disk, RemovedFiles};
-use proto::{raftpb, walpb};
-use state::{MemberId, SnapshotInfo, State};
-use wal::Wal;
+use pintle_datadir::MemberDir;
+use pintle_env::{Disk, RemovedFiles};
+use pintle_proto::{raftpb, walpb};
+use pintle_state::{MemberId, SnapshotInfo, State};
+use pintle_wal::Wal;
 
 use crate::Fatal;
 use crate::observability::metrics::Metrics;
@@ -270,12 +270,17 @@ impl PurgeJob {
             let extra = self.kept_log.extra_segments(&*self.disk, &self.wal_dir, self.max_wals)?;
             let extra_bytes = extra as u64 * self.kept_log.segment_bytes;
             self.metrics.catch_up_log_bytes.set(extra_bytes.cast_signed());
-            wal::purge(&*self.disk, &self.wal_dir, self.max_wals + extra)?;
+            pintle_wal::purge(&*self.disk, &self.wal_dir, self.max_wals + extra)?;
         }
         if self.max_snapshots > 0 {
-            wal::snap::purge(&*self.disk, &self.snap_dir, self.max_snapshots, self.last_index)?;
+            pintle_wal::snap::purge(
+                &*self.disk,
+                &self.snap_dir,
+                self.max_snapshots,
+                self.last_index,
+            )?;
         }
-        wal::snap::release_dbs(&*self.disk, &self.snap_dir, self.last_index)?;
+        pintle_wal::snap::release_dbs(&*self.disk, &self.snap_dir, self.last_index)?;
         self.removed_files.free();
         Ok(())
     }
@@ -296,10 +301,10 @@ fn write_file(
 ) -> Result<(), Fatal> {
     let total = metrics.snap_save.start_timer();
     let timer = metrics.snap_marshal.start_timer();
-    let bytes = wal::snap::encode(snapshot);
+    let bytes = pintle_wal::snap::encode(snapshot);
     timer.observe_duration();
     let timer = metrics.snap_fsync.start_timer();
-    wal::snap::save_encoded(disk, snap_dir, snapshot, &bytes)?;
+    pintle_wal::snap::save_encoded(disk, snap_dir, snapshot, &bytes)?;
     timer.observe_duration();
     total.observe_duration();
     Ok(())

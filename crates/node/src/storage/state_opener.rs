@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex};
 
-use datadir::MemberDir;
-use env::Disk;
-use mvcc::{Backend, PartialIndex, Task, WatchOptions};
-use state::{QuotaBytes, State};
+use pintle_datadir::MemberDir;
+use pintle_env::Disk;
+use pintle_mvcc::{Backend, PartialIndex, Task, WatchOptions};
+use pintle_state::{QuotaBytes, State};
 
 use crate::storage::damage::DamageGuard;
 use crate::storage::scrub::save_checksums;
@@ -16,8 +16,8 @@ use crate::{Environment, Fatal, Options};
 #[derive(Debug, Clone)]
 pub(crate) struct StateOpener {
     disk: Arc<dyn Disk>,
-    db: bolt::Options,
-    state: state::Options,
+    db: pintle_bolt::Options,
+    state: pintle_state::Options,
     /// `None` without `--data-checksums`.
     damage_guard: Option<Arc<DamageGuard>>,
 }
@@ -32,22 +32,22 @@ impl StateOpener {
         let checks_hashes = options.is_feature_enabled("CompactHashCheck");
         let compaction_scan_bytes = match options.compaction.scan {
             _ if checks_hashes => u64::MAX,
-            None => mvcc::Options::COMPACTION_SCAN_BYTES,
+            None => pintle_mvcc::Options::COMPACTION_SCAN_BYTES,
             Some(true) => u64::MAX,
             Some(false) => 0,
         };
         Self {
             damage_guard: options.protections.data_checksums.then(damage_guard),
             disk: Arc::clone(&environment.disk),
-            db: bolt::Options {
+            db: pintle_bolt::Options {
                 cache_bytes: options.page_cache_bytes,
                 no_sync: options.storage.no_fsync,
-                free_pages: bolt::FreePageSearch::Branches,
+                free_pages: pintle_bolt::FreePageSearch::Branches,
                 defers_free_pages: true,
-                ..bolt::Options::default()
+                ..pintle_bolt::Options::default()
             },
-            state: state::Options {
-                min_lease_ttl: state::min_lease_ttl(options.raft.election_ticks, tick_ms),
+            state: pintle_state::Options {
+                min_lease_ttl: pintle_state::min_lease_ttl(options.raft.election_ticks, tick_ms),
                 max_learners: options.max_learners,
                 persist_checkpoints: options.is_feature_enabled("LeaseCheckpointPersist"),
                 quota: QuotaBytes::from_flag(options.storage.quota_bytes),
@@ -55,7 +55,7 @@ impl StateOpener {
                     ring_bytes: options.recent_events_bytes,
                     ..WatchOptions::with_memory(options.watch_memory_bytes)
                 },
-                store: mvcc::Options {
+                store: pintle_mvcc::Options {
                     value_budget_bytes: options.value_budget_bytes,
                     compaction_scan_bytes,
                     open_buffer_bytes: open_buffer_bytes(),
@@ -95,7 +95,7 @@ impl StateOpener {
     /// meanwhile, and are not saved yet.
     pub(crate) fn open_received(&self, path: &Path, index: PartialIndex) -> Result<State, Fatal> {
         let checksums = self.damage_guard().map(DamageGuard::checksum_options);
-        let checksums = checksums.map(|own| bolt::ChecksumOptions { load: false, ..own });
+        let checksums = checksums.map(|own| pintle_bolt::ChecksumOptions { load: false, ..own });
         let backend = Backend::open_with(&*self.disk, path, self.db, checksums)?;
         Ok(State::open_with(backend, self.state, index)?)
     }
@@ -109,19 +109,19 @@ impl StateOpener {
         } else if db.checksum_state().is_some_and(|state| !state.is_loaded) {
             tracing::info!("computed the checksums of the db file, which were missing or outdated");
         }
-        Ok(save_checksums(db).map_err(mvcc::Error::from)?)
+        Ok(save_checksums(db).map_err(pintle_mvcc::Error::from)?)
     }
 }
 
 /// Returns the memory for records on their way into an index: at most 1/16 of the limit.
 fn open_buffer_bytes() -> usize {
-    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(env::memory_limit);
-    (LIMIT.unwrap_or(u64::MAX) / 16).min(mvcc::Options::OPEN_BUFFER_BYTES as u64) as usize
+    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(pintle_env::memory_limit);
+    (LIMIT.unwrap_or(u64::MAX) / 16).min(pintle_mvcc::Options::OPEN_BUFFER_BYTES as u64) as usize
 }
 
 /// Runs tasks on several threads. Each thread takes the next task when it is done with one.
 fn run_tasks(tasks: Vec<Task<'_>>) {
-    static POOL_THREADS: LazyLock<usize> = LazyLock::new(env::pool_threads);
+    static POOL_THREADS: LazyLock<usize> = LazyLock::new(pintle_env::pool_threads);
     // Two more keep the CPUs busy while others wait for the disk.
     let threads = (*POOL_THREADS + 2).min(tasks.len());
     let tasks = Mutex::new(tasks.into_iter());

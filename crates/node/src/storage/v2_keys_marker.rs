@@ -5,9 +5,9 @@
 //!
 //! Only its existence counts. Its text is `pintle v2-keys 1`.
 
-use datadir::{MemberDir, OwnFile};
-use env::Disk;
-use state::State;
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::Disk;
+use pintle_state::State;
 
 use super::marker_file;
 
@@ -26,7 +26,7 @@ pub(crate) fn set(disk: &dyn Disk, member_dir: &MemberDir, has_keys: bool) {
     let path = member_dir.own_file(OwnFile::V2Keys);
     let updated = match (exists(disk, member_dir), has_keys) {
         (false, true) => marker_file::write(disk, &path, "pintle v2-keys 1\n"),
-        (true, false) => env::remove_file(disk, &path),
+        (true, false) => pintle_env::remove_file(disk, &path),
         _ => Ok(()),
     };
     if let Err(error) = updated {

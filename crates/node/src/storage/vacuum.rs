@@ -64,7 +64,7 @@ impl Vacuum {
 
     /// Returns the time of the next step, or `None` if there is nothing to do. Must be called again
     /// after every commit, which may change it.
-    pub(crate) fn due(&mut self, now: Duration, db: &bolt::Db) -> Option<Duration> {
+    pub(crate) fn due(&mut self, now: Duration, db: &pintle_bolt::Db) -> Option<Duration> {
         if self.stopped {
             return None;
         }
@@ -84,9 +84,9 @@ impl Vacuum {
     /// be written.
     pub(crate) fn step(
         &mut self,
-        db: &bolt::Db,
+        db: &pintle_bolt::Db,
         now: impl Fn() -> Duration,
-    ) -> Result<bool, bolt::Error> {
+    ) -> Result<bool, pintle_bolt::Error> {
         let started = now();
         if self.due(started, db).is_none_or(|due| due > started) {
             return Ok(false);
@@ -111,7 +111,7 @@ impl Vacuum {
         Ok(true)
     }
 
-    fn end(&mut self, run: Run, now: Duration, db: &bolt::Db) {
+    fn end(&mut self, run: Run, now: Duration, db: &pintle_bolt::Db) {
         self.enough_free_since = None;
         let (size, free) = sizes(db);
         tracing::info!(
@@ -124,7 +124,11 @@ impl Vacuum {
         );
     }
 
-    fn failed(&mut self, error: bolt::Error, now: Duration) -> Result<(), bolt::Error> {
+    fn failed(
+        &mut self,
+        error: pintle_bolt::Error,
+        now: Duration,
+    ) -> Result<(), pintle_bolt::Error> {
         self.enough_free_since = None;
         if error.is_disk_full() {
             tracing::warn!(error = %error, "background vacuum of the db file has to wait");
@@ -142,7 +146,7 @@ impl Vacuum {
 }
 
 impl Run {
-    fn begin(now: Duration, db: &bolt::Db) -> Self {
+    fn begin(now: Duration, db: &pintle_bolt::Db) -> Self {
         let (size, free) = sizes(db);
         tracing::info!(
             "current-db-size-bytes" = size,
@@ -154,13 +158,13 @@ impl Run {
 }
 
 /// Returns the number of pages that a step moves in this file.
-pub(crate) fn step_pages(db: &bolt::Db) -> usize {
+pub(crate) fn step_pages(db: &pintle_bolt::Db) -> usize {
     let used = db.size_in_use() / db.page_size() as u64;
     (used / PAGES_PER_STEP_PAGE).clamp(*STEP_PAGES.start(), *STEP_PAGES.end()) as usize
 }
 
 /// Returns the size of the file and its free bytes.
-fn sizes(db: &bolt::Db) -> (u64, u64) {
+fn sizes(db: &pintle_bolt::Db) -> (u64, u64) {
     let size = db.size();
     (size, size.saturating_sub(db.size_in_use()))
 }
@@ -172,16 +176,16 @@ mod tests {
     use std::sync::Arc;
 
     use bytes::Bytes;
-    use env::{DiskCall, SimDisk};
+    use pintle_env::{DiskCall, SimDisk};
 
     use super::*;
 
     const TEST_MIN_FREE_BYTES: u64 = 256 << 10;
 
     /// Returns a file of a few MiB with one key per page.
-    fn filled(disk: &SimDisk) -> bolt::Db {
-        let options = bolt::Options { grow_bytes: 0, cache_bytes: 0, ..Default::default() };
-        let db = bolt::Db::open(Arc::new(disk.clone()), Path::new("/db"), options)
+    fn filled(disk: &SimDisk) -> pintle_bolt::Db {
+        let options = pintle_bolt::Options { grow_bytes: 0, cache_bytes: 0, ..Default::default() };
+        let db = pintle_bolt::Db::open(Arc::new(disk.clone()), Path::new("/db"), options)
             .expect("the db opens");
         let mut tx = db.write();
         tx.create_bucket(b"b").expect("the bucket is created");
@@ -190,7 +194,7 @@ mod tests {
         db
     }
 
-    fn put(db: &bolt::Db, keys: std::ops::Range<u32>) {
+    fn put(db: &pintle_bolt::Db, keys: std::ops::Range<u32>) {
         let mut tx = db.write();
         for key in keys {
             let value = Bytes::from(vec![1; 3000]);
@@ -199,7 +203,7 @@ mod tests {
         tx.commit().expect("the commit succeeds");
     }
 
-    fn delete(db: &bolt::Db, keys: std::ops::Range<u32>) {
+    fn delete(db: &pintle_bolt::Db, keys: std::ops::Range<u32>) {
         let mut tx = db.write();
         for key in keys {
             tx.delete(b"b", &key.to_be_bytes()).expect("the deletion succeeds");
@@ -208,7 +212,12 @@ mod tests {
     }
 
     /// Advances the time to `until`, and returns the number of steps.
-    fn run_until(vacuum: &mut Vacuum, db: &bolt::Db, now: &mut Duration, until: Duration) -> usize {
+    fn run_until(
+        vacuum: &mut Vacuum,
+        db: &pintle_bolt::Db,
+        now: &mut Duration,
+        until: Duration,
+    ) -> usize {
         let mut steps = 0;
         while let Some(due) = vacuum.due(*now, db).filter(|due| *due <= until) {
             *now = due.max(*now);

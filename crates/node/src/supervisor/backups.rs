@@ -310,7 +310,7 @@ impl BackupTarget {
 
 #[cfg(test)]
 mod tests {
-    use state::{Member, MemberId};
+    use pintle_state::{Member, MemberId};
 
     use super::BackupRole::{Shipping, Standby, Unable};
     use super::*;

@@ -102,8 +102,8 @@ impl ClientMoves {
 mod tests {
     use std::ops::Range;
 
-    use env::Random;
-    use state::{Member, MemberId};
+    use pintle_env::Random;
+    use pintle_state::{Member, MemberId};
 
     use super::*;
     use crate::supervisor::{Settings, Supervisor};

@@ -61,7 +61,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use state::{Member, MemberId, State};
+use pintle_state::{Member, MemberId, State};
 
 pub use answers::{
     Answer, Answers, DataState, MemberList, NoQuorum, PeerStatus, Quorum, StreamRequest,
@@ -310,7 +310,7 @@ impl Rejoin {
             Fatal::DbWithoutLog(_)
                 | Fatal::LogBehindDb { .. }
                 | Fatal::DbBehindSnapshot { .. }
-                | Fatal::V2Snapshot(wal::Error::Io { .. })
+                | Fatal::V2Snapshot(pintle_wal::Error::Io { .. })
         );
         if lacks_fitting_file && self.options.wal_dir.is_some() {
             // One of the two volumes may be missing, and the other may hold the only copy.
@@ -567,7 +567,7 @@ impl Rejoin {
 
 /// Returns the state in the db file of a member that does not run, if there is such a file.
 fn open_db(environment: &Environment, options: &Options) -> Result<Option<State>, Fatal> {
-    let path = datadir::MemberDir::of(&options.data_dir).db();
+    let path = pintle_datadir::MemberDir::of(&options.data_dir).db();
     let exists = environment.disk.exists(&path).map_err(Fatal::io("look for", &path))?;
     exists.then(|| StateOpener::new(environment, options).open_own(&path)).transpose()
 }
@@ -576,7 +576,7 @@ fn open_db(environment: &Environment, options: &Options) -> Result<Option<State>
 fn check_db_is_unused(environment: &Environment, options: &Options) -> Result<(), Fatal> {
     match open_db(environment, options)?.map_or(0, |state| state.applied().index) {
         0 => Ok(()),
-        _ => Err(Fatal::DbWithoutLog(datadir::MemberDir::of(&options.data_dir).snap_dir())),
+        _ => Err(Fatal::DbWithoutLog(pintle_datadir::MemberDir::of(&options.data_dir).snap_dir())),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use state::MemberId;
+use pintle_state::MemberId;
 
 use super::peers::{KnownMember, PeerTable};
 use super::slow_log::may_look_slow;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use state::Member;
+use pintle_state::Member;
 use tokio::time::Instant;
 
 use super::V2;

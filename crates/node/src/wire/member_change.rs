@@ -1,8 +1,8 @@
 //! Changes of the members as conf changes of raft.
 
 use bytes::Bytes;
-use raft::{ConfChange, ConfChangeKind, ConfChangeSingle, NodeId};
-use state::{ConfChangeContext, Member, MemberChange, MemberId};
+use pintle_raft::{ConfChange, ConfChangeKind, ConfChangeSingle, NodeId};
+use pintle_state::{ConfChangeContext, Member, MemberChange, MemberId};
 
 use super::Payload;
 

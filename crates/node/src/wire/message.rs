@@ -1,8 +1,10 @@
 //! Conversions between raft's messages and `raftpb.Message`.
 
 use bytes::Bytes;
-use proto::raftpb::{self, MessageType};
-use raft::{Body, EntryBody, EntryId, LogIndex, Message, NodeId, Snapshot, SnapshotMeta, Term};
+use pintle_proto::raftpb::{self, MessageType};
+use pintle_raft::{
+    Body, EntryBody, EntryId, LogIndex, Message, NodeId, Snapshot, SnapshotMeta, Term,
+};
 
 use super::{Payload, conf_state_from_pb, conf_state_to_pb, entry_data, entry_from_pb};
 
@@ -185,7 +187,7 @@ fn body_from_pb(
     Ok(Some(body))
 }
 
-fn parse_entry(encoded: raftpb::Entry) -> Result<raft::Entry<Payload>, String> {
+fn parse_entry(encoded: raftpb::Entry) -> Result<pintle_raft::Entry<Payload>, String> {
     entry_from_pb(encoded).map_err(|error| error.to_string())
 }
 

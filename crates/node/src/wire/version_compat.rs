@@ -7,10 +7,10 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use proto::Message as _;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest, compare};
-use state::{Version, may_have_members_older_than};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest, compare};
+use pintle_state::{Version, may_have_members_older_than};
 
 use crate::Error;
 
@@ -64,7 +64,7 @@ pub(crate) fn encode(
     let v2 = match known_cluster_version(oldest) {
         Some(oldest) if oldest < V3_MEMBERSHIP_REQUESTS => {
             check_supported(request, oldest)?;
-            state::to_v2_request(request)
+            pintle_state::to_v2_request(request)
         }
         _ => None,
     };
@@ -159,7 +159,7 @@ fn follow_deletes<'a>(
                     deleted_from = lower(deleted_from, Some(&delete.key));
                 }
                 Some(Op::RequestTxn(nested)) => {
-                    deleted_from = proto::descend(|| follow_deletes(nested, deleted_from))?;
+                    deleted_from = pintle_proto::descend(|| follow_deletes(nested, deleted_from))?;
                 }
                 _ => {}
             }
@@ -176,14 +176,14 @@ pub(crate) fn major_minor(version: Version) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{
+    use pintle_proto::etcdserverpb::{
         AuthStatusRequest, Compare, DeleteRangeRequest, LeaseCheckpointRequest, PutRequest,
         RequestHeader,
     };
-    use proto::membershippb::{
+    use pintle_proto::membershippb::{
         Attributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest, DowngradeInfoSetRequest,
     };
-    use state::EntryRequest;
+    use pintle_state::EntryRequest;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use env::{Access, Disk as _, ManualClock, SimDisk};
-use node::{Bootstrap, Environment, Fatal, Member, MemberId, Options, Stepped};
-use state::MemberChange;
+use pintle_env::{Access, Disk as _, ManualClock, SimDisk};
+use pintle_node::{Bootstrap, Environment, Fatal, Member, MemberId, Options, Stepped};
+use pintle_state::MemberChange;
 
 use crate::cluster::{TestCluster, TestMember, url};
 

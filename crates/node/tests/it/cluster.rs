@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock as _, ManualClock, SimDisk};
-use node::{
+use pintle_env::{Clock as _, ManualClock, SimDisk};
+use pintle_node::{
     AutoCompaction, Bootstrap, DbSnapshot, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
     PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage,
 };
-use node::{Environment, Stepped};
-use proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
-use proto::raftpb;
-use state::MemberChange;
+use pintle_node::{Environment, Stepped};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
+use pintle_proto::raftpb;
+use pintle_state::MemberChange;
 
 const STEP: Duration = Duration::from_millis(10);
 
@@ -253,12 +253,12 @@ impl TestCluster {
     }
 }
 
-fn watch_of(key: &'static str) -> mvcc::WatchCreate {
-    mvcc::WatchCreate {
+fn watch_of(key: &'static str) -> pintle_mvcc::WatchCreate {
+    pintle_mvcc::WatchCreate {
         key: Bytes::from_static(key.as_bytes()),
         range_end: Bytes::new(),
         start_revision: 0,
-        filters: mvcc::WatchFilters { no_put: false, no_delete: false },
+        filters: pintle_mvcc::WatchFilters { no_put: false, no_delete: false },
         prev_kv: false,
         progress_notify: false,
         watch_id: 0,
@@ -374,7 +374,7 @@ fn requests_during_a_leadership_transfer_are_kept() {
         cluster.member(leader).transfer(next_id);
         cluster.step();
         let put = cluster.put(follower, "k");
-        let update = MemberChange::Update(state::MemberId(next_id), vec![url(7)]);
+        let update = MemberChange::Update(pintle_state::MemberId(next_id), vec![url(7)]);
         let asked = if leader_is_asked { leader } else { follower };
         let change = cluster.member(asked).change_members(&update);
         for _ in 0..10 {
@@ -458,8 +458,8 @@ fn a_member_that_is_far_behind_gets_a_snapshot_and_its_watchers_miss_no_event() 
             cluster.step();
             continue;
         };
-        let mvcc::WatchNext::Batch(batch) = next else { panic!("the stream has ended") };
-        if let mvcc::WatchContent::Events(events) = &batch.content {
+        let pintle_mvcc::WatchNext::Batch(batch) = next else { panic!("the stream has ended") };
+        if let pintle_mvcc::WatchContent::Events(events) = &batch.content {
             seen.extend(events.iter().map(|event| event.event.revision.main));
         }
     }
@@ -525,12 +525,14 @@ fn a_removed_member_is_disconnected_and_cannot_be_removed_twice() {
     let leader = cluster.leader().unwrap();
     let removed = (leader + 1) % 3;
     let id = cluster.member(removed).member_id();
-    let change = cluster.member(leader).change_members(&MemberChange::Remove(state::MemberId(id)));
+    let change =
+        cluster.member(leader).change_members(&MemberChange::Remove(pintle_state::MemberId(id)));
     cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&change));
     assert!(cluster.outcomes[&change].is_ok());
     assert_eq!(cluster.member(leader).views().members.list().len(), 2);
     assert_eq!(cluster.members[leader].transport.peers.lock().unwrap().len(), 1);
-    let again = cluster.member(leader).change_members(&MemberChange::Remove(state::MemberId(id)));
+    let again =
+        cluster.member(leader).change_members(&MemberChange::Remove(pintle_state::MemberId(id)));
     cluster.run_until("a response", |cluster| cluster.outcomes.contains_key(&again));
     assert!(cluster.outcomes[&again].as_ref().is_err_and(|error| error.contains("removed")));
 }

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Access, Disk as _, DiskCall, ManualClock, SimDisk};
-use node::{Environment, Fatal, Options, Protections, Stepped};
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_env::{Access, Disk as _, DiskCall, ManualClock, SimDisk};
+use pintle_node::{Environment, Fatal, Options, Protections, Stepped};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 const DB: &str = "/data/member/snap/db";
 const CHECKSUMS: &str = "/data/member/pintle/db-checksums";

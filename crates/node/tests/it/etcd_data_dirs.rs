@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use env::{Access, Disk as _, SimDisk};
-use node::{Member, Options};
-use testkit::{ETCD_DATA, unpack_fixture};
+use pintle_env::{Access, Disk as _, SimDisk};
+use pintle_node::{Member, Options};
+use pintle_testkit::{ETCD_DATA, unpack_fixture};
 
 use crate::cluster::TestCluster;
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::SimDisk;
-use node::{Member, MemberId, Options};
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, Request};
-use proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState};
-use state::MemberChange;
-use wal::{EntryRef, LoadedLog, SnapshotId, Wal};
+use pintle_env::SimDisk;
+use pintle_node::{Member, MemberId, Options};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request};
+use pintle_proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState};
+use pintle_state::MemberChange;
+use pintle_wal::{EntryRef, LoadedLog, SnapshotId, Wal};
 
 use crate::bootstrap::{NEW_MEMBER_ID, add_member, put_repeatedly, start_member, three_members};
 use crate::cluster::{TestCluster, url};
@@ -17,13 +17,13 @@ use crate::cluster::{TestCluster, url};
 const WAL: &str = "/srv/data/member/wal";
 
 fn read_log(disk: &SimDisk) -> LoadedLog {
-    wal::read(disk, Path::new(WAL), SnapshotId::default())
-        .and_then(wal::RecoveredLog::load)
+    pintle_wal::read(disk, Path::new(WAL), SnapshotId::default())
+        .and_then(pintle_wal::RecoveredLog::load)
         .expect("the log is valid")
 }
 
 fn append(disk: &SimDisk, entries: &[EntryRef<'_>], hard_state: HardState) {
-    let options = wal::Options { segment_bytes: 16 << 10, sync: true };
+    let options = pintle_wal::Options { segment_bytes: 16 << 10, sync: true };
     let disk = Arc::new(disk.clone());
     let (mut wal, _) =
         Wal::open_with(disk, Path::new(WAL), SnapshotId::default(), options).unwrap();
@@ -95,7 +95,7 @@ fn every_member_keeps_the_last_acknowledged_writes_of_both_apis() {
         let leader = cluster.leader().unwrap();
         put_repeatedly(&mut cluster, leader, 30);
         let (method, path) = (Some("PUT".to_owned()), Some("/1/k".into()));
-        let v2 = Some(Box::new(Request { method, path, ..state::empty_v2_request() }));
+        let v2 = Some(Box::new(Request { method, path, ..pintle_state::empty_v2_request() }));
         cluster.member(leader).propose(InternalRaftRequest { v2, ..Default::default() });
         put_repeatedly(&mut cluster, leader, 1);
         let cluster_id = cluster.member(leader).cluster_id();

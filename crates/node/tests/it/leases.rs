@@ -3,14 +3,14 @@
 use std::task::Poll;
 use std::time::Duration;
 
-use env::{Clock as _, Disk as _};
+use pintle_env::{Clock as _, Disk as _};
 
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseGrantRequest,
     LeaseRevokeRequest,
 };
-use proto::membershippb::ClusterVersionSetRequest;
-use state::LeaseId;
+use pintle_proto::membershippb::ClusterVersionSetRequest;
+use pintle_state::LeaseId;
 
 use crate::cluster::TestCluster;
 
@@ -81,7 +81,7 @@ fn renew(cluster: &mut TestCluster) -> (Option<i64>, u32) {
 fn restart_with_gate(cluster: &mut TestCluster, members: &[usize], enabled: bool) {
     for &number in members {
         cluster.kill(number);
-        let gate = node::Feature { name: "LeaseCheckpoint", stage: "ALPHA", enabled };
+        let gate = pintle_node::Feature { name: "LeaseCheckpoint", stage: "ALPHA", enabled };
         cluster.members[number].options.features = vec![gate];
         cluster.start(number);
     }

@@ -15,15 +15,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{RealClock, RealDisk};
-use node::{Bootstrap, CompactionOptions, Environment, Error, Options, RaftOptions, Running};
-use proto::etcdserverpb::{
+use pintle_env::{RealClock, RealDisk};
+use pintle_node::{
+    Bootstrap, CompactionOptions, Environment, Error, Options, RaftOptions, Running,
+};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
     AuthUserGrantRoleRequest, CompactionRequest, InternalAuthenticateRequest, InternalRaftRequest,
     PutRequest, RangeRequest, RequestHeader,
 };
-use proto::membershippb::DowngradeInfoSetRequest;
-use testkit::TempDir;
+use pintle_proto::membershippb::DowngradeInfoSetRequest;
+use pintle_testkit::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 const PEER_URL: &str = "http://127.0.0.1:2380";
@@ -134,10 +136,10 @@ fn a_second_member_on_the_same_directory_is_refused() {
 
 #[test]
 fn an_entry_without_an_effect_is_synced_also_with_auth_and_alarms() {
-    use proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+    use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 
     // etcd's robustness suite reads only a few kinds of entries, among them this one.
-    assert!(node::no_op_request().lease_revoke.is_some());
+    assert!(pintle_node::no_op_request().lease_revoke.is_some());
     let directory = TempDir::new("no-op");
     let running = start(directory.path());
     runtime().block_on(async {
@@ -186,7 +188,10 @@ async fn authenticate(running: &Running, letters: &str) -> String {
     let request =
         InternalRaftRequest { authenticate: Some(Box::new(authenticate)), ..Default::default() };
     match running.node().propose(request).await {
-        Ok((state::Reply::Auth(state::AuthReply::Authenticated { token, .. }), _)) => token,
+        Ok((
+            pintle_state::Reply::Auth(pintle_state::AuthReply::Authenticated { token, .. }),
+            _,
+        )) => token,
         other => panic!("no token: {other:?}"),
     }
 }

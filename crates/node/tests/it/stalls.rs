@@ -1,7 +1,7 @@
 //! A member whose disk was stalled costs the leader no flood of messages.
 
-use node::Stepped;
-use proto::raftpb::{Message, MessageType};
+use pintle_node::Stepped;
+use pintle_proto::raftpb::{Message, MessageType};
 
 use super::cluster::TestCluster;
 
@@ -16,7 +16,7 @@ fn cluster() -> (TestCluster, usize, usize) {
 
 /// Makes a step of one member without advancing the time. Returns its messages of one type.
 fn step_alone(cluster: &mut TestCluster, at: usize, kind: MessageType) -> Vec<Message> {
-    let now = env::Clock::now(&cluster.members[at].clock);
+    let now = pintle_env::Clock::now(&cluster.members[at].clock);
     cluster.member(at).step(now).expect("the step succeeds");
     let sent = std::mem::take(&mut *cluster.members[at].transport.messages.lock().unwrap());
     sent.into_iter().filter(|message| message.r#type() == kind).collect()

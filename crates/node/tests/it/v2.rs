@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Access, Clock as _, Disk as _, SimDisk};
-use proto::etcdserverpb::{InternalRaftRequest, Metadata, Request};
-use proto::{Message as _, raftpb, walpb};
-use state::Member;
-use v2store::{NewNode, Store, Ttl, UnixTime, WatchRequest};
-use wal::Wal;
+use pintle_env::{Access, Clock as _, Disk as _, SimDisk};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Metadata, Request};
+use pintle_proto::{Message as _, raftpb, walpb};
+use pintle_state::Member;
+use pintle_v2store::{NewNode, Store, Ttl, UnixTime, WatchRequest};
+use pintle_wal::Wal;
 
 use crate::cluster::TestCluster;
 
@@ -18,7 +18,7 @@ fn request(method: &str, path: &str, value: &str) -> Request {
         method: Some(method.to_owned()),
         path: Some(path.to_owned().into()),
         val: Some(value.to_owned().into()),
-        ..state::empty_v2_request()
+        ..pintle_state::empty_v2_request()
     }
 }
 
@@ -155,7 +155,7 @@ fn write_etcd_2_directory(disk: &SimDisk) {
     let (snap_dir, wal_dir) = ("/srv/data/member/snap", "/srv/data/member/wal");
     disk.create_dir_all(Path::new(snap_dir)).unwrap();
     let peer_urls = vec![super::PEER_URL.to_owned()];
-    let id = state::member_id(&peer_urls, "etcd-cluster", None);
+    let id = pintle_state::member_id(&peer_urls, "etcd-cluster", None);
     let member = Member { id, peer_urls, ..Member::default() };
     let mut store = Store::new(1000);
     let set = |store: &mut Store, path: &str, value: &str| {
@@ -167,8 +167,8 @@ fn write_etcd_2_directory(disk: &SimDisk) {
     set(&mut store, "/1/old", "kept");
 
     let metadata =
-        Metadata { node_id: Some(id.0), cluster_id: Some(state::cluster_id([member.id])) };
-    let disk: Arc<dyn env::Disk> = Arc::new(disk.clone());
+        Metadata { node_id: Some(id.0), cluster_id: Some(pintle_state::cluster_id([member.id])) };
+    let disk: Arc<dyn pintle_env::Disk> = Arc::new(disk.clone());
     let mut wal =
         Wal::create(Arc::clone(&disk), Path::new(wal_dir), &metadata.encode_to_vec()).unwrap();
     let conf_state = raftpb::ConfState { voters: vec![id.0], ..Default::default() };
@@ -177,11 +177,11 @@ fn write_etcd_2_directory(disk: &SimDisk) {
         raftpb::SnapshotMetadata { conf_state: Some(conf_state.clone()), index, term };
     let data = Some(store.snapshot().encode().into());
     let snapshot = raftpb::Snapshot { data, metadata: Some(snapshot_metadata) };
-    wal::snap::save(&*disk, Path::new(snap_dir), &snapshot).unwrap();
+    pintle_wal::snap::save(&*disk, Path::new(snap_dir), &snapshot).unwrap();
     wal.save_snapshot(&walpb::Snapshot { index, term, conf_state: Some(conf_state) }).unwrap();
     let put = request("PUT", "/1/new", "also kept").encode_to_vec();
     let kind = raftpb::EntryType::EntryNormal;
-    let entry = wal::EntryRef { kind, term: 2, index: 8, data: &put };
+    let entry = pintle_wal::EntryRef { kind, term: 2, index: 8, data: &put };
     let hard_state = raftpb::HardState { term, vote: Some(id.0), commit: Some(8) };
     let _ = wal.append(&[entry], Some(hard_state)).unwrap();
     wal.sync().unwrap();
@@ -192,7 +192,8 @@ fn a_data_directory_of_etcd_2_opens_with_all_keys() {
     let disk = SimDisk::new(1);
     write_etcd_2_directory(&disk);
     let mut cluster = TestCluster::new(0);
-    let options = node::Options { enable_v2: true, ..super::options(Path::new("/srv/data")) };
+    let options =
+        pintle_node::Options { enable_v2: true, ..super::options(Path::new("/srv/data")) };
     cluster.add(disk, options);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some());
     let kept = |path: &str, value: &str| (path.to_owned(), value.to_owned());
@@ -236,12 +237,13 @@ fn with_the_v2_api_a_damaged_snapshot_file_is_an_error_or_replaced_by_the_one_be
     cluster.kill(0);
     files().iter().for_each(|path| damage(path));
     let member = &cluster.members[0];
-    let environment = node::Environment {
+    let environment = pintle_node::Environment {
         disk: Arc::new(member.disk.clone()),
         clock: Arc::new(member.clock.clone()),
     };
     let is_refused_as_damage = || {
-        let refused = node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
+        let refused =
+            pintle_node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
         let refused = refused.expect_err("keys would be lost");
         assert!(refused.to_string().contains("v2 API") && refused.is_damage(), "{refused}");
     };
@@ -276,8 +278,9 @@ fn a_member_without_the_v2_api_does_not_start_without_keys_that_others_may_copy(
         member.disk.remove_file(&directory.join(name)).unwrap();
     }
     let (disk, clock) = (Arc::new(member.disk.clone()), Arc::new(member.clock.clone()));
-    let environment = node::Environment { disk, clock };
-    let start = || node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
+    let environment = pintle_node::Environment { disk, clock };
+    let start =
+        || pintle_node::Stepped::bootstrap(&environment, &member.options, 16 << 10).map(drop);
     assert!(!member.options.enable_v2 && start().unwrap_err().is_damage());
     member.disk.remove_file(marker).unwrap();
     start().unwrap();

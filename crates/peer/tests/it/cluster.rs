@@ -1,11 +1,11 @@
 //! Tests of clusters with several members.
 
 use bytes::Bytes;
-use node::{Bootstrap, MemberId, PeerError, PeerTransport as _};
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
-use proto::raftpb;
-use testkit::TempDir;
+use pintle_node::{Bootstrap, MemberId, PeerError, PeerTransport as _};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
+use pintle_proto::raftpb;
+use pintle_testkit::TempDir;
 
 use crate::http_api::{peer_headers, send_request};
 use crate::member::{
@@ -151,17 +151,18 @@ fn members_respond_to_requests_of_other_members() {
         );
     });
     runtime().block_on(async {
-        let dialer = peer::Dialer::default();
+        let dialer = pintle_peer::Dialer::default();
         let (cluster, members_there) =
-            peer::cluster_info::fetch_members_at(&dialer, &leader.url, TEST_TIMEOUT)
+            pintle_peer::cluster_info::fetch_members_at(&dialer, &leader.url, TEST_TIMEOUT)
                 .await
                 .expect("the member responds");
         assert_eq!(cluster, leader.node().cluster_id());
         assert_eq!(members_there, leader.node().membership().list());
         let enabled =
-            peer::cluster_info::fetch_downgrade_enabled(&dialer, &leader.url, TEST_TIMEOUT).await;
+            pintle_peer::cluster_info::fetch_downgrade_enabled(&dialer, &leader.url, TEST_TIMEOUT)
+                .await;
         assert_eq!(enabled, Ok(false));
-        let versions = peer::cluster_info::fetch_version(&dialer, &leader.url, TEST_TIMEOUT)
+        let versions = pintle_peer::cluster_info::fetch_version(&dialer, &leader.url, TEST_TIMEOUT)
             .await
             .expect("the leader responds");
         assert_eq!(versions.server, "3.7.1");
@@ -266,7 +267,7 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     let failure = members[removed].running().failure();
     wait_until("the member to stop", || failure.borrow().is_some());
     let reason = failure.borrow().clone();
-    assert!(matches!(reason.as_deref(), Some(node::Fatal::Removed)), "{reason:?}");
+    assert!(matches!(reason.as_deref(), Some(pintle_node::Fatal::Removed)), "{reason:?}");
     members[leader].put("without it", "v").expect("both members are running");
 
     // Only a removed member receives the statuses 410 and 403.
@@ -300,8 +301,8 @@ fn an_added_member_receives_a_snapshot_and_a_removed_one_stops() {
     assert_eq!(response_to_forwarded.status, 204, "{}", response_to_forwarded.body);
 }
 
-fn to_node_member(member: &proto::etcdserverpb::Member) -> node::Member {
-    node::Member {
+fn to_node_member(member: &pintle_proto::etcdserverpb::Member) -> pintle_node::Member {
+    pintle_node::Member {
         id: MemberId(member.id),
         peer_urls: member.peer_urls.clone(),
         is_learner: member.is_learner,

@@ -6,8 +6,8 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
-use proto::Message as _;
-use proto::raftpb;
+use pintle_proto::Message as _;
+use pintle_proto::raftpb;
 
 /// A request that the fake member has received.
 #[derive(Debug, Clone)]

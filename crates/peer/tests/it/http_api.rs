@@ -3,9 +3,9 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 
-use node::Node;
-use proto::Message as _;
-use proto::raftpb;
+use pintle_node::Node;
+use pintle_proto::Message as _;
+use pintle_proto::raftpb;
 use tokio::time::Instant;
 
 use crate::member::{Member, SHORT_TIMEOUT, Settings, TEST_TIMEOUT, wait_until};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{RealClock, RealDisk};
-use net::{BoundSocket, ConnectionLimit, SocketOptions, Url};
-use node::{
+use pintle_env::{RealClock, RealDisk};
+use pintle_net::{BoundSocket, ConnectionLimit, SocketOptions, Url};
+use pintle_node::{
     Bootstrap, CompactionOptions, Environment, Node, Options, RaftOptions, Running, StorageOptions,
 };
-use peer::{Identity, Server, Transport};
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
-use testkit::{TempDir, free_port};
+use pintle_peer::{Identity, Server, Transport};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RangeRequest};
+use pintle_testkit::{TempDir, free_port};
 use tokio::time::Instant;
 
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -103,10 +103,10 @@ pub(crate) const UNAUTHORIZED_TOKEN: &[u8] = b"nobody";
 /// Allows everything except to the owner of [`UNAUTHORIZED_TOKEN`].
 struct TestAuthorizer;
 
-impl peer::Authorizer for TestAuthorizer {
-    fn authorize_admin(&self, token: Option<Bytes>) -> peer::AuthorizationFuture {
+impl pintle_peer::Authorizer for TestAuthorizer {
+    fn authorize_admin(&self, token: Option<Bytes>) -> pintle_peer::AuthorizationFuture {
         let is_refused = token.is_some_and(|token| token == UNAUTHORIZED_TOKEN);
-        let denied = || node::Error::Rejected(node::Rejected::PermissionDenied);
+        let denied = || pintle_node::Error::Rejected(pintle_node::Rejected::PermissionDenied);
         Box::pin(async move { if is_refused { Err(denied()) } else { Ok(()) } })
     }
 }
@@ -139,7 +139,7 @@ impl Member {
         let running = running.expect("the member starts");
         let node = running.node().clone();
         let identity = Identity {
-            dialer: peer::Dialer::default(),
+            dialer: pintle_peer::Dialer::default(),
             member_id: node.member_id(),
             cluster_id: node.cluster_id(),
             urls: vec![url.to_owned()],
@@ -149,10 +149,10 @@ impl Member {
             write_timeout: connection_timeout,
         };
         let transport = Transport::start(node, identity).expect("a thread starts");
-        running.connect(Arc::clone(&transport) as Arc<dyn node::PeerTransport>);
+        running.connect(Arc::clone(&transport) as Arc<dyn pintle_node::PeerTransport>);
         let limit = ConnectionLimit::Peers;
         let server = Server::new(&transport, Arc::new(TestAuthorizer));
-        server.open(socket, limit, net::Security::Plain).expect("the member is listening");
+        server.open(socket, limit, pintle_net::Security::Plain).expect("the member is listening");
         let (name, url) = (name.to_owned(), url.to_owned());
         Self { name, url, directory, running: Some((running, transport)) }
     }
@@ -201,7 +201,11 @@ impl Member {
         Self::start(&name, bind(&url), &url, None, directory)
     }
 
-    pub(crate) fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<i64, node::Error> {
+    pub(crate) fn put(
+        &self,
+        key: &str,
+        value: impl Into<Bytes>,
+    ) -> Result<i64, pintle_node::Error> {
         let put =
             PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() };
         let request = InternalRaftRequest { put: Some(put), ..Default::default() };

@@ -3,10 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use node::{Bootstrap, PeerTransport as _};
-use proto::Message as _;
-use proto::raftpb::{Entry, Message, MessageType};
-use testkit::TempDir;
+use pintle_node::{Bootstrap, PeerTransport as _};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{Entry, Message, MessageType};
+use pintle_testkit::TempDir;
 use tokio::time::Instant;
 
 use crate::fake_member::FakeMember;
@@ -372,7 +372,7 @@ fn a_member_stops_if_one_other_has_removed_it_even_if_its_leader_has_not() {
     forced.set_response("GET /raft/stream/", gone_response);
     forced.close_stream("message");
     wait_until("the member to stop", || failure.borrow().is_some());
-    assert!(matches!(failure.borrow().as_deref(), Some(node::Fatal::Removed)));
+    assert!(matches!(failure.borrow().as_deref(), Some(pintle_node::Fatal::Removed)));
 }
 
 #[test]

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use api::{BackupListHandler, Code, Status};
-use backup::{Catalog, Position, Routes, Store};
-use proto::pintlepb::{BackupListResponse, BackupRange, BackupTime, NamedBackup};
+use pintle_api::{BackupListHandler, Code, Status};
+use pintle_backup::{Catalog, Position, Routes, Store};
+use pintle_proto::pintlepb::{BackupListResponse, BackupRange, BackupTime, NamedBackup};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use super::Target;
@@ -28,7 +28,7 @@ async fn list_on_thread(
     target: OwnedMutexGuard<Weak<Target>>,
 ) -> anyhow::Result<BackupListResponse> {
     let (reply, result) = oneshot::channel();
-    env::spawn_thread("backup-listing", move || {
+    pintle_env::spawn_thread("backup-listing", move || {
         let Some(store) = target.upgrade().map(|target| target.store.clone()) else { return };
         // The caller may have given up.
         let _ = reply.send(list(&store));
@@ -36,7 +36,7 @@ async fn list_on_thread(
     Ok(result.await.map_err(|_| anyhow::anyhow!("the member stops"))??)
 }
 
-fn list(store: &Store) -> Result<BackupListResponse, backup::Error> {
+fn list(store: &Store) -> Result<BackupListResponse, pintle_backup::Error> {
     let mut catalog = Catalog::read(store)?;
     let broken = catalog.forget_broken_bases(store)?;
     let routes = Routes::find(store, &catalog)?;
@@ -68,7 +68,7 @@ fn list(store: &Store) -> Result<BackupListResponse, backup::Error> {
     Ok(BackupListResponse {
         header: None,
         ranges: ranges.iter().map(|it| range((it.start, it.end))).collect(),
-        gaps: backup::find_gaps(&ranges).into_iter().map(range).collect(),
+        gaps: pintle_backup::find_gaps(&ranges).into_iter().map(range).collect(),
         names: names.collect(),
         problems,
     })

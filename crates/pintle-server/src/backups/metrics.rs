@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
+use pintle_targets::TargetUrl;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
-use targets::TargetUrl;
 
 use super::Target;
 
@@ -71,7 +71,7 @@ pub(super) fn show_health(registry: &Registry, targets: &[Arc<Target>]) {
     let targets = targets.iter().map(Arc::downgrade).collect();
     let [index, overdue] = HEALTH_GAUGES.map(|row| GaugeVec::new(opts(row), &["target"]));
     let health = index.and_then(|index| Ok(Health { targets, gauges: [index, overdue?] }));
-    api::register_metric(registry, health);
+    pintle_api::register_metric(registry, health);
 }
 
 impl Collector for Health {
@@ -93,9 +93,10 @@ impl Collector for Health {
 
 impl Families {
     pub(super) fn new(registry: &Registry) -> Self {
-        let gauge = |row| api::register_metric(registry, GaugeVec::new(opts(row), &["target"]));
+        let gauge =
+            |row| pintle_api::register_metric(registry, GaugeVec::new(opts(row), &["target"]));
         let counter =
-            |row| api::register_metric(registry, IntCounterVec::new(opts(row), &["target"]));
+            |row| pintle_api::register_metric(registry, IntCounterVec::new(opts(row), &["target"]));
         Self { gauges: GAUGES.map(gauge), counters: COUNTERS.map(counter) }
     }
 

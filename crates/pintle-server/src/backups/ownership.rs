@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use backup::{Catalog, Error, Keys, Store, TargetStatus, Uploader};
-use env::{Clock as _, RealClock};
+use pintle_backup::{Catalog, Error, Keys, Store, TargetStatus, Uploader};
+use pintle_env::{Clock as _, RealClock};
 use tokio::runtime::Runtime;
 
 use super::shipping::Member;

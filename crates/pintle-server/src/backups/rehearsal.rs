@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use backup::RunId;
-use env::{Clock as _, Disk as _, RealClock, RealDisk};
-use node::BackupEvent;
+use pintle_backup::RunId;
+use pintle_env::{Clock as _, Disk as _, RealClock, RealDisk};
+use pintle_node::BackupEvent;
 
 use super::{POLL_INTERVAL, Target};
 
@@ -76,12 +76,15 @@ fn check_room(dir: &Path, db_bytes: u64) -> Result<(), String> {
     let needed = 2 * db_bytes + RESERVED_BYTES;
     let space = dir.ancestors().find_map(|dir| RealDisk.space(dir));
     if space.is_some_and(|space| space.available_bytes < needed) {
-        return Err(format!("the disk has less than {} free", goformat::human_bytes(needed)));
+        return Err(format!(
+            "the disk has less than {} free",
+            pintle_goformat::human_bytes(needed)
+        ));
     }
     // Its index is at most as large as that of the member.
     let needed = 2 * resident_bytes().unwrap_or(0) + REHEARSAL_BYTES;
-    match env::memory_limit().is_some_and(|limit| limit < needed) {
-        true => Err(format!("the memory limit is below {}", goformat::human_bytes(needed))),
+    match pintle_env::memory_limit().is_some_and(|limit| limit < needed) {
+        true => Err(format!("the memory limit is below {}", pintle_goformat::human_bytes(needed))),
         false => Ok(()),
     }
 }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
-use api::{BackupClaimHandler, BackupHandler, Code, Status};
-use backup::{Buffer, Shipper, ShipperOptions};
-use env::{Random, RealClock};
-use proto::pintlepb::{BackupClaimResponse, BackupPoint};
+use pintle_api::{BackupClaimHandler, BackupHandler, Code, Status};
+use pintle_backup::{Buffer, Shipper, ShipperOptions};
+use pintle_env::{Random, RealClock};
+use pintle_proto::pintlepb::{BackupClaimResponse, BackupPoint};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -41,7 +41,7 @@ pub(super) fn queue() -> (BackupHandler, BackupClaimHandler, Receiver<Request>) 
         let sender = uploads.clone();
         Box::pin(async move {
             let label = Some(name).filter(|name| !name.is_empty());
-            let checked = label.as_deref().map_or(Ok(()), backup::check_label);
+            let checked = label.as_deref().map_or(Ok(()), pintle_backup::check_label);
             checked.map_err(|problem| Status::new(Code::InvalidArgument, problem.to_string()))?;
             call(sender, |reply| Request::Upload { label, reply }).await
         })

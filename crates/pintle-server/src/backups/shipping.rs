@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use backup::{Error, Merging, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool};
-use env::{Clock as _, Random, RealClock, RealDisk};
-use node::{BackupEvent, Image, Node, PendingImage};
-use proto::etcdserverpb::AlarmType;
+use pintle_backup::{Error, Merging, SearchResult, Shipper, ShipperOptions, ShipperStatus, Spool};
+use pintle_env::{Clock as _, Random, RealClock, RealDisk};
+use pintle_node::{BackupEvent, Image, Node, PendingImage};
+use pintle_proto::etcdserverpb::AlarmType;
 use tokio::runtime::Runtime;
 
 use super::{FLUSH_TIME, POLL_INTERVAL, Target};
@@ -75,7 +75,7 @@ pub(super) fn shipper_options(target: &Target, spool: &str) -> ShipperOptions {
         log_interval: options.log_interval,
         full_interval: options.full_interval,
         max_log_bytes: MAX_LOG_BYTES,
-        object_bytes: backup::object_bytes(),
+        object_bytes: pintle_backup::object_bytes(),
         merging: Merging {
             max_count: MERGED_SEGMENTS,
             // Only a directory lists quickly again once the segments are deleted.
@@ -185,7 +185,7 @@ impl<'a> Turn<'a> {
         if status.bases > before.bases {
             tracing::info!(
                 target = %url,
-                "db-size" = goformat::human_bytes(status.db_bytes),
+                "db-size" = pintle_goformat::human_bytes(status.db_bytes),
                 "uploaded a full backup"
             );
             if !self.target.pause(Duration::ZERO).needs_new_run {
@@ -220,7 +220,7 @@ impl Drop for Turn<'_> {
     }
 }
 
-impl backup::Member for Member<'_> {
+impl pintle_backup::Member for Member<'_> {
     fn applied(&self) -> u64 {
         self.node.backups().applied()
     }

@@ -4,10 +4,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use backup::{Catalog, Error, HistoryId, Retention, Routes, RunId, TargetStatus, UnixMillis};
-use env::{Clock as _, RealClock};
-use node::BackupEvent;
-use targets::TargetUrl;
+use pintle_backup::{
+    Catalog, Error, HistoryId, Retention, Routes, RunId, TargetStatus, UnixMillis,
+};
+use pintle_env::{Clock as _, RealClock};
+use pintle_node::BackupEvent;
+use pintle_targets::TargetUrl;
 use tokio::runtime::Runtime;
 
 use super::{POLL_INTERVAL, Target, ownership};
@@ -118,7 +120,7 @@ impl Turn {
         let Some(last_run) = self.last_run.filter(|_| now >= self.watch_at) else { return false };
         self.watch_at = now + WATCH_INTERVAL;
         // The next check reports an error.
-        backup::has_later_run(&target.store, last_run).unwrap_or(false)
+        pintle_backup::has_later_run(&target.store, last_run).unwrap_or(false)
     }
 }
 
@@ -132,7 +134,8 @@ fn prune(target: &Target, history: HistoryId, only_run: Option<RunId>) -> Result
     let Target { store, options, url, .. } = target;
     let retention = Retention { time: options.retention, daily_bases: options.keep_daily };
     let catalog = Catalog::read_logs_of(store, |run| run.cluster_id == history.cluster_id)?;
-    let mut groups = backup::find_expired(&Routes::find(store, &catalog)?, history, retention)?;
+    let mut groups =
+        pintle_backup::find_expired(&Routes::find(store, &catalog)?, history, retention)?;
     for group in groups.iter_mut().filter(|_| only_run.is_some()) {
         group.retain(|name| RunId::of_object(name) == only_run);
     }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use client::{ClusterClient, Error, User, Watcher};
-use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
-use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
-use proto::mvccpb::{Event, KeyValue, event::EventType};
+use pintle_client::{ClusterClient, Error, User, Watcher};
+use pintle_net::{ClientTls, InitialCluster, Proxies, TlsInfo};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
+use pintle_proto::mvccpb::{Event, KeyValue, event::EventType};
 
 use super::registry::{
     RegisteredMembers, member_key, members_prefix, parse_size, size_key, trimmed_text,
@@ -71,7 +71,9 @@ pub(super) enum DiscoveryError {
 
 /// Builds the client's TLS settings. As in etcd, an endpoint without a scheme is dialled with TLS
 /// if any TLS option is set, whatever `--discovery-insecure-transport` says.
-pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::DialOptions, String> {
+pub(super) fn tls(
+    config: &pintle_config::DiscoveryTls,
+) -> Result<pintle_client::DialOptions, String> {
     let info = TlsInfo {
         cert_file: config.cert.clone(),
         key_file: config.key.clone(),
@@ -81,7 +83,7 @@ pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::DialOptions, 
     };
     let by_default = !config.insecure_transport || info != TlsInfo::default();
     let client = ClientTls::new(&info, &["h2"]).map_err(|error| error.to_string())?;
-    Ok(client::DialOptions {
+    Ok(pintle_client::DialOptions {
         client: Some(client),
         by_default,
         proxies: Proxies::for_grpc(),
@@ -91,14 +93,14 @@ pub(super) fn tls(config: &config::DiscoveryTls) -> Result<client::DialOptions, 
 
 /// A client of the discovery service.
 pub(super) struct DiscoveryClient<'a> {
-    config: &'a config::DiscoveryConfig,
+    config: &'a pintle_config::DiscoveryConfig,
     client: ClusterClient,
     backoff: Backoff,
 }
 
 impl<'a> DiscoveryClient<'a> {
-    pub(super) fn new(config: &'a config::DiscoveryConfig) -> Result<Self, String> {
-        let options = client::Options {
+    pub(super) fn new(config: &'a pintle_config::DiscoveryConfig) -> Result<Self, String> {
+        let options = pintle_client::Options {
             endpoints: config.endpoints.clone(),
             // As in etcd, zero means no timeout.
             dial_timeout: if config.dial_timeout.is_zero() {
@@ -182,7 +184,7 @@ impl<'a> DiscoveryClient<'a> {
         };
         let size = parse_size(&String::from_utf8_lossy(&size.value))?;
         let prefix = members_prefix(&self.config.token);
-        let (key, range_end) = proto::key_range::with_prefix(prefix.clone().into());
+        let (key, range_end) = pintle_proto::key_range::with_prefix(prefix.clone().into());
         let response =
             self.client.read(&RangeRequest { key, range_end, ..Default::default() }).await;
         let message = "failed to get cluster members from discovery service";
@@ -298,7 +300,7 @@ fn user(name: &str, password: &str) -> Option<User> {
 #[cfg(test)]
 mod tests {
     use super::{tls, user};
-    use config::DiscoveryTls;
+    use pintle_config::DiscoveryTls;
 
     #[test]
     fn reads_the_password_behind_the_name_or_from_its_own_option() {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use net::{DnsLookup, InitialCluster, Url};
-use node::{Bootstrap, Member, MemberId, SERVER_VERSION};
-use peer::cluster_info::Versions;
+use pintle_net::{DnsLookup, InitialCluster, Url};
+use pintle_node::{Bootstrap, Member, MemberId, SERVER_VERSION};
+use pintle_peer::cluster_info::Versions;
 
 use super::remote_cluster::{self, MemberUrls, RemoteCluster};
 use super::url_resolver::UrlResolver;
@@ -106,7 +106,7 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
 /// Returns whether two members have the same peer URLs, without resolving names.
 fn has_equal_urls(one: &Member, other: &Member) -> bool {
     match (parse_urls(&one.peer_urls), parse_urls(&other.peer_urls)) {
-        (Ok(one), Ok(other)) => net::find_url_difference(&one, &other).is_none(),
+        (Ok(one), Ok(other)) => pintle_net::find_url_difference(&one, &other).is_none(),
         _ => false,
     }
 }

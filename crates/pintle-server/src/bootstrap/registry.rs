@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use net::{InitialCluster, UrlError};
-use proto::mvccpb::KeyValue;
+use pintle_net::{InitialCluster, UrlError};
+use pintle_proto::mvccpb::KeyValue;
 
 use super::discovery::DiscoveryError;
 
@@ -32,7 +32,7 @@ pub(super) fn member_key(token: &str, id: &str) -> String {
 }
 
 fn registry_key(token: &str, rest: &str) -> String {
-    urltext::clean_path(&format!("{REGISTRY}/{token}/{rest}")).into_owned()
+    pintle_urltext::clean_path(&format!("{REGISTRY}/{token}/{rest}")).into_owned()
 }
 
 /// Parses the size of a cluster.

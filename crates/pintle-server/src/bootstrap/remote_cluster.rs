@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use node::{Member, MemberId};
-use peer::cluster_info::{self, Versions};
-use peer::{Dialer, RequestError};
+use pintle_node::{Member, MemberId};
+use pintle_peer::cluster_info::{self, Versions};
+use pintle_peer::{Dialer, RequestError};
 use tokio::task::JoinSet;
 
 /// A member's id and peer URLs.
@@ -19,8 +19,9 @@ pub(super) struct RemoteCluster {
 }
 
 /// Converts a member of a list that another member has sent.
-pub(crate) fn member_from(member: proto::etcdserverpb::Member) -> Member {
-    let proto::etcdserverpb::Member { id, name, peer_urls, client_urls, is_learner } = member;
+pub(crate) fn member_from(member: pintle_proto::etcdserverpb::Member) -> Member {
+    let pintle_proto::etcdserverpb::Member { id, name, peer_urls, client_urls, is_learner } =
+        member;
     Member { id: MemberId(id), name, peer_urls, client_urls, is_learner }
 }
 

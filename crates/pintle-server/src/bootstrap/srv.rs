@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use config::SrvConfig;
-use net::{DnsLookup, InitialCluster, Scheme};
+use pintle_config::SrvConfig;
+use pintle_net::{DnsLookup, InitialCluster, Scheme};
 
 use super::Bootstrapper;
 
@@ -58,7 +58,7 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
             "service-name" = service,
             "server-name" = self.config.name,
             "discovery-srv" = srv.domain,
-            "advertise-peer-urls" = ?logging::list(&self.config.advertise.peer),
+            "advertise-peer-urls" = ?pintle_logging::list(&self.config.advertise.peer),
             "found-cluster" = ?found.as_deref().unwrap_or_default(),
             error = found.as_ref().err(),
             "{message}"

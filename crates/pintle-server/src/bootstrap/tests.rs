@@ -4,10 +4,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use config::MemberConfig;
-use config::options::command_line::{Parsed, parse};
-use net::{DnsError, DnsLookup, SrvRecord, SrvResolver};
-use node::{Bootstrap, MemberId};
+use pintle_config::MemberConfig;
+use pintle_config::options::command_line::{Parsed, parse};
+use pintle_net::{DnsError, DnsLookup, SrvRecord, SrvResolver};
+use pintle_node::{Bootstrap, MemberId};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
@@ -63,8 +63,8 @@ async fn bootstrap_with(
     lookup: &FakeDns,
 ) -> (Result<Bootstrap, String>, Vec<String>) {
     let config = config(line);
-    let log = logging::Capture::start();
-    let dialer = &peer::Dialer::default();
+    let log = pintle_logging::Capture::start();
+    let dialer = &pintle_peer::Dialer::default();
     let bootstrapper = Bootstrapper { config: &config, lookup, dialer };
     let outcome = match bootstrapper.resolve_cluster().await {
         Ok(first) => bootstrapper.bootstrap(&first).await.map_err(|failure| failure.to_string()),
@@ -283,7 +283,7 @@ async fn bootstrap_beside(first: &str, state: &str) -> (Result<Bootstrap, String
 
 #[tokio::test]
 async fn a_new_cluster_needs_no_answer_of_the_other_members() {
-    let url = format!("http://127.0.0.1:{}", testkit::free_port());
+    let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
     let (outcome, messages) = bootstrap_beside(&url, "new").await;
     let Ok(Bootstrap::New { members }) = outcome else { panic!("{outcome:?}") };
     assert!(members.is_sorted_by_key(|member| member.id));
@@ -350,7 +350,7 @@ async fn a_joining_member_finds_equal_urls_whatever_the_name_server_says() {
             "--initial-cluster-state=existing",
         ];
         let config = config(&line);
-        let (lookup, dialer) = (&FakeDns::of(known), &peer::Dialer::default());
+        let (lookup, dialer) = (&FakeDns::of(known), &pintle_peer::Dialer::default());
         let bootstrapper = Bootstrapper { config: &config, lookup, dialer };
         let spec = bootstrapper.resolve_cluster().await.expect("the options are valid");
         let Bootstrap::New { members: local } =
@@ -416,7 +416,7 @@ async fn refuses_to_join_with_etcds_texts() {
 #[tokio::test]
 async fn a_joining_member_needs_one_good_answer() {
     // No other member is reachable.
-    let silent = format!("http://127.0.0.1:{}", testkit::free_port());
+    let silent = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
     let (outcome, messages) = bootstrap_beside(&silent, "existing").await;
     assert_eq!(
         outcome.expect_err("no member responds"),

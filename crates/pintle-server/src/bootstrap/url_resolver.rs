@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use net::{DnsLookup, Url};
+use pintle_net::{DnsLookup, Url};
 use tokio::time::Instant;
 
 use super::Bootstrapper;
@@ -27,14 +27,14 @@ impl<L: DnsLookup> UrlResolver<'_, L> {
     /// Checks that both lists have the same URLs in any order. The error names the difference. Only
     /// the URLs that differ as written are resolved.
     pub(super) async fn check_equal(&self, one: &[Url], other: &[Url]) -> Result<(), String> {
-        match net::find_url_difference(one, other) {
+        match pintle_net::find_url_difference(one, other) {
             None => return Ok(()),
             Some(difference) if one.len() != other.len() => return Err(difference),
             Some(_) => {}
         }
-        let (one, other) = net::without_common_urls(one, other);
+        let (one, other) = pintle_net::without_common_urls(one, other);
         let (one, other) = (self.resolve_all(&one).await?, self.resolve_all(&other).await?);
-        net::find_url_difference(&one, &other).map_or(Ok(()), Err)
+        pintle_net::find_url_difference(&one, &other).map_or(Ok(()), Err)
     }
 
     async fn resolve_all(&self, urls: &[Url]) -> Result<Vec<Url>, String> {

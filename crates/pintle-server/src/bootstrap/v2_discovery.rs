@@ -6,10 +6,10 @@
 //!   URL/ID              name=url,name=url of a member
 //! ```
 
-use client::{DialOptions, HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
-use config::V2DiscoveryConfig;
 use http::Method;
-use net::{ClientTls, InitialCluster, Proxies, TlsInfo};
+use pintle_client::{DialOptions, HttpClient, HttpOptions, V2Error, V2Event, V2Node, V2Response};
+use pintle_config::V2DiscoveryConfig;
+use pintle_net::{ClientTls, InitialCluster, Proxies, TlsInfo};
 
 use super::DiscoveryFailure;
 use super::discovery::{Backoff, DiscoveryError, RegistryState};
@@ -49,15 +49,15 @@ impl V2DiscoveryClient {
         if !config.proxy.is_empty() {
             proxies = Proxies::only(&config.proxy)
                 .map_err(|reason| format!("discovery: invalid --discovery-proxy: {reason}"))?;
-            let url = net::loggable_proxy_url(&config.proxy);
+            let url = pintle_net::loggable_proxy_url(&config.proxy);
             tracing::info!("proxy-url" = url, "running proxy with discovery");
         }
         let tls =
             DialOptions { client: Some(tls), by_default: false, proxies, remote_address: None };
         let client = HttpClient::new(vec![server.to_owned()], HttpOptions { tls, user: None });
         let client = client.map_err(|error| invalid(&error.to_string()))?;
-        let directory = urltext::clean_path(&path).into_owned();
-        let own_key = urltext::clean_path(&format!("{directory}/{id}")).into_owned();
+        let directory = pintle_urltext::clean_path(&path).into_owned();
+        let own_key = pintle_urltext::clean_path(&format!("{directory}/{id}")).into_owned();
         let server = server.to_owned();
         Ok(Self { client, server, directory, own_key, backoff: Backoff::default() })
     }
@@ -134,7 +134,8 @@ impl V2DiscoveryClient {
         for V2Node { key, value, created_index, .. } in nodes {
             let id = last_element(&key);
             if id != CONFIG {
-                let key = urltext::clean_path(&format!("{}/{id}", self.directory)).into_owned();
+                let key =
+                    pintle_urltext::clean_path(&format!("{}/{id}", self.directory)).into_owned();
                 registered.insert(key, value.unwrap_or_default(), to_revision(created_index));
             }
         }
@@ -241,7 +242,9 @@ fn split_url(url: &str) -> Option<(&str, String)> {
     let host_len = rest.find('/').unwrap_or(rest.len());
     let (server, path) = url.split_at(url.len() - rest.len() + host_len);
     let is_valid = ["http", "https"].contains(&scheme) && host_len > 0;
-    is_valid.then(|| (server, String::from_utf8_lossy(&urltext::unescape_valid(path)).into_owned()))
+    is_valid.then(|| {
+        (server, String::from_utf8_lossy(&pintle_urltext::unescape_valid(path)).into_owned())
+    })
 }
 
 /// Parses a response. A server that fails, for example because it has no leader, may recover. One

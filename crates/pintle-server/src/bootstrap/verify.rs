@@ -1,6 +1,6 @@
 //! Consistency checks of the options that name the initial members.
 
-use net::{DnsLookup, InitialCluster};
+use pintle_net::{DnsLookup, InitialCluster};
 
 use super::Bootstrapper;
 
@@ -52,7 +52,9 @@ impl<L: DnsLookup> Bootstrapper<'_, L> {
         advertised.sort();
         let in_cluster = cluster.urls_of(name).unwrap_or_default();
         let equal = self.url_resolver().check_equal(&advertised, in_cluster).await;
-        equal.map_err(|reason| net::explain_url_difference(name, &advertised, in_cluster, &reason))
+        equal.map_err(|reason| {
+            pintle_net::explain_url_difference(name, &advertised, in_cluster, &reason)
+        })
     }
 }
 

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::{ClusterClient, Error, User};
-use config::MemberConfig;
-use net::{ClientTls, TlsInfo, Url};
-use node::rejoin::{MemberList, Quorum};
-use node::{Member, MemberId};
-use peer::Dialer;
-use proto::Code;
-use proto::Rpc;
-use proto::etcdserverpb::{
+use pintle_client::{ClusterClient, Error, User};
+use pintle_config::MemberConfig;
+use pintle_net::{ClientTls, TlsInfo, Url};
+use pintle_node::rejoin::{MemberList, Quorum};
+use pintle_node::{Member, MemberId};
+use pintle_peer::Dialer;
+use pintle_proto::Code;
+use pintle_proto::Rpc;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, AuthStatusRequest, AuthUserListRequest, MemberAddRequest,
     MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     RangeRequest, StatusRequest, StatusResponse,
@@ -29,7 +29,7 @@ const TWIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A client with the credentials of the `--join-*` options.
 pub(super) struct Admin {
     /// Without endpoints and user.
-    options: client::Options,
+    options: pintle_client::Options,
     /// The reason why the files for TLS cannot be used. A member with data starts without them.
     tls_problem: Option<String>,
     user: Option<(String, PathBuf)>,
@@ -51,7 +51,7 @@ impl Admin {
         let describe =
             |error| format!("cannot use --join-cert, --join-key or --join-cacert: {error}");
         let tls_problem = tls.as_ref().err().map(describe);
-        let options = client::Options {
+        let options = pintle_client::Options {
             endpoints: Vec::new(),
             dial_timeout: timeout,
             request_timeout: timeout * 2,
@@ -59,7 +59,10 @@ impl Admin {
             keepalive_timeout: Duration::ZERO,
             user: None,
             // No proxy: one that is set for backups or discovery may not reach the client URLs.
-            tls: client::DialOptions { client: tls.ok(), ..client::DialOptions::default() },
+            tls: pintle_client::DialOptions {
+                client: tls.ok(),
+                ..pintle_client::DialOptions::default()
+            },
         };
         let has_client_tls = config.advertise.client.iter().any(|url| url.scheme().is_secure());
         let user = config.healing.user.clone();
@@ -86,7 +89,8 @@ impl Admin {
         }
         let (endpoints, mut options) = (vec![url], self.options.clone());
         options.tls.remote_address = remote_address;
-        ClusterClient::pick_first(client::Options { endpoints, user, ..options }).map_err(explain)
+        ClusterClient::pick_first(pintle_client::Options { endpoints, user, ..options })
+            .map_err(explain)
     }
 
     /// Returns the user with which this member may log in at a URL.
@@ -333,7 +337,7 @@ fn read_password(file: &Path) -> Result<String, String> {
 
 /// Returns the TLS settings for client URLs. Those of the peers are the default.
 fn tls_info(config: &MemberConfig, peer_tls: &TlsInfo) -> TlsInfo {
-    let config::Healing { cert, key, cacert, .. } = config.healing.clone();
+    let pintle_config::Healing { cert, key, cacert, .. } = config.healing.clone();
     let mut info = match (cert.is_empty(), config.tls.peer.is_empty()) {
         (true, false) => peer_tls.clone(),
         _ => TlsInfo { cert_file: cert, key_file: key, ..TlsInfo::default() },
@@ -363,7 +367,7 @@ mod tests {
             ("http://localhost:2379", true, false),
             ("http://other:2379", false, false),
         ] {
-            let member = proto::etcdserverpb::Member {
+            let member = pintle_proto::etcdserverpb::Member {
                 peer_urls: vec!["http://m1:2380".to_owned()],
                 client_urls: vec![url.to_owned()],
                 ..Default::default()
@@ -376,7 +380,7 @@ mod tests {
 
     #[test]
     fn a_password_is_one_line_as_editors_save_it() {
-        let dir = testkit::TempDir::new("password");
+        let dir = pintle_testkit::TempDir::new("password");
         let read = |bytes: &[u8]| {
             std::fs::write(dir.join("file"), bytes).unwrap();
             read_password(&dir.join("file"))

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use config::MemberConfig;
-use datadir::MemberDir;
+use pintle_config::MemberConfig;
+use pintle_datadir::MemberDir;
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statx};
 
 /// The directories in that of the member are renamed. A separate one for the log stays in place.
@@ -43,7 +43,7 @@ fn check_movable(dir: &Path) -> Result<(), String> {
             "{shown} is a mount point, and cannot be replaced: use a subdirectory"
         ));
     }
-    check_writable(dir, datadir::parent(dir))
+    check_writable(dir, pintle_datadir::parent(dir))
 }
 
 /// Checks that files can be created in `place`, which the replacement of `dir` needs.
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_linked_log_is_a_separate_one() {
-        let dir = testkit::TempDir::new("directories");
+        let dir = pintle_testkit::TempDir::new("directories");
         let wal_dir = dir.join("member/wal");
         assert_eq!(separate_wal_dir(dir.path(), wal_dir.clone()), None);
         std::fs::create_dir(dir.join("member")).unwrap();
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_directory_may_be_missing_or_a_link_but_no_mount_point() {
-        let dir = testkit::TempDir::new("directories");
+        let dir = pintle_testkit::TempDir::new("directories");
         assert_eq!(check_movable(&dir.join("missing/wal")), Ok(()));
         std::os::unix::fs::symlink(dir.path(), dir.join("link")).unwrap();
         assert_eq!(check_movable(&dir.join("link")), Ok(()));

@@ -1,9 +1,9 @@
 //! The end of a join, while the member runs: its promotion, and the alarms of its old id.
 
-use config::MemberConfig;
-use node::rejoin::Promotion;
-use node::{Fatal, MemberId, Node};
-use peer::Dialer;
+use pintle_config::MemberConfig;
+use pintle_node::rejoin::Promotion;
+use pintle_node::{Fatal, MemberId, Node};
+use pintle_peer::Dialer;
 use prometheus::IntGauge;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -121,7 +121,7 @@ fn stay_learner(node: &Node) {
         "pintle_member_stays_learner",
         "Whether this member stays a learner, because the cluster has --max-voters voters.",
     );
-    api::register_metric(node.metrics_registry(), gauge).set(1);
+    pintle_api::register_metric(node.metrics_registry(), gauge).set(1);
     tracing::info!(
         voters = own_list(node).voters().count(),
         option = "--max-voters",

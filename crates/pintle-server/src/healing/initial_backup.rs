@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use backup::{Catalog, DbFile, Keys, NewestPoint, Plan, Point, Restore, Routes, Store};
-use config::MemberConfig;
-use env::{Clock as _, Disk, RealClock, RealDisk};
-use node::Member;
-use node::rejoin::Policy;
-use peer::{Dialer, cluster_info};
-use restore::{RestoreOptions, restore_with_db, shared_revision};
-use targets::TargetUrl;
+use pintle_backup::{Catalog, DbFile, Keys, NewestPoint, Plan, Point, Restore, Routes, Store};
+use pintle_config::MemberConfig;
+use pintle_env::{Clock as _, Disk, RealClock, RealDisk};
+use pintle_node::Member;
+use pintle_node::rejoin::Policy;
+use pintle_peer::{Dialer, cluster_info};
+use pintle_restore::{RestoreOptions, restore_with_db, shared_revision};
+use pintle_targets::TargetUrl;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ pub(super) fn open_store(config: &MemberConfig, url: &TargetUrl) -> Result<Store
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let report =
         |reason: &str| tracing::warn!(reason, "a request for the initial backup has failed");
-    let target = targets::open_for_reading(url, &disk, report);
+    let target = pintle_targets::open_for_reading(url, &disk, report);
     let target = target.map_err(|problem| format!("--initial-backup {problem}"))?;
     Ok(Store::new(target, keys).with_place(url.place()))
 }
@@ -177,14 +177,15 @@ fn spawn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> std::io::Result<oneshot::Receiver<T>> {
     let (sender, result) = oneshot::channel();
-    env::spawn_thread("initial-backup", move || drop(sender.send(work())))?;
+    pintle_env::spawn_thread("initial-backup", move || drop(sender.send(work())))?;
     Ok(result)
 }
 
 /// Returns the newest point of all targets, if its replay passes through the ends of the others.
 /// `given` is the token in the options.
 fn find_newest(initial: &Source, others: &[OtherTarget], given: &str) -> Result<Found, String> {
-    let first = NewestPoint::find(&initial.store).and_then(|it| it.ok_or(backup::Error::Empty));
+    let first =
+        NewestPoint::find(&initial.store).and_then(|it| it.ok_or(pintle_backup::Error::Empty));
     let mut points = vec![(initial, first.map_err(describe)?)];
     for other in others {
         points.extend(other.find_newest()?.map(|point| (&other.source, point)));
@@ -247,10 +248,14 @@ impl OtherTarget {
     }
 }
 
-fn describe(error: backup::Error) -> String {
+fn describe(error: pintle_backup::Error) -> String {
     match error {
-        backup::Error::Empty => format!("{error}, or form an empty cluster without this option"),
-        backup::Error::Disputed(_) | backup::Error::Emptied | backup::Error::NewerData { .. } => {
+        pintle_backup::Error::Empty => {
+            format!("{error}, or form an empty cluster without this option")
+        }
+        pintle_backup::Error::Disputed(_)
+        | pintle_backup::Error::Emptied
+        | pintle_backup::Error::NewerData { .. } => {
             format!("`pintle backup restore` has to do it: {error}")
         }
         _ => error.to_string(),
@@ -321,7 +326,7 @@ impl FormerCluster {
         let urls: Vec<_> = urls.map(ToString::to_string).collect();
         let voters = members.iter().filter(|member| !member.is_learner);
         let (kept, missing): (Vec<_>, Vec<_>) =
-            voters.partition(|member| net::have_common_url(&member.peer_urls, &urls));
+            voters.partition(|member| pintle_net::have_common_url(&member.peer_urls, &urls));
         let missing: Vec<_> = missing.iter().flat_map(|member| member.peer_urls.clone()).collect();
         for url in &missing {
             let asked = cluster_info::fetch_members_at(&self.dialer, url, ANSWER_TIME);

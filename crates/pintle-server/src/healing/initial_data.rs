@@ -1,7 +1,7 @@
 //! The data with which all initial members form their cluster, if the options name some.
 
-use config::MemberConfig;
-use peer::Dialer;
+use pintle_config::MemberConfig;
+use pintle_peer::Dialer;
 
 use super::initial_backup::InitialBackup;
 use super::initial_snapshot::InitialSnapshot;

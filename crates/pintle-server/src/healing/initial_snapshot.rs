@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use config::MemberConfig;
-use env::{Disk, RealDisk};
-use restore::{RestoreOptions, Steps};
+use pintle_config::MemberConfig;
+use pintle_env::{Disk, RealDisk};
+use pintle_restore::{RestoreOptions, Steps};
 
 use crate::bootstrap::ClusterSpec;
 
@@ -41,7 +41,7 @@ impl InitialSnapshot {
         let options = restore_options(config, &self.cluster, self.cluster.token.clone());
         let options = RestoreOptions { snapshot: self.path, ..options };
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let warnings = restore::restore(&disk, &options, restore_steps());
+        let warnings = pintle_restore::restore(&disk, &options, restore_steps());
         for warning in
             warnings.with_context(|| format!("cannot restore --initial-snapshot {shown}"))?
         {
@@ -66,7 +66,7 @@ pub(super) fn restore_options(
         cluster_token,
         peer_urls: config.advertise.peer.clone(),
         skip_hash_check: false,
-        bump_revision: restore::SAFE_BUMP,
+        bump_revision: pintle_restore::SAFE_BUMP,
     }
 }
 
@@ -78,14 +78,14 @@ pub(super) fn restore_steps() -> Steps<'static> {
 /// Reads the whole file, and checks its checksum as a restore does.
 pub(super) fn verify_file(path: &Path) -> Result<(), String> {
     check_file(path)?;
-    restore::verify_checksum(&RealDisk, path)
+    pintle_restore::verify_checksum(&RealDisk, path)
         .map_err(|error| format!("cannot restore --initial-snapshot {}: {error}", path.display()))
 }
 
 /// Checks that the file can be read and ends with a checksum.
 fn check_file(path: &Path) -> Result<(), String> {
     let problem = match File::open(path).and_then(|file| file.metadata()) {
-        Ok(file) if restore::has_checksum(file.len()) => return Ok(()),
+        Ok(file) if pintle_restore::has_checksum(file.len()) => return Ok(()),
         Ok(_) => "it does not end with a checksum: it is cut off, or is not from `snapshot save`",
         Err(error) => &error.to_string(),
     };

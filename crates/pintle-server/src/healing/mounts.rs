@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
-use config::MemberConfig;
+use pintle_config::MemberConfig;
 
 /// The number of symbolic links that Linux follows in one path.
 const MAX_LINKS: usize = 40;
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_link_into_the_missing_volume_is_followed() {
-        let dir = testkit::TempDir::new("mounts");
+        let dir = pintle_testkit::TempDir::new("mounts");
         std::fs::create_dir(dir.join("volume")).unwrap();
         std::os::unix::fs::symlink("volume/data", dir.join("link")).unwrap();
         let wanted = format!("/dev/b {} ext4", dir.join("volume").display());

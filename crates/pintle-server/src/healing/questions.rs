@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use config::MemberConfig;
-use env::{Disk as _, RealDisk};
 use http::StatusCode;
-use net::{DnsLookup as _, SystemDns, Url};
-use node::rejoin::{Answer, Answers, DataState, MemberList, NoQuorum, Quorum, choose_cluster};
-use peer::{Dialer, cluster_info, member_status};
-use proto::etcdserverpb::StatusResponse;
+use pintle_config::MemberConfig;
+use pintle_env::{Disk as _, RealDisk};
+use pintle_net::{DnsLookup as _, SystemDns, Url};
+use pintle_node::rejoin::{
+    Answer, Answers, DataState, MemberList, NoQuorum, Quorum, choose_cluster,
+};
+use pintle_peer::{Dialer, cluster_info, member_status};
+use pintle_proto::etcdserverpb::StatusResponse;
 use tokio::task::JoinSet;
 
 use super::admin::Admin;
@@ -199,7 +201,10 @@ impl<'a> Questions<'a> {
     }
 
     /// Returns these members with the way to their peer URLs.
-    pub(super) fn peers<'m>(&self, members: impl IntoIterator<Item = &'m node::Member>) -> Peers {
+    pub(super) fn peers<'m>(
+        &self,
+        members: impl IntoIterator<Item = &'m pintle_node::Member>,
+    ) -> Peers {
         let members = members.into_iter().cloned().collect();
         Peers { members, dialer: self.dialer.clone(), timeout: self.timeout() }
     }
@@ -289,9 +294,9 @@ impl<'a> Questions<'a> {
         if let Some(space) = space.filter(|space| space.available_bytes < needed) {
             return Err(format!(
                 "the data of the cluster needs {}, and {} has {} free: enlarge its volume",
-                goformat::human_bytes(needed),
+                pintle_goformat::human_bytes(needed),
                 data_dir.display(),
-                goformat::human_bytes(space.available_bytes)
+                pintle_goformat::human_bytes(space.available_bytes)
             ));
         }
         // Each question to a member that hangs would take seconds.
@@ -386,7 +391,7 @@ async fn ask_peer(
     };
     let is_missing = |(cluster_id, id): &(u64, u64)| {
         let list = list.as_ref().filter(|list| list.cluster_id == *cluster_id);
-        list.is_some_and(|list| !list.has(node::MemberId(*id)))
+        list.is_some_and(|list| !list.has(pintle_node::MemberId(*id)))
     };
     let knows_removal = match own_ids.filter(is_missing) {
         Some(ids) => cluster_info::knows_removal(dialer, url, ids, timeout).await,
@@ -401,20 +406,20 @@ async fn is_port_closed(dialer: &Dialer, url: &str) -> bool {
         // A refusal would come from the firewall that makes the proxy necessary.
         return false;
     }
-    let connected = tokio::time::timeout(REFUSAL_TIMEOUT, net::Stream::connect(&url)).await;
+    let connected = tokio::time::timeout(REFUSAL_TIMEOUT, pintle_net::Stream::connect(&url)).await;
     matches!(connected, Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused)
 }
 
 pub(super) fn member_list(
     cluster_id: u64,
-    members: Vec<proto::etcdserverpb::Member>,
+    members: Vec<pintle_proto::etcdserverpb::Member>,
 ) -> MemberList {
     MemberList { cluster_id, members: members.into_iter().map(bootstrap::member_from).collect() }
 }
 
 #[cfg(test)]
 mod tests {
-    use node::rejoin::PeerStatus;
+    use pintle_node::rejoin::PeerStatus;
 
     use super::*;
 
@@ -423,7 +428,7 @@ mod tests {
     fn answer(url: &str, process: Option<u64>, cluster_id: u64, has_served: bool) -> Answer {
         let peer_urls = vec![ORIGINAL.to_owned()];
         let client_urls = if has_served { peer_urls.clone() } else { Vec::new() };
-        let members = vec![node::Member { peer_urls, client_urls, ..Default::default() }];
+        let members = vec![pintle_node::Member { peer_urls, client_urls, ..Default::default() }];
         let status = process.map(|process_id| PeerStatus { process_id, ..PeerStatus::default() });
         Answer::new(url.to_owned(), status, Some(MemberList { cluster_id, members }))
     }

@@ -10,10 +10,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use config::{ClusterState, MemberConfig};
-use node::rejoin::{Answers, StreamRequest, check_replaceable};
-use node::{MemberId, Node};
-use peer::Dialer;
+use pintle_config::{ClusterState, MemberConfig};
+use pintle_node::rejoin::{Answers, StreamRequest, check_replaceable};
+use pintle_node::{MemberId, Node};
+use pintle_peer::Dialer;
 use prometheus::{IntCounter, IntGauge};
 use tokio::time::{Instant, sleep};
 
@@ -49,8 +49,8 @@ impl HealingMetrics {
     }
 
     pub(super) fn register(&self, node: &Node) {
-        api::register_metric(node.metrics_registry(), Ok(self.rejoins.clone()));
-        api::register_metric(node.metrics_registry(), Ok(self.is_ready.clone())).set(0);
+        pintle_api::register_metric(node.metrics_registry(), Ok(self.rejoins.clone()));
+        pintle_api::register_metric(node.metrics_registry(), Ok(self.is_ready.clone())).set(0);
     }
 }
 
@@ -106,7 +106,7 @@ impl Healer {
             return Err("--force-new-cluster is still set: remove the option".to_owned());
         }
         let urls = urls_in_options(config).await;
-        logging::silenced(check_initial_members(config))
+        pintle_logging::silenced(check_initial_members(config))
             .await
             .map_err(|error| error.to_string())?;
         let questions = Questions::new(config, dialer.clone(), urls.into_iter());

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use client::{ClusterClient, Error};
-use node::Member;
-use peer::{Dialer, member_status};
-use proto::Code;
-use proto::pintlepb::ProcessRequest;
+use pintle_client::{ClusterClient, Error};
+use pintle_node::Member;
+use pintle_peer::{Dialer, member_status};
+use pintle_proto::Code;
+use pintle_proto::pintlepb::ProcessRequest;
 
 /// The members of a cluster, and the way to their peer URLs.
 #[derive(Clone)]

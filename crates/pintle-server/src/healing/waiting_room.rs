@@ -13,10 +13,10 @@ use http::{Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use net::{BoundSocket, Connection, ConnectionLimit, Security};
-use node::MemberId;
-use node::rejoin::{Answers, PeerStatus, Policy, StreamRequest};
-use peer::member_status;
+use pintle_net::{BoundSocket, Connection, ConnectionLimit, Security};
+use pintle_node::MemberId;
+use pintle_node::rejoin::{Answers, PeerStatus, Policy, StreamRequest};
+use pintle_peer::member_status;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -109,7 +109,7 @@ impl WaitingRoom {
             SocketKind::Client => &mut self.clients,
             SocketKind::Peer | SocketKind::Metrics => &mut self.peers_and_metrics,
         };
-        tasks.spawn(net::accept_loop(listener, std::future::pending::<()>(), serve, |_| {}));
+        tasks.spawn(pintle_net::accept_loop(listener, std::future::pending::<()>(), serve, |_| {}));
         Ok(())
     }
 
@@ -154,8 +154,11 @@ async fn serve_connection(
 ) {
     let Some(accepted) = security.secure(connection.stream, connection.peer).await else { return };
     let service = service_fn(|request| {
-        if let Some(call) = peer::stream_request(&request).filter(|_| kind == SocketKind::Peer) {
-            let url = peer::peer_urls(request.headers()).into_iter().next().unwrap_or_default();
+        if let Some(call) =
+            pintle_peer::stream_request(&request).filter(|_| kind == SocketKind::Peer)
+        {
+            let url =
+                pintle_peer::peer_urls(request.headers()).into_iter().next().unwrap_or_default();
             state.send_modify(|state| {
                 state.record(call, Instant::now());
                 if state.callers.len() < MAX_STREAM_REQUESTS {

@@ -3,9 +3,9 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
-use cli::Flags;
-use goformat::os_error_text;
-use net::{DnsLookup, SrvRecord, host_port};
+use pintle_cli::Flags;
+use pintle_goformat::os_error_text;
+use pintle_net::{DnsLookup, SrvRecord, host_port};
 use tokio::time::timeout;
 
 use super::CommandError;
@@ -65,7 +65,7 @@ pub(crate) async fn srv_endpoints<L: DnsLookup>(
         false => {
             tracing::warn!(
                 "srv-server" = domain,
-                endpoints = ?logging::list(valid.iter().map(|endpoint| &endpoint.url)),
+                endpoints = ?pintle_logging::list(valid.iter().map(|endpoint| &endpoint.url)),
                 error = problems.join(","),
                 "failed to validate discovered endpoints"
             );
@@ -75,7 +75,7 @@ pub(crate) async fn srv_endpoints<L: DnsLookup>(
 }
 
 fn log_endpoints(message: &str, domain: &str, endpoints: &[SrvEndpoint]) {
-    let endpoints = logging::list(endpoints.iter().map(|endpoint| &endpoint.url));
+    let endpoints = pintle_logging::list(endpoints.iter().map(|endpoint| &endpoint.url));
     tracing::info!("srv-server" = domain, ?endpoints, "{message}");
 }
 
@@ -99,7 +99,7 @@ async fn validate_endpoints(
         }
         let SrvRecord { target, port, .. } = &endpoint.record;
         let address = host_port(target, port);
-        match timeout(DIAL_TIMEOUT, net::connect_tcp(None, target, *port)).await {
+        match timeout(DIAL_TIMEOUT, pintle_net::connect_tcp(None, target, *port)).await {
             Ok(Ok(_)) => valid.push(endpoint),
             Ok(Err(error)) => {
                 let reason = os_error_text(&error);

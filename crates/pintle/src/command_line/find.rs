@@ -4,10 +4,10 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use cli::program::similar_names;
-use cli::{Flag, FlagKind, most_similar, split_flag};
-use config::options::ValueKind;
-use config::options::quoted_argument;
+use pintle_cli::program::similar_names;
+use pintle_cli::{Flag, FlagKind, most_similar, split_flag};
+use pintle_config::options::ValueKind;
+use pintle_config::options::quoted_argument;
 
 use super::PROGRAM;
 use super::table::{Command, Runner};
@@ -49,7 +49,8 @@ impl<'a> Call<'a> {
     /// Returns whether the rest has a word, and begins with a flag that only clients have.
     pub(super) fn is_for_a_client(&self) -> bool {
         let flag = self.rest.first().and_then(|first| find_flag(&self.commands, first));
-        self.word.is_some() && flag.is_some_and(|flag| config::options::find(flag.name).is_none())
+        self.word.is_some()
+            && flag.is_some_and(|flag| pintle_config::options::find(flag.name).is_none())
     }
 
     /// Returns the command that is meant, or a group if there is only its name.
@@ -148,7 +149,7 @@ fn first_word(commands: &[&Command], arguments: &[OsString]) -> Option<usize> {
         let (name, value) = split_flag(argument);
         let has_value = value.is_some() || (!name.starts_with("--") && name.len() > 2);
         let is_switch = find_flag(commands, argument).is_some_and(|it| it.kind == FlagKind::Bool);
-        let option = config::options::find(name.trim_start_matches('-'));
+        let option = pintle_config::options::find(name.trim_start_matches('-'));
         let is_of_member = option.is_some_and(|row| row.kind == ValueKind::Bool);
         if !has_value && !is_switch && !is_of_member {
             rest.next();

@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use cli::program::{Topic, example_lines, flag_lines};
-use config::options::help::{flag_list, flags_about};
+use pintle_cli::program::{Topic, example_lines, flag_lines};
+use pintle_config::options::help::{flag_list, flags_about};
 
 use super::PROGRAM;
 use super::find::Call;
@@ -33,7 +33,7 @@ pub(super) fn answer(all: &[Command], arguments: &[OsString]) -> Result<Option<S
         (["options"], None) => Ok(Some(format!("{ABOUT_OPTIONS}{}", flag_list()))),
         (["options"], Some(word)) => match flags_about(word.to_string_lossy().trim_matches('-')) {
             list if list.is_empty() => {
-                Err(format!("no option is about {}", goformat::quoted(word)))
+                Err(format!("no option is about {}", pintle_goformat::quoted(word)))
             }
             list => Ok(Some(format!("{ABOUT_OPTIONS}{list}"))),
         },

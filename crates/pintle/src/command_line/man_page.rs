@@ -1,8 +1,8 @@
 //! Man pages in the format of roff.
 
-use cli::Flag;
-use cli::program::Topic;
-use config::options::help::sections;
+use pintle_cli::Flag;
+use pintle_cli::program::Topic;
+use pintle_config::options::help::sections;
 
 use super::PROGRAM;
 use super::help::{ABOUT_OPTIONS, usage, with_own_name};
@@ -14,8 +14,8 @@ const END: &str = ".SH FILES\n/usr/share/doc/pintle/docs/README.md\n\
 /// Returns the page of `pintle`, `etcdctl` or `etcdutl`.
 pub(super) fn text(program: &str, all: &[Command]) -> String {
     let topics = match program {
-        "etcdctl" => ctl::topics(),
-        "etcdutl" => utl::topics(),
+        "etcdctl" => pintle_ctl::topics(),
+        "etcdutl" => pintle_utl::topics(),
         _ => return own_page(all),
     };
     let commands: String = topics.iter().map(|topic| command(program, topic)).collect();
@@ -36,7 +36,7 @@ fn own_page(all: &[Command]) -> String {
     page += ".SH FLAGS OF COMMANDS FOR A CLUSTER\n";
     page += &with_own_name(&flags(all[0].topic.global_flags));
     page += ".SH FLAGS OF COMMANDS FOR FILES\n";
-    page += &flags(utl::topics()[0].global_flags);
+    page += &flags(pintle_utl::topics()[0].global_flags);
     page += ".SH OPTIONS OF A MEMBER\nWithout a command, pintle runs a member.\n";
     page += &paragraphs(ABOUT_OPTIONS);
     for (heading, rows) in sections() {

@@ -1,6 +1,6 @@
 //! Generates the manual's reference of the commands, and checks that the page is current.
 
-use cli::Flag;
+use pintle_cli::Flag;
 
 use super::PROGRAM;
 use super::help::{usage, with_own_name};
@@ -23,11 +23,11 @@ fn the_reference_in_the_manual_is_generated_from_the_table() {
     page += "\n## Flags of commands for a cluster\n";
     page += &with_own_name(&flags(all[0].topic.global_flags));
     page += "\n## Flags of commands for files\n";
-    page += &flags(utl::topics()[0].global_flags);
+    page += &flags(pintle_utl::topics()[0].global_flags);
     for command in by_task(&all).flat_map(|(_, commands)| commands) {
         page += &format!("\n## {}\n\n{}", heading(command, &all), section(command));
     }
-    testkit::check_generated_page("docs/reference/commands.md", "pintle", &page);
+    pintle_testkit::check_generated_page("docs/reference/commands.md", "pintle", &page);
 }
 
 /// Returns the name of a command. If both tools have this name, it says which one is meant.

@@ -1,6 +1,6 @@
 //! The table of all commands, from which the help, the completion and the man page follow.
 
-use cli::program::{SHELLS, Topic};
+use pintle_cli::program::{SHELLS, Topic};
 
 use crate::{gateway, grpc_proxy};
 
@@ -71,7 +71,7 @@ each member a directory or a bucket: pintle --backup-url file:///var/backups/etc
 /// Returns the program itself and all commands, sorted by path. If `ctl` and `utl` both have a
 /// path, that of `ctl` is first.
 pub(super) fn commands() -> Vec<Command> {
-    let (of_ctl, of_utl) = (ctl::topics(), utl::topics());
+    let (of_ctl, of_utl) = (pintle_ctl::topics(), pintle_utl::topics());
     let short = "A replicated key-value store that is compatible with etcd";
     let root = Topic { short, long: short, examples: EXAMPLES.into(), ..of_ctl[0].clone() };
     let mut commands = vec![Command { runner: Runner::Member, topic: root }];
@@ -160,7 +160,7 @@ fn services() -> impl Iterator<Item = Command> {
         (&gateway::COMMAND, "pintle gateway start --endpoints=10.0.0.1:2379,10.0.0.2:2379"),
         (&grpc_proxy::COMMAND, "pintle grpc-proxy start --endpoints=10.0.0.1:2379,10.0.0.2:2379"),
         (
-            &ctl::V2_MIGRATION,
+            &pintle_ctl::V2_MIGRATION,
             "pintle v2-migration start --endpoints=http://old:2379 --dest-endpoints=new:2379",
         ),
     ];
@@ -176,6 +176,6 @@ fn services() -> impl Iterator<Item = Command> {
 
 /// Returns the names of a member's flags.
 pub(super) fn member_flags() -> Vec<&'static str> {
-    let rows = config::options::help::sections().into_iter().flat_map(|(_, rows)| rows);
+    let rows = pintle_config::options::help::sections().into_iter().flat_map(|(_, rows)| rows);
     rows.map(|row| row.name).chain(["config-file", "check-config", "version"]).collect()
 }

@@ -1,8 +1,8 @@
 //! The endpoints that the gateway forwards to: from flags or DNS.
 
-use cli::Flags;
-use net::DnsLookup;
-use proxy::tcp_gateway::Endpoint;
+use pintle_cli::Flags;
+use pintle_net::DnsLookup;
+use pintle_proxy::tcp_gateway::Endpoint;
 
 use crate::command::{CommandError, srv_endpoints};
 
@@ -15,19 +15,20 @@ pub(super) async fn resolve<L: DnsLookup>(
     if !discovered.is_empty() {
         return Ok(discovered.into_iter().map(|one| Endpoint::from_srv(one.record)).collect());
     }
-    let endpoints = client::split_endpoints(flags.list("endpoints")).into_iter().map(|text| {
-        // The gateway ignores the scheme, so it also accepts URLs that clients refuse.
-        let text = client::endpoint_url(&text).map_or(text, |url| url.address());
-        let after_scheme =
-            text.split_once("://").map_or(text.as_str(), |(_, after_scheme)| after_scheme);
-        let address = after_scheme.split(['/', '?', '#']).next().unwrap_or_default();
-        let bad = || CommandError::Stdout(format!("error parsing endpoint {address:?}"));
-        let (host, port) = split_address(address).ok_or_else(bad)?;
-        // An invalid port becomes 0, to which every connection fails.
-        let digits = port.bytes().take_while(u8::is_ascii_digit).count();
-        let port = port[..digits].parse().unwrap_or(0);
-        Ok(Endpoint { host: host.to_owned(), port, priority: 0, weight: 0 })
-    });
+    let endpoints =
+        pintle_client::split_endpoints(flags.list("endpoints")).into_iter().map(|text| {
+            // The gateway ignores the scheme, so it also accepts URLs that clients refuse.
+            let text = pintle_client::endpoint_url(&text).map_or(text, |url| url.address());
+            let after_scheme =
+                text.split_once("://").map_or(text.as_str(), |(_, after_scheme)| after_scheme);
+            let address = after_scheme.split(['/', '?', '#']).next().unwrap_or_default();
+            let bad = || CommandError::Stdout(format!("error parsing endpoint {address:?}"));
+            let (host, port) = split_address(address).ok_or_else(bad)?;
+            // An invalid port becomes 0, to which every connection fails.
+            let digits = port.bytes().take_while(u8::is_ascii_digit).count();
+            let port = port[..digits].parse().unwrap_or(0);
+            Ok(Endpoint { host: host.to_owned(), port, priority: 0, weight: 0 })
+        });
     endpoints.collect()
 }
 

@@ -1,7 +1,7 @@
 //! Consistency checks of the flags, in etcd's order and with etcd's error texts.
 
-use cli::Flags;
-use config::check::{check_tls_versions, tls_version_rank};
+use pintle_cli::Flags;
+use pintle_config::check::{check_tls_versions, tls_version_rank};
 
 /// Returns the first error in the flags.
 pub(super) fn check(flags: &Flags) -> Result<(), String> {
@@ -24,7 +24,7 @@ pub(super) fn check(flags: &Flags) -> Result<(), String> {
     }
     let suites = flags.list("listen-cipher-suites");
     check_tls_versions(min, max, !suites.is_empty()).map_err(|error| error.to_string())?;
-    net::unsupported_cipher_suites(suites).map_err(|error| error.to_string())?;
+    pintle_net::unsupported_cipher_suites(suites).map_err(|error| error.to_string())?;
     check_message_sizes(flags)?;
     check_unsupported(flags)
 }

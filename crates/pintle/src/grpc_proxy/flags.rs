@@ -1,6 +1,6 @@
 //! The flags of `grpc-proxy start`.
 
-use cli::{Command, FlagKind, flag};
+use pintle_cli::{Command, FlagKind, flag};
 
 pub(crate) const COMMAND: Command = Command {
     group: "grpc-proxy",

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use api::{ListenerKind, Server};
-use cli::Flags;
-use config::check::cipher_suite_warning;
-use net::{
+use pintle_api::{ListenerKind, Server};
+use pintle_cli::Flags;
+use pintle_config::check::cipher_suite_warning;
+use pintle_net::{
     BoundSocket, ConnectionLimit, Endpoint, Security, ServerTls, SocketOptions, TlsError, TlsInfo,
     Url,
 };
+use pintle_proxy::Proxy;
 use pintle_server::program::log_generated;
-use proxy::Proxy;
 
 use crate::command::CommandError;
 
@@ -112,11 +112,11 @@ fn tls(flags: &Flags) -> Result<Option<TlsInfo>, CommandError> {
 }
 
 fn generate_certificate(flags: &Flags) -> Result<TlsInfo, CommandError> {
-    let directory = datadir::certificate_dir(Path::new(flags.path("data-dir")), "proxy");
+    let directory = pintle_datadir::certificate_dir(Path::new(flags.path("data-dir")), "proxy");
     let url = listen_url(flags.text("listen-addr"))?;
     let (hosts, years) = ([url.hostname().to_owned()], flags.uint("self-signed-cert-validity"));
-    let generated =
-        net::self_signed_certificate(&directory, &hosts, years).map_err(CommandError::stderr)?;
+    let generated = pintle_net::self_signed_certificate(&directory, &hosts, years)
+        .map_err(CommandError::stderr)?;
     log_generated(&generated).map_err(CommandError::stderr)?;
     Ok(generated.info)
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cli::Flags;
-use client::{ChannelOptions, DialOptions};
-use net::{ClientTls, DnsLookup, TlsInfo};
+use pintle_cli::Flags;
+use pintle_client::{ChannelOptions, DialOptions};
+use pintle_net::{ClientTls, DnsLookup, TlsInfo};
 
 use crate::command::{CommandError, srv_endpoints};
 
@@ -19,7 +19,7 @@ pub(super) async fn channel_options<L: DnsLookup>(
 ) -> Result<ChannelOptions, CommandError> {
     let discovered = srv_endpoints(flags, flags.path("cacert"), lookup).await?;
     let endpoints = match discovered.is_empty() {
-        true => client::split_endpoints(flags.list("endpoints")),
+        true => pintle_client::split_endpoints(flags.list("endpoints")),
         false => discovered.into_iter().map(|member| member.url).collect(),
     };
     let bytes = |name: &str, default: usize| match usize::try_from(flags.int(name)) {
@@ -35,7 +35,7 @@ pub(super) async fn channel_options<L: DnsLookup>(
         tls: tls(flags)?,
         max_send_bytes: bytes("max-send-bytes", SEND_BYTES),
         max_receive_bytes: bytes("max-recv-bytes", RECEIVE_BYTES),
-        problems: client::ConnectionProblems::default(),
+        problems: pintle_client::ConnectionProblems::default(),
     })
 }
 
@@ -76,7 +76,7 @@ fn tls(flags: &Flags) -> Result<DialOptions, CommandError> {
     Ok(DialOptions {
         client: Some(client),
         by_default,
-        proxies: net::Proxies::for_grpc(),
+        proxies: pintle_net::Proxies::for_grpc(),
         remote_address: None,
     })
 }

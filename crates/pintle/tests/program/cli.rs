@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command, Output, Stdio};
 use std::time::Duration;
 
-use testkit::TempDir;
+use pintle_testkit::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_pintle");
 
@@ -463,7 +463,7 @@ fn starts_below_a_directory_that_it_may_not_list() {
 #[test]
 #[ignore = "needs root"]
 fn memory_mlock_locks_the_memory() {
-    testkit::require("root", rustix::process::geteuid().is_root());
+    pintle_testkit::require("root", rustix::process::geteuid().is_root());
     let mut plain = Member::start("not-locked", &[], &[], &[]);
     plain.messages_until(SERVING_CLIENTS);
     assert_eq!(locked_kilobytes(&plain.child), 0);

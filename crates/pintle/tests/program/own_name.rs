@@ -5,8 +5,8 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 
+use pintle_testkit::{TempDir, free_port};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
-use testkit::{TempDir, free_port};
 
 fn command(dir: &TempDir, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pintle"));

@@ -6,9 +6,9 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
+use pintle_testkit::TempDir;
 use rustix::io::ioctl_fionbio;
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::TempDir;
 
 #[expect(clippy::disallowed_methods, reason = "another process cannot wake this one")]
 fn wait_for<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {

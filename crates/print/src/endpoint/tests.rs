@@ -1,6 +1,6 @@
 //! Tests with recorded output of etcdctl 3.7.1.
 
-use proto::etcdserverpb::{DowngradeInfo, ResponseHeader};
+use pintle_proto::etcdserverpb::{DowngradeInfo, ResponseHeader};
 
 use super::*;
 use crate::recorded::one_line;

@@ -1,7 +1,7 @@
 //! Conversion of protobuf messages to JSON, as Kubernetes' API writes them.
 
 use jiff::Timestamp;
-use proto::json::encode_base64;
+use pintle_proto::json::encode_base64;
 use serde_json::{Map, Value};
 
 use super::fields::{Field, Kind, Shape, fields_of};

@@ -1,7 +1,7 @@
 use super::*;
 use crate::recorded::{Recorded, escape, one_line, print};
 use crate::{Decode, Format, Style};
-use proto::etcdserverpb::{ResponseHeader, ResponseOp};
+use pintle_proto::etcdserverpb::{ResponseHeader, ResponseOp};
 
 /// `etcdctl get "" --prefix` with a binary key, an empty value, and a lease.
 const GET: Recorded = Recorded {

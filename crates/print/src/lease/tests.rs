@@ -1,6 +1,6 @@
 //! Tests with recorded output of etcdctl 3.7.1.
 
-use proto::etcdserverpb::LeaseStatus;
+use pintle_proto::etcdserverpb::LeaseStatus;
 
 use super::*;
 use crate::recorded::one_line;

@@ -1,4 +1,4 @@
-use proto::etcdserverpb::ResponseHeader;
+use pintle_proto::etcdserverpb::ResponseHeader;
 
 use super::*;
 use crate::Format;

@@ -3,15 +3,15 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use proptest::prelude::{ProptestConfig, any, prop};
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmType, Compare, InternalRaftRequest, Metadata, PutRequest, RangeResponse,
     Request, RequestHeader, RequestOp, TxnRequest, WatchRequest, WatchResponse, compare,
     request_op,
 };
-use proto::leasepb::Lease;
-use proto::mvccpb::KeyValue;
-use proto::{Message, authpb, raftpb, snappb, walpb};
+use pintle_proto::leasepb::Lease;
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::{Message, authpb, raftpb, snappb, walpb};
+use proptest::prelude::{ProptestConfig, any, prop};
 
 /// Decodes hexadecimal text, ignoring white space.
 fn hex(text: &str) -> Vec<u8> {
@@ -164,7 +164,7 @@ fn client_messages_have_the_official_field_numbers() {
 fn an_unknown_enum_number_survives_a_round_trip() {
     let wire = hex("3063");
     let range =
-        proto::etcdserverpb::RangeRequest::decode(wire.as_slice()).expect("a valid message");
+        pintle_proto::etcdserverpb::RangeRequest::decode(wire.as_slice()).expect("a valid message");
     assert_eq!(range.sort_target, 0x63);
     assert_eq!(range.encode_to_vec(), wire);
 }
@@ -206,7 +206,7 @@ fn txns_are_decoded_as_deep_as_etcd_reads_them_from_its_log() {
         let op = RequestOp { request: Some(request_op::Request::RequestTxn(txn)) };
         TxnRequest { success: vec![op], ..TxnRequest::default() }
     };
-    let deepest = (1..proto::MAX_TXN_LEVELS).fold(TxnRequest::default(), |txn, _| wrap(txn));
+    let deepest = (1..pintle_proto::MAX_TXN_LEVELS).fold(TxnRequest::default(), |txn, _| wrap(txn));
     let wire = deepest.encode_to_vec();
     let error = TxnRequest::decode(&*wrap(deepest.clone()).encode_to_vec()).err();
     assert!(error.expect("one level too many").to_string().len() < 200);

@@ -1,15 +1,15 @@
 //! Comparison of the JSON conversion with etcd's gateway.
 
-use proptest::prelude::{ProptestConfig, any};
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     AlarmMember, CompactionRequest, Compare, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
     WatchResponse, compare,
 };
-use proto::json::{self, Escaping, Field, Kind, Scanner, Schema};
-use proto::mvccpb::{Event, KeyValue};
-use proto::{Message, etcdserverpb};
+use pintle_proto::json::{self, Escaping, Field, Kind, Scanner, Schema};
+use pintle_proto::mvccpb::{Event, KeyValue};
+use pintle_proto::{Message, etcdserverpb};
+use proptest::prelude::{ProptestConfig, any};
 
 fn request(path: &str) -> &'static Schema {
     json::method(path).expect("a known method").request
@@ -220,7 +220,7 @@ fn reads_deep_transactions() {
     let mut txn = read::<TxnRequest>(TXN, &nested).expect("a transaction");
     for _ in 0..100 {
         let op = txn.success.pop().and_then(|mut op| op.request.take());
-        let Some(proto::etcdserverpb::request_op::Request::RequestTxn(inner)) = op else {
+        let Some(pintle_proto::etcdserverpb::request_op::Request::RequestTxn(inner)) = op else {
             panic!("a level is missing");
         };
         txn = inner;

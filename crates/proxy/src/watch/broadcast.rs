@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Call, Channel, Error, Metadata};
 use http::HeaderValue;
-use prometheus::{IntCounter, IntGauge};
-use proto::Code;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_client::{Call, Channel, Error, Metadata};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
-use proto::{Message as _, rpc};
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
+use pintle_proto::{Message as _, rpc};
+use prometheus::{IntCounter, IntGauge};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -333,7 +333,7 @@ impl Broadcast {
     /// Cancels the watchers that the response concerns. Returns the others, which must join another
     /// broadcast because they only need revisions after a compaction.
     fn cancel(&mut self, response: &WatchResponse) -> Vec<Watcher> {
-        if api::asks_for_login(&response.cancel_reason) {
+        if pintle_api::asks_for_login(&response.cancel_reason) {
             self.end_for_login(response.header.unwrap_or_default());
             return Vec::new();
         }
@@ -507,7 +507,7 @@ fn send(call: &mut Call, union: RequestUnion) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use proto::mvccpb::KeyValue;
+    use pintle_proto::mvccpb::KeyValue;
 
     use super::*;
 

@@ -4,15 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{Caller, Code, Replies, Requests, Status};
 use bytes::Bytes;
-use client::{Metadata, RetryPolicy};
-use proto::etcdserverpb::watch_create_request::FilterType;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_api::{Caller, Code, Replies, Requests, Status};
+use pintle_client::{Metadata, RetryPolicy};
+use pintle_proto::etcdserverpb::watch_create_request::FilterType;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use proto::{Message as _, rpc};
+use pintle_proto::{Message as _, rpc};
 use tokio::time::{Instant, timeout_at};
 
 use super::broadcast::{WatchedRange, Watcher};
@@ -36,7 +36,7 @@ pub(crate) async fn watch(
     let mut is_done = false;
     loop {
         while let Some(response) = stream.queue.take() {
-            api::send(&mut *replies, response).await?;
+            pintle_api::send(&mut *replies, response).await?;
         }
         for (keys, watcher) in stream.queue.take_evicted() {
             stream.proxy.broadcasts.add_watcher(&keys, watcher);
@@ -56,13 +56,13 @@ pub(crate) async fn watch(
             let has_progress = stream.progress.is_none();
             let filled = timeout_at(deadline, stream.queue.filled.notified());
             if has_progress || filled.await.is_err() {
-                return Err(api::LOG_IN_AGAIN);
+                return Err(pintle_api::LOG_IN_AGAIN);
             }
             continue;
         }
         tokio::select! {
             biased;
-            request = api::next(&mut *requests), if !is_done => match request {
+            request = pintle_api::next(&mut *requests), if !is_done => match request {
                 Some(request) => stream.request(decode(request?)?).await,
                 None => is_done = true,
             },
@@ -183,7 +183,7 @@ impl WatchStream {
             return Err(COMPACTED.to_owned());
         }
         let newest = match self.current_revision(&create).await {
-            Err(status) if api::needs_new_token(&status) && !self.watchers.is_empty() => {
+            Err(status) if pintle_api::needs_new_token(&status) && !self.watchers.is_empty() => {
                 self.queue.require_login();
                 return Ok(());
             }

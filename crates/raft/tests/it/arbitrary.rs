@@ -3,13 +3,13 @@
 
 use crate::cluster::basic_config;
 use crate::harness::{Payload, id, ids, storage, voters};
-use proptest::collection::vec;
-use proptest::prelude::*;
-use raft::{
+use pintle_raft::{
     Body, ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfState, Config,
     Entry, EntryBody, EntryId, LogIndex, MemStorage, Message, NodeId, RawNode, Ready, Snapshot,
     SnapshotMeta, StateRole, Term,
 };
+use proptest::collection::vec;
+use proptest::prelude::*;
 
 /// Generates small numbers, which match existing terms and indexes, and numbers near the end of the
 /// range, which may overflow.
@@ -133,7 +133,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 struct Driver {
     node: RawNode<Payload, MemStorage<Payload>>,
-    appends: Vec<raft::StorageAppend<Payload>>,
+    appends: Vec<pintle_raft::StorageAppend<Payload>>,
 }
 
 impl Driver {

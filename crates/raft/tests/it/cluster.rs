@@ -2,7 +2,7 @@
 //! partitioned.
 
 use crate::harness::{Member, Payload, id, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, ConfState, Config, Entry, EntryBody, EntryId, MemStorage, Message, StateRole,
     StorageApply,
 };
@@ -32,8 +32,8 @@ pub(crate) fn etcd_config(n: u64) -> Config {
 pub(crate) fn log_with_terms(terms: &[u64]) -> MemStorage<Payload> {
     let mut storage = storage(voters(&[1, 2, 3]));
     storage.append(entries(1, terms)).expect("no gaps");
-    let term = raft::Term(terms.last().copied().unwrap_or_default());
-    storage.set_hard_state(raft::HardState { term, ..raft::HardState::default() });
+    let term = pintle_raft::Term(terms.last().copied().unwrap_or_default());
+    storage.set_hard_state(pintle_raft::HardState { term, ..pintle_raft::HardState::default() });
     storage
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn entries(first: u64, terms: &[u64]) -> Vec<Entry<Payload>> {
 }
 
 pub(crate) fn message(from: u64, to: u64, term: u64, body: Body<Payload>) -> Message<Payload> {
-    Message { from: id(from), to: id(to), term: raft::Term(term), body }
+    Message { from: id(from), to: id(to), term: pintle_raft::Term(term), body }
 }
 
 impl Cluster {
@@ -162,7 +162,7 @@ impl Cluster {
     }
 
     pub(crate) fn leader_of(&mut self, n: u64) -> Option<u64> {
-        self.get(n).node.status().soft_state.leader.map(raft::NodeId::get)
+        self.get(n).node.status().soft_state.leader.map(pintle_raft::NodeId::get)
     }
 
     pub(crate) fn roles(&mut self) -> Vec<StateRole> {

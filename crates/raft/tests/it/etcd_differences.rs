@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, Payload, id, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, ConfChange, ConfChangeError, ConfChangeKind, ConfChangeSingle, ConfChangeTransition,
     Config, EntryBody, EntryId, Fatal, HardState, LogIndex, MemStorage, NodeId, Snapshot,
     SnapshotMeta, StateRole, StepError, Term,
@@ -186,7 +186,7 @@ fn a_removed_leader_is_not_the_sole_voter() {
     cluster.get(1).node.propose_conf_change(remove()).unwrap();
     cluster.deliver();
     assert_eq!(cluster.role(1), StateRole::Follower);
-    let dropped = StepError::Dropped(raft::DropReason::NoLeader);
+    let dropped = StepError::Dropped(pintle_raft::DropReason::NoLeader);
     assert_eq!(cluster.get(1).node.read_index(b"r".to_vec()), Err(dropped));
 }
 
@@ -495,7 +495,7 @@ fn openraft_1892_conflicting_committed_entries_stop_the_member() {
     let stepped = member.node.step(message(2, 1, 2, snapshot_body));
     assert_eq!(stepped, Err(StepError::Fatal(corrupt.clone())));
     assert!(corrupt.halts() && member.node.has_ready());
-    assert_eq!(member.node.ready(&mut raft::Ready::default()), Err(corrupt.clone()));
+    assert_eq!(member.node.ready(&mut pintle_raft::Ready::default()), Err(corrupt.clone()));
     let before = member.node.clone();
     member.node.tick();
     let stepped = member.node.step(message(2, 1, 3, Body::TimeoutNow));

@@ -4,7 +4,7 @@
 
 use crate::cluster::{Cluster, basic_config, etcd_config, log_with_terms, message};
 use crate::harness::{Member, id};
-use raft::{Body, CampaignError, Config, EntryId, LogIndex, ReadOnlyOption, StateRole};
+use pintle_raft::{Body, CampaignError, Config, EntryId, LogIndex, ReadOnlyOption, StateRole};
 
 fn heartbeat() -> Body<Vec<u8>> {
     Body::Heartbeat { commit: LogIndex::ZERO, context: None }

@@ -5,7 +5,7 @@
 //! `RAFT_FLAP_SEEDS=n cargo test -p pintle-raft flapping` runs more seeds.
 
 use crate::harness::{Member, Payload, id, storage, voters};
-use raft::{Config, Message, NodeId, StateRole};
+use pintle_raft::{Config, Message, NodeId, StateRole};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One millisecond. All times are in microseconds.

@@ -1,6 +1,6 @@
 //! A driver with storage in memory, which does all work at once and in order.
 
-use raft::{
+use pintle_raft::{
     ConfState, Config, Entry, EntryBody, HardState, LogIndex, MemStorage, Message, NodeId, RawNode,
     ReadState, Ready, SoftState, StorageAppend, StorageApply,
 };

@@ -2,7 +2,7 @@
 
 use crate::cluster::{entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, Payload, voters};
-use raft::{
+use pintle_raft::{
     Body, Config, Contradiction, EntryBody, EntryId, HardState, HistoryCheck, LogIndex, Message,
     Snapshot, SnapshotMeta, Term, Verdict,
 };

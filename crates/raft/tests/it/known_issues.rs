@@ -49,7 +49,7 @@ mod terms;
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, id, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, CampaignError, ConfChange, ConfChangeKind, Config, EntryBody, EntryId, HardState,
     LogIndex, MemStorage, NodeId, ProgressState, RawNode, Snapshot, SnapshotMeta, StartError,
     StateRole, StepError, Term,
@@ -123,9 +123,11 @@ fn raft_8_completion_of_an_earlier_identical_entry_is_ignored() {
             Body::Append { prev: EntryId::new(1, 1), entries: Vec::new(), commit: LogIndex::ZERO };
         let mut node = member.node.clone();
         node.step(message(1, 2, 3, probe)).unwrap();
-        node.ready(&mut raft::Ready::default()).unwrap();
+        node.ready(&mut pintle_raft::Ready::default()).unwrap();
         match node.pending_appends().last().and_then(|append| append.responses().last()) {
-            Some(raft::Message { body: Body::AppendResp { index, reject: None }, .. }) => index.0,
+            Some(pintle_raft::Message {
+                body: Body::AppendResp { index, reject: None }, ..
+            }) => index.0,
             answer => panic!("the log does not read A: {answer:?}"),
         }
     };
@@ -397,7 +399,7 @@ fn a_snapshot_of_known_entries_only_moves_the_commit_index() {
 #[test]
 fn rejects_snapshots_of_other_or_invalid_configurations() {
     let mut member = Member::new(basic_config(3), MemStorage::new());
-    let mut offer = |conf_state: raft::ConfState| {
+    let mut offer = |conf_state: pintle_raft::ConfState| {
         let meta = SnapshotMeta { id: EntryId::new(1, 5), conf_state };
         let snapshot = Box::new(Snapshot { meta, data: Vec::new() });
         let stepped = member.node.step(message(1, 3, 1, Body::Snapshot { snapshot }));
@@ -434,7 +436,7 @@ fn applied_entries_count_as_committed_after_a_restart() {
 fn rejects_a_log_that_ends_before_its_commit_index() {
     let mut disk = log_with_terms(&[1, 1, 1]);
     disk.set_hard_state(HardState { term: Term(1), vote: None, commit: LogIndex(9) });
-    let lost = raft::Fatal::LogLost { commit: LogIndex(9), last: LogIndex(3) };
+    let lost = pintle_raft::Fatal::LogLost { commit: LogIndex(9), last: LogIndex(3) };
     assert_eq!(RawNode::new(basic_config(1), disk).unwrap_err(), StartError::Fatal(lost));
 }
 
@@ -451,7 +453,7 @@ fn rejects_invalid_configurations() {
         ("election tick must", |c| c.election_tick = 1),
         ("max inflight messages", |c| c.max_inflight_msgs = 0),
         ("max inflight bytes", |c| c.max_inflight_bytes = std::num::NonZeroU64::new(10)),
-        ("lease-based reads", |c| c.read_only = raft::ReadOnlyOption::LeaseBased),
+        ("lease-based reads", |c| c.read_only = pintle_raft::ReadOnlyOption::LeaseBased),
     ];
     for (text, spoil) in wrong {
         let mut config = basic_config(1);

@@ -6,7 +6,7 @@
 //! A failure prints its seed. `RAFT_SEED=n cargo test -p pintle-raft random` runs only that one.
 
 use crate::harness::{Payload, id, voters};
-use raft::{
+use pintle_raft::{
     ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, Config, Entry, EntryBody,
     EntryId, HardState, HistoryCheck, LogIndex, MemStorage, Message, NodeId, RawNode, Ready,
     Snapshot, StateRole, Storage, StorageAppend, StorageApply, Term, Verdict,
@@ -104,8 +104,10 @@ impl Cluster {
             }
             let mut disk = MemStorage::new();
             if first.contains(&n) {
-                let meta =
-                    raft::SnapshotMeta { id: EntryId::new(1, 5), conf_state: voters(&first) };
+                let meta = pintle_raft::SnapshotMeta {
+                    id: EntryId::new(1, 5),
+                    conf_state: voters(&first),
+                };
                 disk.apply_snapshot(Snapshot { meta, data: Vec::new() }).unwrap();
                 config.applied = LogIndex(5);
             }
@@ -268,7 +270,7 @@ impl Cluster {
         let mut released = Vec::new();
         node.raft.on_append_done(append.ticket, &mut released).unwrap();
         for message in released {
-            if matches!(message.body, raft::Body::VoteResp { reject: false, .. }) {
+            if matches!(message.body, pintle_raft::Body::VoteResp { reject: false, .. }) {
                 // This also holds across restarts.
                 let vote = *self.votes.entry((at, message.term)).or_insert(message.to);
                 assert_eq!(vote, message.to, "seed {}: node {at} votes twice", self.seed);
@@ -421,7 +423,7 @@ impl Cluster {
                 }
                 for peer in waiting {
                     if round % 5 == 0 {
-                        let status = raft::SnapshotStatus::Failure;
+                        let status = pintle_raft::SnapshotStatus::Failure;
                         self.node(at).raft.report_snapshot(peer, status);
                     }
                 }

@@ -1,7 +1,7 @@
 //! Tests of a cluster with one voter.
 
 use crate::harness::{Member, id, storage, voters};
-use raft::{
+use pintle_raft::{
     CampaignError, ConfChange, ConfChangeKind, Config, DropReason, EntryBody, LogIndex, MemStorage,
     NodeId, OutOfOrder, RawNode, StartError, StateRole, StepError, Term,
 };
@@ -326,7 +326,7 @@ fn all_committed_entries_are_returned_in_pages() {
             member.append(append);
         }
         if let Some(apply) = apply {
-            let bytes: u64 = apply.entries.iter().map(raft::Entry::size).sum();
+            let bytes: u64 = apply.entries.iter().map(pintle_raft::Entry::size).sum();
             assert!(bytes <= 64);
             assert!(!member.node.has_ready(), "the next page waits until the first is applied");
             member.apply(apply);

@@ -1,4 +1,4 @@
-use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
+use pintle_proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
 
 use super::{Effect, RequestResult};
 use crate::auth::{AuthStore, PasswordSalt};

@@ -1,7 +1,7 @@
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
-use proto::membershippb::{ClusterMemberAttrSetRequest, DowngradeInfoSetRequest};
-use proto::raftpb::ConfChange;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
+use pintle_proto::membershippb::{ClusterMemberAttrSetRequest, DowngradeInfoSetRequest};
+use pintle_proto::raftpb::ConfChange;
 
 use super::{Effect, RequestResult};
 use crate::members::cluster_files;

@@ -1,5 +1,5 @@
-use mvcc::TxnResult;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use pintle_mvcc::TxnResult;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 
 use super::{Effect, RequestResult};
 use crate::reply::Reply;
@@ -60,8 +60,8 @@ impl State {
     pub(super) fn compact(&mut self, revision: i64) -> Result<RequestResult, Error> {
         match self.writer.compact(revision) {
             Ok(job) => Ok(RequestResult::new(Reply::Compaction, Effect::Compaction(job))),
-            Err(mvcc::Error::Compacted) => Ok(Rejected::Compacted.into()),
-            Err(mvcc::Error::FutureRevision) => Ok(Rejected::FutureRevision.into()),
+            Err(pintle_mvcc::Error::Compacted) => Ok(Rejected::Compacted.into()),
+            Err(pintle_mvcc::Error::FutureRevision) => Ok(Rejected::FutureRevision.into()),
             Err(error) => Err(error.into()),
         }
     }

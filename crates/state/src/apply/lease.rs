@@ -1,5 +1,5 @@
-use mvcc::KeyRange;
-use proto::etcdserverpb::LeaseCheckpoint;
+use pintle_mvcc::KeyRange;
+use pintle_proto::etcdserverpb::LeaseCheckpoint;
 
 use super::{Effect, RequestResult};
 use crate::reply::Reply;

@@ -1,8 +1,8 @@
 //! Permission checks of requests. They run when an entry is applied, where their result is part of
 //! the replicated outcome, and in the API for reads, which have no log entry.
 
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
@@ -163,7 +163,7 @@ impl PermissionCheck<'_> {
             Some(Request::RequestPut(put)) => self.check_put(put),
             Some(Request::RequestDeleteRange(delete)) => self.check_delete_range(delete),
             Some(Request::RequestTxn(txn)) if !self.skipped.in_txns => {
-                proto::descend(|| self.check_txn(txn))
+                pintle_proto::descend(|| self.check_txn(txn))
             }
             Some(Request::RequestTxn(_)) | None => Ok(()),
         }
@@ -197,9 +197,9 @@ fn needs_admin(request: &InternalRaftRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use proto::authpb::Permission;
-    use proto::authpb::permission::Type;
-    use proto::etcdserverpb as pb;
+    use pintle_proto::authpb::Permission;
+    use pintle_proto::authpb::permission::Type;
+    use pintle_proto::etcdserverpb as pb;
 
     use super::*;
     use crate::lease::Lease;

@@ -1,6 +1,6 @@
 use bytes::Bytes;
-use proto::authpb::permission::Type;
-use proto::authpb::{Permission, Role};
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::authpb::{Permission, Role};
 
 /// The exclusive end of a range of keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

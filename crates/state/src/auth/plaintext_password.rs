@@ -38,7 +38,7 @@ impl PasswordSalt {
 /// Returns the bcrypt hash of a password, or `None` if it is too long. Go's bcrypt rejects such
 /// passwords as well.
 pub(super) fn bcrypt_hash(password: &str, salt: PasswordSalt) -> Option<Bytes> {
-    let password = proto::byte_text::to_field(password);
+    let password = pintle_proto::byte_text::to_field(password);
     if password.len() > MAX_PASSWORD_BYTES {
         return None;
     }

@@ -2,10 +2,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::authpb::permission::Type;
-use proto::authpb::{Permission, Role, User, UserAddOptions};
-use proto::etcdserverpb as pb;
-use proto::json::{Alphabet, decode_base64};
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::authpb::{Permission, Role, User, UserAddOptions};
+use pintle_proto::etcdserverpb as pb;
+use pintle_proto::json::{Alphabet, decode_base64};
 
 use super::permissions::{Access, RoleRanges, covers};
 use super::plaintext_password::{PasswordSalt, bcrypt_hash};

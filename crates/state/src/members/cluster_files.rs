@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use v2store::{CLUSTER_DIRECTORY, DeleteScope, NewNode, Reader, Store, Ttl, UnixTime};
+use pintle_v2store::{CLUSTER_DIRECTORY, DeleteScope, NewNode, Reader, Store, Ttl, UnixTime};
 
 use super::{Attributes, Member, MemberChange, Membership, RaftAttributes};
 use crate::{MemberId, Version};
@@ -136,7 +136,7 @@ fn set(store: &mut Store, path: &str, value: &str) {
 
 #[cfg(test)]
 mod tests {
-    use v2store::DEFAULT_HISTORY_LEN;
+    use pintle_v2store::DEFAULT_HISTORY_LEN;
 
     use super::*;
 

@@ -1,4 +1,4 @@
-use proto::raftpb::{ConfChange, ConfChangeType};
+use pintle_proto::raftpb::{ConfChange, ConfChangeType};
 
 use super::{ConfChangeContext, Member, Membership, RaftAttributes};
 use crate::{MemberId, Rejected};

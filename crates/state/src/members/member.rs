@@ -1,4 +1,4 @@
-use proto::etcdserverpb as pb;
+use pintle_proto::etcdserverpb as pb;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::MemberId;

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeSet;
 
-use proto::Message as _;
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType, Snapshot};
-use v2store::{Store, UnixTime};
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType, Snapshot};
+use pintle_v2store::{Store, UnixTime};
 
 use super::cluster_files::{self, ClusterFileError, read_membership};
 use super::{
@@ -32,7 +32,7 @@ pub struct ReplayedState {
 pub enum SnapshotDataError {
     /// It is no v2 store.
     #[error(transparent)]
-    Store(#[from] v2store::SnapshotError),
+    Store(#[from] pintle_v2store::SnapshotError),
     /// It has invalid members.
     #[error(transparent)]
     ClusterFile(#[from] ClusterFileError),
@@ -52,7 +52,7 @@ impl ReplayedState {
         history_len: usize,
     ) -> Result<Self, SnapshotDataError> {
         let mut v2_store = Store::new(history_len);
-        v2_store.restore(v2store::Snapshot::decode(snapshot.data())?);
+        v2_store.restore(pintle_v2store::Snapshot::decode(snapshot.data())?);
         let membership = read_membership(&v2_store.reader())?;
         let metadata = snapshot.metadata.as_ref();
         let conf_state = metadata.and_then(|metadata| metadata.conf_state.as_ref());
@@ -307,7 +307,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use proto::raftpb::{ConfChangeType, SnapshotMetadata};
+    use pintle_proto::raftpb::{ConfChangeType, SnapshotMetadata};
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! The bucket `alarm`. The key is the encoded `AlarmMember`, the value is empty.
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use proto::Message;
-use proto::etcdserverpb::AlarmMember;
+use pintle_mvcc::Bucket;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::AlarmMember;
 
 use super::{RecordWrite, record_error};
 use crate::Error;

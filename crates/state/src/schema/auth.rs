@@ -1,13 +1,13 @@
 //! The buckets `auth` (whether auth is enabled, auth revision), `authUsers` and `authRoles`.
 //!
 //! etcd up to 3.6 accepts names that are not UTF-8. They are read as
-//! [escaped](proto::byte_text) texts, and written like that: a valid name may have the same text,
-//! and etcd 3.7 cannot read the bytes.
+//! [escaped](pintle_proto::byte_text) texts, and written like that: a valid name may have the same
+//! text, and etcd 3.7 cannot read the bytes.
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use proto::authpb::{Role, User};
-use proto::{Message, byte_text};
+use pintle_mvcc::Bucket;
+use pintle_proto::authpb::{Role, User};
+use pintle_proto::{Message, byte_text};
 
 use super::{RecordWrite, keys, read_u64, record_error};
 use crate::Error;
@@ -59,7 +59,7 @@ pub(crate) fn read_auth_revision(value: &[u8]) -> Result<u64, Error> {
 }
 
 pub(crate) fn read_user(key: &[u8], value: &[u8]) -> Result<User, Error> {
-    let user = proto::stored::decode_user(value);
+    let user = pintle_proto::stored::decode_user(value);
     let mut user = user.map_err(|error| record_error(Bucket::AuthUsers, key, error))?;
     user.name = name_in_memory(&user.name);
     user.roles.sort_unstable();
@@ -73,7 +73,7 @@ pub(crate) fn read_role(key: &[u8], value: &[u8]) -> Result<Role, Error> {
 
 #[cfg(test)]
 mod tests {
-    use proto::authpb::{Permission, UserAddOptions};
+    use pintle_proto::authpb::{Permission, UserAddOptions};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The bucket `cluster`: the cluster version and the state of a downgrade.
 
 use bytes::Bytes;
-use mvcc::Bucket;
+use pintle_mvcc::Bucket;
 
 use super::{RecordWrite, keys, record_error, utf8};
 use crate::members::Downgrade;

@@ -1,9 +1,9 @@
 //! The bucket `lease`. The key is the id as eight big-endian bytes, the value a `leasepb.Lease`.
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use proto::Message;
-use proto::leasepb;
+use pintle_mvcc::Bucket;
+use pintle_proto::Message;
+use pintle_proto::leasepb;
 
 use super::{RecordWrite, record_error};
 use crate::lease::Lease;

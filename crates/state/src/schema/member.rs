@@ -2,7 +2,7 @@
 //! is the member as JSON, or the word `removed`.
 
 use bytes::Bytes;
-use mvcc::Bucket;
+use pintle_mvcc::Bucket;
 
 use super::{RecordWrite, record_error, utf8};
 use crate::members::Member;

@@ -2,8 +2,8 @@
 //! configuration at that time (`confState`).
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use proto::raftpb::ConfState;
+use pintle_mvcc::Bucket;
+use pintle_proto::raftpb::ConfState;
 use serde::{Deserialize, Serialize};
 
 use super::{RecordWrite, keys, record_error};

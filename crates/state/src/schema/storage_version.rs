@@ -3,7 +3,7 @@
 //! in 3.6; 3.7 added no others.
 
 use bytes::Bytes;
-use mvcc::Bucket;
+use pintle_mvcc::Bucket;
 
 use super::{RecordWrite, keys, utf8};
 use crate::{Error, Version};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mvcc::{KeyRange, Range};
-use proto::etcdserverpb::compare::CompareTarget;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{InternalRaftRequest, TxnRequest};
+use pintle_mvcc::{KeyRange, Range};
+use pintle_proto::etcdserverpb::compare::CompareTarget;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, TxnRequest};
 
 use super::{EntryId, State};
 use crate::{ApplyResult, Error, LeaseId};

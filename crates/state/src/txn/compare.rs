@@ -1,9 +1,9 @@
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use mvcc::{KeyRange, KvFields};
-use proto::etcdserverpb::Compare;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_mvcc::{KeyRange, KvFields};
+use pintle_proto::etcdserverpb::Compare;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
 use super::{KeyMetadata, KeyView};
 use crate::Error;

@@ -1,6 +1,6 @@
 use bytes::Bytes;
-use mvcc::{KeyRange, KvFields, RangeResult, TxnResult, WriteTxn};
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use pintle_mvcc::{KeyRange, KvFields, RangeResult, TxnResult, WriteTxn};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 
 use super::plan::Op;
 use super::{Plan, UnchangedTxn, plan, to_mvcc_range};
@@ -33,7 +33,7 @@ impl TxnExecutor<'_> {
                 Op::Range(range) => OpReply::Range(self.range(range)?),
                 Op::Put(put) => OpReply::Put(self.put(put)?),
                 Op::DeleteRange(delete) => OpReply::DeleteRange(self.delete_range(delete)?),
-                Op::Txn(nested) => OpReply::Txn(proto::descend(|| self.run_nested(nested))?),
+                Op::Txn(nested) => OpReply::Txn(pintle_proto::descend(|| self.run_nested(nested))?),
                 Op::Empty => OpReply::Empty,
             });
         }
@@ -82,7 +82,7 @@ impl TxnExecutor<'_> {
     }
 
     /// Deletes the keys of a range and detaches them from their leases.
-    pub(crate) fn delete(&mut self, range: &KeyRange) -> Vec<mvcc::DeletedKey> {
+    pub(crate) fn delete(&mut self, range: &KeyRange) -> Vec<pintle_mvcc::DeletedKey> {
         let deleted = self.txn.delete_range(range);
         if !deleted.is_empty() && !self.leases.read().has_no_attached_keys() {
             // The lock is taken for each key, so that readers need not wait for a large deletion.
@@ -129,13 +129,13 @@ pub(crate) fn single_delete_range(
 
 /// Executes a range outside of a txn.
 pub(crate) fn single_range(
-    reader: &mvcc::Reader,
+    reader: &pintle_mvcc::Reader,
     range: &RangeRequest,
 ) -> Result<Result<RangeReply, Rejected>, Error> {
     match reader.range(&to_mvcc_range(range)) {
         Ok(ranged) => Ok(Ok(ranged.into())),
-        Err(mvcc::Error::Compacted) => Ok(Err(Rejected::Compacted)),
-        Err(mvcc::Error::FutureRevision) => Ok(Err(Rejected::FutureRevision)),
+        Err(pintle_mvcc::Error::Compacted) => Ok(Err(Rejected::Compacted)),
+        Err(pintle_mvcc::Error::FutureRevision) => Ok(Err(Rejected::FutureRevision)),
         Err(error) => Err(error.into()),
     }
 }

@@ -1,7 +1,7 @@
 use bytes::Bytes;
-use mvcc::{KeyRange, Range, RangeResult, SortOrder, SortTarget, WriteTxn};
-use proto::etcdserverpb::RangeRequest;
-use proto::etcdserverpb::range_request as wire;
+use pintle_mvcc::{KeyRange, Range, RangeResult, SortOrder, SortTarget, WriteTxn};
+use pintle_proto::etcdserverpb::RangeRequest;
+use pintle_proto::etcdserverpb::range_request as wire;
 
 use crate::Error;
 
@@ -29,8 +29,8 @@ pub(crate) struct KeyMetadata {
     pub(crate) lease: i64,
 }
 
-impl From<mvcc::KvFields<'_>> for KeyMetadata {
-    fn from(fields: mvcc::KvFields<'_>) -> Self {
+impl From<pintle_mvcc::KvFields<'_>> for KeyMetadata {
+    fn from(fields: pintle_mvcc::KvFields<'_>) -> Self {
         Self {
             create_revision: fields.create_revision,
             mod_revision: fields.mod_revision,

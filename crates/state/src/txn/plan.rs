@@ -1,6 +1,8 @@
-use proto::descend;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::descend;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 
 use super::{KeyView, compare};
 use crate::lease::LeaseTable;

@@ -1,6 +1,6 @@
 use bytes::Bytes;
-use mvcc::{KeyRange, KvFields, Range, RangeResult, Reader};
-use proto::etcdserverpb::{RangeRequest, TxnRequest};
+use pintle_mvcc::{KeyRange, KvFields, Range, RangeResult, Reader};
+use pintle_proto::etcdserverpb::{RangeRequest, TxnRequest};
 
 use super::plan::Op;
 use super::{KeyMetadata, KeyView, Plan, to_mvcc_range};
@@ -18,7 +18,7 @@ pub(crate) fn read_txn(
         match read_at(&ReaderAtRevision { reader, revision }, txn) {
             // The pinned revision was compacted in the meantime: try again with a newer one. If the
             // txn itself requests a compacted revision, `Plan::check` rejects it.
-            Err(Error::Storage(mvcc::Error::Compacted)) => {}
+            Err(Error::Storage(pintle_mvcc::Error::Compacted)) => {}
             result => return result,
         }
     }

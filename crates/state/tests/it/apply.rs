@@ -2,19 +2,19 @@
 //! versions and users.
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use proto::Message as _;
-use proto::authpb::{Permission, User};
-use proto::etcdserverpb as pb;
-use proto::etcdserverpb::InternalRaftRequest;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::membershippb;
-use proto::raftpb::{ConfChange, ConfState};
-use state::{
+use pintle_mvcc::Bucket;
+use pintle_proto::Message as _;
+use pintle_proto::authpb::{Permission, User};
+use pintle_proto::etcdserverpb as pb;
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::membershippb;
+use pintle_proto::raftpb::{ConfChange, ConfState};
+use pintle_state::{
     AuthReply, ConfChangeKind, ConfChangeResult, DeleteRangeReply, Effect, EntryId, Lease, LeaseId,
     Member, MemberChange, MemberId, Options, PutReply, QuotaBytes, Rejected, Reply, State, Version,
 };
-use testkit::TempDir;
+use pintle_testkit::TempDir;
 
 use crate::helpers::{
     Machine, bytes, compact_request, delete, delete_request, grant_request, open_backend, put,

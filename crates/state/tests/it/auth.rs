@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use env::Random;
-use proto::authpb::Permission;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{self as pb, InternalRaftRequest, RequestOp, TxnRequest};
-use state::{AuthInfo, LeaseId, Rejected, RequiredPermission};
+use pintle_env::Random;
+use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{self as pb, InternalRaftRequest, RequestOp, TxnRequest};
+use pintle_state::{AuthInfo, LeaseId, Rejected, RequiredPermission};
 
 use crate::helpers::Machine;
 

@@ -4,13 +4,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Random, SimDisk};
-use mvcc::{Backend, CompactJob, KeyRange, Range};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_env::{Random, SimDisk};
+use pintle_mvcc::{Backend, CompactJob, KeyRange, Range};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, InternalRaftRequest, PutRequest, TxnRequest,
 };
-use state::{Effect, EntryId, Lease, Options, State};
+use pintle_state::{Effect, EntryId, Lease, Options, State};
 
 use crate::helpers::{
     compact_request, delete, delete_op, delete_request, grant_request, put, put_op, put_request,
@@ -94,7 +94,7 @@ impl Run {
     fn step_compaction(&mut self) {
         let Some(job) = self.jobs.first_mut() else { return };
         match job.step(3) {
-            Ok(mvcc::CompactionProgress::Done) => drop(self.jobs.remove(0)),
+            Ok(pintle_mvcc::CompactionProgress::Done) => drop(self.jobs.remove(0)),
             Ok(_) => {}
             Err(error) => {
                 assert!(self.disk.is_off(), "seed {}: {error}", self.seed);
@@ -128,7 +128,7 @@ impl Run {
 
 fn open(disk: &SimDisk) -> State {
     let disk = Arc::new(disk.clone());
-    let backend = Backend::open(disk, Path::new("/db"), bolt::Options::default());
+    let backend = Backend::open(disk, Path::new("/db"), pintle_bolt::Options::default());
     State::open(backend.expect("a db file"), Options::default()).expect("a readable state")
 }
 

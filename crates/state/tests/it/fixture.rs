@@ -1,6 +1,6 @@
 use std::path::PathBuf;
 
-use testkit::{ETCD_DATA, TempDir, unpack_fixture};
+use pintle_testkit::{ETCD_DATA, TempDir, unpack_fixture};
 
 const PARTS: [&str; 3] = ["hashkv.txt", "range.json", "requests.json"];
 

@@ -2,24 +2,24 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::RealDisk;
-use mvcc::{Backend, CompactionProgress, KvFields};
-use proto::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_env::RealDisk;
+use pintle_mvcc::{Backend, CompactionProgress, KvFields};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
-use state::{
+use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
+use pintle_state::{
     ApplyResult, ConfChangeResult, Effect, EntryId, EntryRequest, MemberChange, Options, Outcome,
     State,
 };
-use testkit::TempDir;
-use v2store::UnixTime;
+use pintle_testkit::TempDir;
+use pintle_v2store::UnixTime;
 
 pub(crate) fn open_backend(db: &Path) -> Backend {
-    Backend::open(Arc::new(RealDisk), db, bolt::Options::default()).expect("a db file")
+    Backend::open(Arc::new(RealDisk), db, pintle_bolt::Options::default()).expect("a db file")
 }
 
 /// A state machine without raft. It applies the given entries one after the other.
@@ -134,7 +134,7 @@ impl Machine {
 
     /// Returns all keys, formatted by [`row`].
     pub(crate) fn rows(&self) -> Vec<String> {
-        let all = mvcc::Range::of(mvcc::KeyRange::all());
+        let all = pintle_mvcc::Range::of(pintle_mvcc::KeyRange::all());
         let ranged = self.state.views().reader.range(&all).expect("all rows");
         ranged.kvs.iter().map(row).collect()
     }
@@ -222,6 +222,6 @@ pub(crate) fn revoke_request(id: i64) -> InternalRaftRequest {
 }
 
 pub(crate) fn compact_request(revision: i64) -> InternalRaftRequest {
-    let compaction = proto::etcdserverpb::CompactionRequest { revision, physical: false };
+    let compaction = pintle_proto::etcdserverpb::CompactionRequest { revision, physical: false };
     InternalRaftRequest { compaction: Some(compaction), ..InternalRaftRequest::default() }
 }

@@ -1,6 +1,6 @@
 //! Requests that are applied on another thread.
 
-use proto::etcdserverpb::{Compare, PutRequest, TxnRequest};
+use pintle_proto::etcdserverpb::{Compare, PutRequest, TxnRequest};
 
 use crate::helpers::*;
 

@@ -6,13 +6,13 @@ use std::ops::Bound;
 use std::path::Path;
 
 use bytes::Bytes;
-use env::RealDisk;
-use mvcc::{Backend, Bucket, KeyRange, KvFields, Range};
-use proto::raftpb::{Entry, Snapshot, SnapshotMetadata};
+use pintle_env::RealDisk;
+use pintle_mvcc::{Backend, Bucket, KeyRange, KvFields, Range};
+use pintle_proto::raftpb::{Entry, Snapshot, SnapshotMetadata};
+use pintle_state::{Options, Version, Views, read_membership};
+use pintle_v2store::{DEFAULT_HISTORY_LEN, Store};
+use pintle_wal::snap::load_newest;
 use serde_json::Value;
-use state::{Options, Version, Views, read_membership};
-use v2store::{DEFAULT_HISTORY_LEN, Store};
-use wal::snap::load_newest;
 
 use crate::fixture::{Fixture, base64};
 use crate::helpers::{Machine, open_backend};
@@ -72,7 +72,7 @@ fn replay(name: &'static str, version: Version) {
 /// bytes, except for the numbers of requests.
 fn compare_snapshot(ours: &Views, theirs: &Snapshot, version: Version) {
     let mut store = Store::new(DEFAULT_HISTORY_LEN);
-    store.restore(v2store::Snapshot::decode(theirs.data()).expect("a v2 store"));
+    store.restore(pintle_v2store::Snapshot::decode(theirs.data()).expect("a v2 store"));
     let members = read_membership(&store.reader()).expect("a valid membership");
     assert_eq!(members, ours.members.membership());
     if version < Version::new(3, 6) {
@@ -114,7 +114,7 @@ fn compare(bucket: &[u8], ours: Records, theirs: Records) {
     assert_eq!(ours.len(), theirs.len(), "records of {}", bucket.escape_ascii());
 }
 
-fn compare_rows(reader: &mvcc::Reader, theirs: &Value) {
+fn compare_rows(reader: &pintle_mvcc::Reader, theirs: &Value) {
     let ours = reader.range(&Range::of(KeyRange::all())).expect("all rows");
     assert_eq!(Value::from(ours.revision), theirs["header"]["revision"]);
     let rows = theirs["kvs"].as_array().expect("rows");
@@ -132,8 +132,8 @@ fn compare_rows(reader: &mvcc::Reader, theirs: &Value) {
 }
 
 fn entries(wal: &Path) -> Vec<Entry> {
-    wal::read(&RealDisk, wal, wal::SnapshotId::default())
-        .and_then(wal::RecoveredLog::load)
+    pintle_wal::read(&RealDisk, wal, pintle_wal::SnapshotId::default())
+        .and_then(pintle_wal::RecoveredLog::load)
         .expect("a readable log")
         .entries
 }

@@ -2,13 +2,13 @@
 //! etcd's JSON gateway.
 
 use bytes::Bytes;
-use env::RealDisk;
-use mvcc::KvFields;
-use proto::raftpb::{Entry, EntryType};
-use serde_json::{Map, Value, json};
-use state::{
+use pintle_env::RealDisk;
+use pintle_mvcc::KvFields;
+use pintle_proto::raftpb::{Entry, EntryType};
+use pintle_state::{
     EntryRequest, OpReply, Options, Outcome, PutReply, RangeReply, Rejected, Reply, TxnReply,
 };
+use serde_json::{Map, Value, json};
 
 use crate::fixture::{Fixture, base64};
 use crate::helpers::{Machine, run_compaction};
@@ -30,8 +30,8 @@ fn replies_equal_those_of_etcd_3_5_1() {
 
 fn compare_replies(name: &'static str) {
     let fixture = Fixture::unpack(name);
-    let entries = wal::read(&RealDisk, &fixture.wal(), wal::SnapshotId::default())
-        .and_then(wal::RecoveredLog::load);
+    let entries = pintle_wal::read(&RealDisk, &fixture.wal(), pintle_wal::SnapshotId::default())
+        .and_then(pintle_wal::RecoveredLog::load);
     let mut machine = Machine::open(&fixture.new_db(), Options::default());
     let requests = fixture.requests();
     let mut requests = requests
@@ -134,7 +134,7 @@ fn put(reply: &PutReply) -> Value {
     })
 }
 
-fn delete_range(reply: &state::DeleteRangeReply) -> Value {
+fn delete_range(reply: &pintle_state::DeleteRangeReply) -> Value {
     with_header(reply.revision, |fields| {
         number(fields, "deleted", reply.deleted);
         list(fields, "prev_kvs", reply.prev_kvs.iter().map(key_value).collect());

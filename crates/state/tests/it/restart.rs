@@ -1,9 +1,9 @@
 //! Restarts: the state from the db file must equal that of all entries up to the stored index.
 
-use mvcc::Bucket;
-use proto::etcdserverpb::PutRequest;
-use state::{EntryId, LeaseId, Options};
-use testkit::TempDir;
+use pintle_mvcc::Bucket;
+use pintle_proto::etcdserverpb::PutRequest;
+use pintle_state::{EntryId, LeaseId, Options};
+use pintle_testkit::TempDir;
 
 use crate::helpers::{
     Machine, bytes, compact_request, delete, delete_request, grant_request, put, put_request,
@@ -14,9 +14,9 @@ use crate::helpers::{
 fn state_is_send_and_views_are_shareable() {
     fn moves<T: Send>() {}
     fn goes_everywhere<T: Clone + Send + Sync + 'static>() {}
-    moves::<state::State>();
-    moves::<state::ApplyResult>();
-    goes_everywhere::<state::Views>();
+    moves::<pintle_state::State>();
+    moves::<pintle_state::ApplyResult>();
+    goes_everywhere::<pintle_state::Views>();
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_compaction_resumes_after_a_restart() {
     let mut machine = machine.restart(Options::default());
     assert_eq!(machine.state.views().reader.compact_revision(), 4);
     let job = machine.state.take_resumed_compaction().expect("an unfinished compaction");
-    run_compaction(state::Effect::Compaction(job));
+    run_compaction(pintle_state::Effect::Compaction(job));
     assert!(machine.state.take_resumed_compaction().is_none());
     machine.commit();
     let backend = &machine.state.views().backend;

@@ -1,11 +1,11 @@
 //! Tests of txns, including etcd's special cases.
 
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use state::{OpReply, PutReply, RangeReply, Rejected, Reply, TxnReply};
+use pintle_state::{OpReply, PutReply, RangeReply, Rejected, Reply, TxnReply};
 
 use crate::helpers::{
     Machine, bytes, compact_request, delete_op, grant_request, op, put, put_op, put_request, range,
@@ -326,7 +326,7 @@ fn read_txn_reads_at_one_revision() {
         ],
         failure: vec![],
     };
-    assert!(state::is_read_only(&txn) && !state::is_serializable(&txn));
+    assert!(pintle_state::is_read_only(&txn) && !pintle_state::is_serializable(&txn));
     let by_reader = views.read_txn(&txn).expect("readable").expect("not rejected");
     assert_eq!(Ok(Reply::Txn(by_reader.clone())), machine.outcome(&txn_request(txn)));
     assert!(by_reader.succeeded);
@@ -342,13 +342,13 @@ fn read_txn_reads_at_one_revision() {
 fn detects_read_only_and_serializable_txns() {
     let serializable =
         |key| op(Request::RequestRange(RangeRequest { serializable: true, ..range(key, "") }));
-    assert!(state::is_read_only(&TxnRequest::default()));
-    assert!(state::is_serializable(&TxnRequest::default()));
-    assert!(state::is_serializable(&success(vec![serializable("a")])));
-    assert!(!state::is_serializable(&success(vec![serializable("a"), range_op("a", "")])));
+    assert!(pintle_state::is_read_only(&TxnRequest::default()));
+    assert!(pintle_state::is_serializable(&TxnRequest::default()));
+    assert!(pintle_state::is_serializable(&success(vec![serializable("a")])));
+    assert!(!pintle_state::is_serializable(&success(vec![serializable("a"), range_op("a", "")])));
     // A nested txn counts as a write.
     let nested = success(vec![txn_op(success(vec![range_op("a", "")]))]);
-    assert!(!state::is_read_only(&nested) && !state::is_serializable(&nested));
+    assert!(!pintle_state::is_read_only(&nested) && !pintle_state::is_serializable(&nested));
     let put = TxnRequest { failure: vec![put_op("a", "")], ..TxnRequest::default() };
-    assert!(!state::is_read_only(&put));
+    assert!(!pintle_state::is_read_only(&put));
 }

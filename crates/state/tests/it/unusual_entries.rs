@@ -1,13 +1,13 @@
 //! Entries that some version of etcd commits, although no usual client makes them.
 
 use bytes::Bytes;
-use mvcc::Bucket;
-use prost::encoding::encode_varint;
-use proto::Message as _;
-use proto::etcdserverpb::{
+use pintle_mvcc::Bucket;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthUserAddRequest, InternalRaftRequest, TxnRequest,
 };
-use state::{AuthReply, EntryRequest, MAX_NAME_BYTES, Options, Outcome, Rejected, Reply};
+use pintle_state::{AuthReply, EntryRequest, MAX_NAME_BYTES, Options, Outcome, Rejected, Reply};
+use prost::encoding::encode_varint;
 
 use crate::helpers::{
     Machine, compact_request, delete_op, put, put_op, put_request, run_compaction, txn_request,

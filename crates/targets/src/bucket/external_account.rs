@@ -9,11 +9,11 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use object_store::client::{HttpClient, HttpRequestBody};
 use object_store::gcp::GcpCredential;
 use object_store::{CredentialProvider, Error};
+use pintle_urltext::percent_encode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use urltext::percent_encode;
 
 use super::http_client::Connector;
 

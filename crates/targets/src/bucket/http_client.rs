@@ -11,12 +11,12 @@ use http::{HeaderValue, Method, Response};
 use http_body_util::BodyExt as _;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use net::{ClientTls, Dialer, Proxies, TlsInfo, Url};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpService,
 };
+use pintle_net::{ClientTls, Dialer, Proxies, TlsInfo, Url};
 use tokio::time::{Instant, timeout};
 
 use super::xml::{check_listing, without_stray_names};

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use backup::{Position, Range, Routes, RunId, find_gaps};
-use print::backup::{Listing, NamedBackup, Report};
-use print::finding::{Finding, Findings};
-use print::progress::{Progress, Unit};
-use restore::SAFE_BUMP;
+use pintle_backup::{Position, Range, Routes, RunId, find_gaps};
+use pintle_print::backup::{Listing, NamedBackup, Report};
+use pintle_print::finding::{Finding, Findings};
+use pintle_print::progress::{Progress, Unit};
+use pintle_restore::SAFE_BUMP;
 
 use super::{Backup, ScratchDir, describe_dispute, printed};
 use crate::Error;
@@ -38,12 +38,13 @@ pub(crate) fn list(backup: &mut Backup) -> Result<Listing, Error> {
     let unread = backup.catalog.runs.iter().find_map(|run| routes.unread_reason(run.id));
     findings.extend(unread.map(|it| Finding::warning(it, doubt)));
     findings.extend(describe_unknown(backup).into_iter().chain(describe_dispute(&routes)?));
-    let ranges = ranges.iter().map(|Range { runs, start, end, bases, .. }| print::backup::Range {
-        runs: runs.iter().map(ToString::to_string).collect(),
-        start: printed(*start),
-        end: printed(*end),
-        bases: *bases,
-    });
+    let ranges =
+        ranges.iter().map(|Range { runs, start, end, bases, .. }| pintle_print::backup::Range {
+            runs: runs.iter().map(ToString::to_string).collect(),
+            start: printed(*start),
+            end: printed(*end),
+            bases: *bases,
+        });
     let gaps = gaps.iter().map(|(from, to)| (printed(*from), printed(*to))).collect();
     let names = backup.catalog.runs.iter().filter_map(|run| {
         let (name, point) = (run.label.clone()?, printed(run.bases.first()?.position));
@@ -69,12 +70,12 @@ pub(crate) fn verify(
     let scratch = ScratchDir::new(&backup.disk, scratch_dir)?;
     let bar =
         Progress::new("Verifying bases", Unit::Items, Some(newest.min(routes.all.len()) as u64));
-    let result = backup::verify(&routes, newest, run, scratch.db(), &|done, total| {
+    let result = pintle_backup::verify(&routes, newest, run, scratch.db(), &|done, total| {
         bar.set_total(total);
         bar.set(done);
     })?;
     let remedy = "restore a point before it, or from the next base on";
-    let lost_base = run.is_none().then(|| backup::find_lost_base(&routes)).flatten();
+    let lost_base = run.is_none().then(|| pintle_backup::find_lost_base(&routes)).flatten();
     let problems = result.problems.iter().chain(&lost_base);
     let problems =
         problems.map(|it| Finding::error(it.to_string(), it.bad_object().map_or("", |_| remedy)));

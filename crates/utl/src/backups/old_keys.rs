@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use backup::{Plan, Point, Replay, Routes, RunId};
-use print::key_history::KeyVersion;
-use print::progress::{Progress, Unit};
-use proto::Message as _;
-use proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
-use proto::mvccpb::KeyValue;
-use state::State;
+use pintle_backup::{Plan, Point, Replay, Routes, RunId};
+use pintle_print::key_history::KeyVersion;
+use pintle_print::progress::{Progress, Unit};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_state::State;
 
 use super::{Backup, ScratchDir, parse_time};
 use crate::Error;
@@ -37,8 +37,8 @@ impl OldState {
 
     /// Answers a range request.
     pub fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Error> {
-        let found = self.state.views().reader.range(&state::to_mvcc_range(range))?;
-        let state::RangeReply { revision, kvs, more, count } = found.into();
+        let found = self.state.views().reader.range(&pintle_state::to_mvcc_range(range))?;
+        let pintle_state::RangeReply { revision, kvs, more, count } = found.into();
         let kvs = kvs.into_iter().map(decode).collect::<Result<_, _>>()?;
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
         Ok(RangeResponse { header, kvs, more, count })
@@ -156,7 +156,7 @@ impl Backup {
     fn routes_for(&self, run: &str) -> Result<(Routes<'_>, Option<RunId>), Error> {
         let (routes, run) = (Routes::find(&self.store, &self.catalog)?, self.find_run(run)?);
         if run.is_none() && self.catalog.is_emptied(routes.owner()?.into_owner()?) {
-            super::warn(&backup::Error::Emptied.to_string());
+            super::warn(&pintle_backup::Error::Emptied.to_string());
         }
         Ok((routes, run))
     }
@@ -168,15 +168,22 @@ impl Backup {
     }
 }
 
-fn read(state: &State, range: &RangeRequest) -> Result<Vec<KeyValue>, mvcc::Error> {
-    state.views().reader.range(&state::to_mvcc_range(range))?.kvs.into_iter().map(decode).collect()
+fn read(state: &State, range: &RangeRequest) -> Result<Vec<KeyValue>, pintle_mvcc::Error> {
+    state
+        .views()
+        .reader
+        .range(&pintle_state::to_mvcc_range(range))?
+        .kvs
+        .into_iter()
+        .map(decode)
+        .collect()
 }
 
-fn newest(state: &State, key: &[u8]) -> Result<Option<KeyValue>, mvcc::Error> {
+fn newest(state: &State, key: &[u8]) -> Result<Option<KeyValue>, pintle_mvcc::Error> {
     let reader = &state.views().reader;
     reader.kv_at(key, reader.current_revision())?.map(decode).transpose()
 }
 
-fn decode(row: impl AsRef<[u8]>) -> Result<KeyValue, mvcc::Error> {
-    KeyValue::decode(row.as_ref()).map_err(|error| mvcc::Error::Damaged(error.to_string()))
+fn decode(row: impl AsRef<[u8]>) -> Result<KeyValue, pintle_mvcc::Error> {
+    KeyValue::decode(row.as_ref()).map_err(|error| pintle_mvcc::Error::Damaged(error.to_string()))
 }

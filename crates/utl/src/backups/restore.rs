@@ -9,19 +9,21 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backup::{DbFile, Plan, Point, Position, Replay, Restore, Routes, RunId, Store};
-use env::{Access, Disk, Random};
-use net::InitialCluster;
-use print::backup::Report;
-use print::finding::{Finding, Findings};
-use print::json;
-use print::progress::{Progress, Unit};
-use restore::{
+use pintle_backup::{
+    DbFile, Error as BackupError, Plan, Point, Position, Replay, Restore, Routes, RunId, Store,
+};
+use pintle_env::{Access, Disk, Random};
+use pintle_net::InitialCluster;
+use pintle_print::backup::Report;
+use pintle_print::finding::{Finding, Findings};
+use pintle_print::json;
+use pintle_print::progress::{Progress, Unit};
+use pintle_restore::{
     CHUNK_BYTES, RestoreOptions, SAFE_BUMP, Steps, check_destination, chown_advice,
     restore_with_db, shared_revision, sync_dir,
 };
+use pintle_state::State;
 use sha2::{Digest as _, Sha256};
-use state::State;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{Backup, describe_dispute, describe_emptied, printed};
@@ -65,7 +67,7 @@ pub(crate) fn restore(
     mut findings: Vec<Finding>,
 ) -> Result<Report, Error> {
     let restore = Restore { store: &store, catalog, point: request.point, run: request.run };
-    let cause_of: fn(&Error) -> Option<&backup::Error> =
+    let cause_of: fn(&Error) -> Option<&pintle_backup::Error> =
         |error| if let Error::Backup(cause) = error { Some(cause) } else { None };
     let ((plan, revision, notes), warnings) = restore.run(cause_of, |routes, plan| {
         let (revision, warning) = choose_revision(routes, request, plan)?;
@@ -186,7 +188,7 @@ fn write(
 fn replay(
     disk: &Arc<dyn Disk>,
     path: &Path,
-    run: impl FnOnce(DbFile<'_>, backup::Progress<'_>) -> Result<State, backup::Error>,
+    run: impl FnOnce(DbFile<'_>, pintle_backup::Progress<'_>) -> Result<State, BackupError>,
 ) -> Result<State, Error> {
     let bar = Progress::new("Restoring objects", Unit::Items, Some(0));
     let progress = |done, total| {
@@ -220,7 +222,7 @@ fn write_snapshot(
         append_checksum(&*file, backend.db().size()).map_err(Error::file("write", &part))?;
         check_absent(disk, path)?;
         disk.rename(&part, path).map_err(Error::file("rename", &part))?;
-        sync_dir(disk, datadir::parent(path))?;
+        sync_dir(disk, pintle_datadir::parent(path))?;
         Ok(state.views().v2_tree.reader().has_client_nodes())
     });
     // The error of the restore says more than that of the removal.
@@ -238,7 +240,7 @@ fn check_absent(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
 }
 
 /// Cuts a db file to its used length, and appends its SHA-256 durably.
-fn append_checksum(file: &dyn env::File, len: u64) -> std::io::Result<()> {
+fn append_checksum(file: &dyn pintle_env::File, len: u64) -> std::io::Result<()> {
     let (mut hash, mut chunk) = (Sha256::new(), Vec::new());
     for offset in (0..len).step_by(CHUNK_BYTES as usize) {
         chunk.resize(CHUNK_BYTES.min(len - offset) as usize, 0);
@@ -256,7 +258,8 @@ impl NewMember {
             Error::BadBackup(format!("bad {flags}: {error}"))
         };
         let own_flags = "--name or --initial-advertise-peer-urls";
-        let peer_urls = net::parse_urls(&self.peer_urls).map_err(|it| bad(own_flags, &it))?;
+        let peer_urls =
+            pintle_net::parse_urls(&self.peer_urls).map_err(|it| bad(own_flags, &it))?;
         let (initial_cluster, cluster_token) = if self.initial_cluster.is_empty() {
             let own: Vec<_> = peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect();
             let cluster =
@@ -319,9 +322,10 @@ mod tests {
 
     #[test]
     fn a_base_that_is_pruned_after_the_listing_gives_way_to_a_newer_one() {
-        let dir = testkit::unpack_fixture("backup-v1.tar.gz", &[]);
+        let dir = pintle_testkit::unpack_fixture("backup-v1.tar.gz", &[]);
         let url = dir.join("target").display().to_string();
-        let mut backup = Backup::open(Arc::new(env::RealDisk), &url, &dir.join("key")).unwrap();
+        let mut backup =
+            Backup::open(Arc::new(pintle_env::RealDisk), &url, &dir.join("key")).unwrap();
         let newest = *backup.catalog.runs[1].bases.last().unwrap();
         // The later ones were not there yet.
         backup.catalog.runs.truncate(1);

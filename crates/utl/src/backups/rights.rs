@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use backup::{Keys, Store};
-use env::{Disk, Random};
-use print::backup::Report;
-use print::finding::{Finding, Findings};
-use targets::TargetUrl;
+use pintle_backup::{Keys, Store};
+use pintle_env::{Disk, Random};
+use pintle_print::backup::Report;
+use pintle_print::finding::{Finding, Findings};
+use pintle_targets::TargetUrl;
 
 use super::parse_url;
 use crate::Error;
@@ -23,7 +23,7 @@ pub(crate) fn check(disk: &Arc<dyn Disk>, url: &str) -> Result<Report, Error> {
         return Err(Error::BadBackup(problem.to_owned()));
     }
     let url = parse_url(url)?;
-    let target = targets::open(&url, disk, &targets::process_variable);
+    let target = pintle_targets::open(&url, disk, &pintle_targets::process_variable);
     let target = target.map_err(|problem| Error::BadBackup(problem.to_string()))?;
     let store = Store::new(target, Keys::default());
     let new_dirs: Vec<_> = match &url {

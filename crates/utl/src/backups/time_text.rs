@@ -1,9 +1,9 @@
 //! Times as people type them.
 
-use backup::UnixMillis;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use pintle_backup::UnixMillis;
 
 const FORMS: &str = "write it like \"2026-12-18 03:00\", \"2026-12-18 03:00 UTC\", \
                      \"2026-12-18 03:00 Europe/Berlin\", 2026-12-18T03:00:00+01:00 or \"15m ago\"";

@@ -1,9 +1,9 @@
 //! The db file: its pages, and the state that a member would load from it.
 
-use mvcc::{Backend, Bucket};
-use print::finding::Finding;
-use proto::etcdserverpb::{AlarmMember, AlarmType};
-use state::MemberId;
+use pintle_mvcc::{Backend, Bucket};
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmType};
+use pintle_state::MemberId;
 
 use super::start::Started;
 use super::{MemberDirs, restore_backup};
@@ -25,10 +25,10 @@ pub(super) fn check_pages(dirs: &MemberDirs, backend: &Backend, findings: &mut V
     findings.push(Finding::warning(text, remedy));
 }
 
-pub(super) fn invalid_state(dirs: &MemberDirs, error: &state::Error) -> Finding {
+pub(super) fn invalid_state(dirs: &MemberDirs, error: &pintle_state::Error) -> Finding {
     let text = format!("the content of the db file is not valid: {error}");
     match error {
-        state::Error::SchemaUnsupported { newest, .. } => {
+        pintle_state::Error::SchemaUnsupported { newest, .. } => {
             let (major, minor) = (newest.major, newest.minor);
             let remedy = format!(
                 "start the version of etcd that has written it, or `pintle migrate --force \
@@ -37,7 +37,7 @@ pub(super) fn invalid_state(dirs: &MemberDirs, error: &state::Error) -> Finding 
             );
             Finding::error(text, remedy)
         }
-        state::Error::ClusterVersionAhead { .. } => {
+        pintle_state::Error::ClusterVersionAhead { .. } => {
             Finding::error(text, "start the version of etcd that has written it")
         }
         _ => Finding::error(text, restore_backup()),
@@ -66,7 +66,7 @@ pub(super) fn check_state(started: &Started, findings: &mut Vec<Finding>) {
         findings.push(active_alarm(alarm));
     }
     if let [(key, lease), ..] = state.keys_without_lease() {
-        let (count, key) = (state.keys_without_lease().len(), print::text::quote(key));
+        let (count, key) = (state.keys_without_lease().len(), pintle_print::text::quote(key));
         let text = format!(
             "{count} keys have a lease that does not exist, so they never expire, such as {key} \
              with lease {lease}"
@@ -87,12 +87,12 @@ pub(super) fn check_state(started: &Started, findings: &mut Vec<Finding>) {
         leases.len(),
         unused.count(),
         if views.auth.is_enabled() { "enabled" } else { "disabled" },
-        state::storage_version(&views.backend)
+        pintle_state::storage_version(&views.backend)
             .ok()
             .flatten()
             .map_or("before 3.5".to_owned(), |version| version.to_string())
     )));
-    let v2_keys = views.v2_tree.reader().files(v2store::KEYS_DIRECTORY).len();
+    let v2_keys = views.v2_tree.reader().files(pintle_v2store::KEYS_DIRECTORY).len();
     if v2_keys > 0 {
         findings.push(Finding::info(format!("v2 keys: {v2_keys}")));
     }

@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use datadir::{MEMBER, PREPARED_MEMBER, PROXY};
-use goformat::human_bytes;
-use print::finding::Finding;
+use pintle_datadir::{MEMBER, PREPARED_MEMBER, PROXY};
+use pintle_goformat::human_bytes;
+use pintle_print::finding::Finding;
 
 use super::MemberDirs;
 
@@ -20,7 +20,8 @@ pub(super) fn check(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> bool {
     let names = match names(&dirs.data_dir) {
         Ok(names) => names,
         Err(error) => {
-            let text = format!("cannot read {data_dir}: {}", goformat::os_error_text(&error));
+            let text =
+                format!("cannot read {data_dir}: {}", pintle_goformat::os_error_text(&error));
             let remedy = match error.kind() {
                 io::ErrorKind::PermissionDenied => "run this as the user of the member, or as root",
                 _ => "name the directory given to --data-dir",
@@ -82,7 +83,7 @@ fn check_leftovers(files: &[(PathBuf, Metadata)], findings: &mut Vec<Finding>) {
         let remedy = remedy.replace("PATHS", &paths);
         findings.push(Finding { remedy, ..Finding::info(format!("{what} ({size}): {paths}")) });
     };
-    report("temporary files, which the next start removes", "", wal::snap::is_temporary);
+    report("temporary files, which the next start removes", "", pintle_wal::snap::is_temporary);
     let remove = "if you do not need them any more, `rm -r PATHS`";
     report("unfinished files of an interrupted backup or restore", remove, |name| {
         name.ends_with(".part") || name == PREPARED_MEMBER

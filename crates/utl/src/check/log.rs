@@ -1,16 +1,16 @@
 //! The records of the log.
 
-use print::finding::Finding;
-use proto::Message as _;
-use proto::raftpb::{Entry, EntryType};
-use state::EntryRequest;
-use wal::{Decoder, RecordType, SnapshotId};
+use pintle_print::finding::Finding;
+use pintle_proto::Message as _;
+use pintle_proto::raftpb::{Entry, EntryType};
+use pintle_state::EntryRequest;
+use pintle_wal::{Decoder, RecordType, SnapshotId};
 
 use super::MemberDirs;
 
 pub(super) fn missing_log(dirs: &MemberDirs) -> Finding {
     let wal_dir = dirs.wal_dir.display();
-    let prepared = datadir::prepared_wal_beside(&dirs.wal_dir);
+    let prepared = pintle_datadir::prepared_wal_beside(&dirs.wal_dir);
     if dirs.opener.disk.exists(&prepared).unwrap_or(false) {
         let text = format!("{wal_dir} has no log: a restore was interrupted before its last step");
         return Finding::error(text, format!("`mv {} {wal_dir}`", prepared.display()));
@@ -21,10 +21,13 @@ pub(super) fn missing_log(dirs: &MemberDirs) -> Finding {
 
 /// Reports a torn last record. Returns whether there may be keys of the v2 API: the log has a
 /// request for one, or lacks entries.
-pub(super) fn scan(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> Result<bool, wal::Error> {
+pub(super) fn scan(
+    dirs: &MemberDirs,
+    findings: &mut Vec<Finding>,
+) -> Result<bool, pintle_wal::Error> {
     let disk = &*dirs.opener.disk;
     let names = disk.list(&dirs.wal_dir).unwrap_or_default();
-    let last = names.iter().rfind(|name| wal::is_segment(name));
+    let last = names.iter().rfind(|name| pintle_wal::is_segment(name));
     let mut decoder = Decoder::open(disk, &dirs.wal_dir)?;
     let (mut last_index, mut may_have_v2_keys) = (0, false);
     loop {
@@ -35,7 +38,8 @@ pub(super) fn scan(dirs: &MemberDirs, findings: &mut Vec<Finding>) -> Result<boo
                 last_index = entry.index();
             }
             Ok(Some(record)) if record.kind == RecordType::Snapshot => {
-                let snapshot = proto::walpb::Snapshot::decode(record.data).unwrap_or_default();
+                let snapshot =
+                    pintle_proto::walpb::Snapshot::decode(record.data).unwrap_or_default();
                 may_have_v2_keys |= SnapshotId::from(&snapshot).index > last_index;
             }
             Ok(Some(_)) => {}

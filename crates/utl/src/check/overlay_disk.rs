@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use env::{Access, Disk, File, RealDisk};
+use pintle_env::{Access, Disk, File, RealDisk};
 
 use super::permissions::{Permissions, READ, SEARCH, WRITE};
 
@@ -201,13 +201,13 @@ mod tests {
 
     #[test]
     fn a_file_behaves_like_a_real_one_and_leaves_the_original_alone() {
-        let dir = testkit::TempDir::new("overlay");
+        let dir = pintle_testkit::TempDir::new("overlay");
         let overlay = OverlayDisk::new(Arc::new(Permissions::new(dir.path())));
         let files = [(&overlay as &dyn Disk, "a"), (&RealDisk, "b")].map(|(disk, name)| {
             std::fs::write(dir.join(name), [255; 100]).unwrap();
             disk.open(&dir.join(name), Access::ReadWrite).unwrap()
         });
-        let mut random = env::Random::new(1);
+        let mut random = pintle_env::Random::new(1);
         for round in 1..250 {
             let [at, len, from] = [120, 20, 120].map(|limit| random.index(limit));
             let [ours, real] = files.each_ref().map(|file| {

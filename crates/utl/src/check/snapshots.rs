@@ -1,7 +1,7 @@
 //! The snapshot files.
 
-use print::finding::Finding;
-use wal::{SnapshotId, Wal};
+use pintle_print::finding::Finding;
+use pintle_wal::{SnapshotId, Wal};
 
 use super::MemberDirs;
 
@@ -10,7 +10,7 @@ pub(super) fn check(dirs: &MemberDirs, enable_v2: bool, findings: &mut Vec<Findi
     let disk = &*dirs.opener.disk;
     let snapshots = Wal::valid_snapshots(disk, &dirs.wal_dir).unwrap_or_default();
     let newest = snapshots.last().map(SnapshotId::from).unwrap_or_default();
-    let needed = wal::snap::file_name(newest.term, newest.index);
+    let needed = pintle_wal::snap::file_name(newest.term, newest.index);
     let mut names = disk.list(&dirs.snap_dir).unwrap_or_default();
     names.retain(|name| name.ends_with(".snap"));
     if newest.index > 0 && !names.contains(&needed) {
@@ -18,7 +18,7 @@ pub(super) fn check(dirs: &MemberDirs, enable_v2: bool, findings: &mut Vec<Findi
     }
     for name in names {
         let path = dirs.snap_dir.join(&name);
-        let Err(error) = wal::snap::read(disk, &path) else { continue };
+        let Err(error) = pintle_wal::snap::read(disk, &path) else { continue };
         let path = path.display();
         if name != needed {
             let text = format!("{path} is damaged, but not needed any more: {error}");

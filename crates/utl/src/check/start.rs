@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::ManualClock;
-use node::{Environment, Fatal, Options, RaftOptions, Stepped, StorageOptions};
-use print::finding::{Finding, Severity};
+use pintle_env::ManualClock;
+use pintle_node::{Environment, Fatal, Options, RaftOptions, Stepped, StorageOptions};
+use pintle_print::finding::{Finding, Severity};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::overlay_disk::OverlayDisk;
@@ -66,7 +66,7 @@ fn start(
         raft: RaftOptions { catchup_entries: 0, ..RaftOptions::default() },
         ..Options::new("", &dirs.data_dir)
     };
-    let segment_bytes = wal::Options::default().segment_bytes;
+    let segment_bytes = pintle_wal::Options::default().segment_bytes;
     let mut member = Stepped::bootstrap(&environment, &options, segment_bytes)?;
     let applied = member.applied();
     let last_entry = member.log().pop().unwrap_or((applied.index, applied.term));

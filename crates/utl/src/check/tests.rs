@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::RealDisk;
-use mvcc::{Backend, Bucket, Store};
-use print::finding::{Finding, Severity};
-use state::Version;
-use testkit::TempDir;
+use pintle_env::RealDisk;
+use pintle_mvcc::{Backend, Bucket, Store};
+use pintle_print::finding::{Finding, Severity};
+use pintle_state::Version;
+use pintle_testkit::TempDir;
 
 use super::{check, files};
 use crate::fixture::{Fixture, restore};
@@ -51,7 +51,7 @@ impl Member {
     }
 
     fn change_db(&self, change: impl FnOnce(&Backend)) {
-        let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+        let options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
         let backend = Backend::open(Arc::new(RealDisk), &self.path(DB), options);
         let backend = backend.expect("the db file is valid");
         change(&backend);
@@ -98,7 +98,7 @@ fn each_damage_has_its_finding() {
             "warning: DATA/member/snap/db is damaged",
         ),
         (
-            |it| it.change_db(|db| state::set_storage_version(db, Version::new(3, 8))),
+            |it| it.change_db(|db| pintle_state::set_storage_version(db, Version::new(3, 8))),
             "error: the content of the db file is not valid: storage version 3.8",
         ),
         (
@@ -148,7 +148,8 @@ fn put(db: &Backend, bucket: Bucket, key: &'static str, value: &'static [u8]) {
 
 /// Puts a key with a lease that was never granted.
 fn put_leased(db: &Backend) {
-    let mut store = Store::open(db.clone(), mvcc::Options::default()).expect("a valid store");
+    let mut store =
+        Store::open(db.clone(), pintle_mvcc::Options::default()).expect("a valid store");
     let mut txn = store.writer.txn();
     txn.put(b"leased", b"", 7);
     txn.finish();

@@ -1,13 +1,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backup::{Ownership, Point, Retention, Routes};
-use cli::{Flag, FlagKind, Flags, flag};
 use jiff::Zoned;
-use print::backup::Report;
-use print::finding::{Finding, Findings};
-use print::progress::{Progress, Unit};
-use print::{Style, json};
+use pintle_backup::{Ownership, Point, Retention, Routes};
+use pintle_cli::{Flag, FlagKind, Flags, flag};
+use pintle_print::backup::Report;
+use pintle_print::finding::{Finding, Findings};
+use pintle_print::progress::{Progress, Unit};
+use pintle_print::{Style, json};
 
 use super::{Command, Context, Failure};
 use crate::backups::{self, Backup, Destination, NewMember, RestoreRequest};
@@ -111,7 +111,7 @@ fn url_and_style(context: &Context<'_>) -> Result<(String, Style), Failure> {
             "this command needs one argument: the URL of the backup",
         ));
     };
-    if style.format != print::Format::Table {
+    if style.format != pintle_print::Format::Table {
         style.print(&Report { fields: Vec::new(), findings: Findings::new(Vec::new()) })?;
     }
     Ok((url.into(), style))
@@ -223,7 +223,7 @@ fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
         "" => {
             let owner = routes.owner().and_then(Ownership::into_owner).map_err(Failure::failed)?;
             let retention = Retention { time, daily_bases: flags.uint("keep-daily") as usize };
-            backup::find_expired(&routes, owner, retention).map_err(Failure::failed)?
+            pintle_backup::find_expired(&routes, owner, retention).map_err(Failure::failed)?
         }
         run => {
             let run = catalog.find_run(run).map_err(Failure::failed)?;
@@ -237,7 +237,7 @@ fn prune(context: &mut Context<'_>) -> Result<(), Failure> {
                 }
                 findings.push(Finding::warning(text, remedy));
             }
-            backup::find_objects_of_run(&store, run).map_err(Failure::failed)?
+            pintle_backup::find_objects_of_run(&store, run).map_err(Failure::failed)?
         }
     };
     let (bases, objects) = (groups.first().map_or(0, Vec::len), groups.concat());

@@ -1,7 +1,7 @@
 use std::path::Path;
 
-use cli::{FlagKind, flag};
-use print::finding::Findings;
+use pintle_cli::{FlagKind, flag};
+use pintle_print::finding::Findings;
 
 use super::{Command, Context, Failure, WAL_DIR_FLAG};
 

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use cli::{FlagKind, flag};
+use pintle_cli::{FlagKind, flag};
 
 use super::{Command, Context, Failure};
 

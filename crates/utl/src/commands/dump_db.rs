@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use cli::{FlagKind, flag};
+use pintle_cli::{FlagKind, flag};
 
 use super::{Command, Context, Failure, print_lines};
 use crate::dump_db;
@@ -78,7 +78,7 @@ fn scan_keys(context: &mut Context<'_>) -> Result<(), Failure> {
     let [path, revision] = words(context, ["data dir or db file", "start revision"])?;
     let db = find_db(context, &path)?;
     let revision = revision.to_string_lossy();
-    let start = goformat::parse_int(&revision)
+    let start = pintle_goformat::parse_int(&revision)
         .map_err(|_| Failure::failed(format!("{revision:?} is not a revision")))?;
     print_lines(context.output, |out| dump_db::scan_keys(&*context.opener.disk, &db, start, out))
 }

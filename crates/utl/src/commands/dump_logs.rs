@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use cli::{Flag, FlagKind, flag};
+use pintle_cli::{Flag, FlagKind, flag};
 
 use super::{Command, Context, Failure, print_lines};
 use crate::dump_logs::{self, DumpLogsOptions, DumpStart};
@@ -74,7 +74,8 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
                         RAW mode.";
             return Err(Failure::failed(text));
         }
-        let wal_dir = datadir::MemberDir::of(Path::new(data_dir)).wal_dir(wal_dir.as_deref());
+        let wal_dir =
+            pintle_datadir::MemberDir::of(Path::new(data_dir)).wal_dir(wal_dir.as_deref());
         return print_lines(context.output, |out| {
             dump_logs::dump_raw_log(disk, &wal_dir, start_index, out)
         });

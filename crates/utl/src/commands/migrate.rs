@@ -1,7 +1,7 @@
 use std::path::Path;
 
-use cli::{FlagKind, flag};
-use state::Version;
+use pintle_cli::{FlagKind, flag};
+use pintle_state::Version;
 
 use super::{Command, Context, Failure};
 

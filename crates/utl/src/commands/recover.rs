@@ -1,6 +1,6 @@
 use std::path::PathBuf;
 
-use cli::{FlagKind, Flags, flag};
+use pintle_cli::{FlagKind, Flags, flag};
 
 use super::{Command, Context, Failure};
 use crate::recover::{NewMember, RecoverOptions, Survey};
@@ -88,6 +88,6 @@ fn new_member(flags: &Flags) -> Result<Option<NewMember>, Failure> {
         peer_urls: text("initial-advertise-peer-urls"),
         bump_revision: flags.uint("bump-revision"),
         accepts_loss: flags.bool("yes"),
-        segment_bytes: wal::Options::default().segment_bytes,
+        segment_bytes: pintle_wal::Options::default().segment_bytes,
     }))
 }

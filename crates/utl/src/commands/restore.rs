@@ -4,11 +4,11 @@ mod tests;
 use std::cell::RefCell;
 use std::path::PathBuf;
 
-use cli::{FlagKind, Flags, flag};
-use env::{Clock as _, RealClock};
-use net::InitialCluster;
-use print::progress::{Progress, Unit};
-use restore::{RestoreOptions, Steps};
+use pintle_cli::{FlagKind, Flags, flag};
+use pintle_env::{Clock as _, RealClock};
+use pintle_net::InitialCluster;
+use pintle_print::progress::{Progress, Unit};
+use pintle_restore::{RestoreOptions, Steps};
 
 use super::{Command, Context, Failure};
 
@@ -97,7 +97,7 @@ fn run(context: &mut Context<'_>) -> Result<(), Failure> {
     };
     let safe_at = flags.bool("safe").then(|| RealClock::new().unix());
     let steps = Steps { on_copied: &on_copied, safe_at, ..Steps::default() };
-    let warnings = restore::restore(&context.opener.disk, &options, steps)?;
+    let warnings = pintle_restore::restore(&context.opener.disk, &options, steps)?;
     if bump_revision == 0 && safe_at.is_none() {
         tracing::warn!(
             "the revision is that of the snapshot again: clients that watch or cache keys, such as \
@@ -130,7 +130,7 @@ fn read_options(
 ) -> Result<RestoreOptions, Failure> {
     let name = flags.text("name").to_owned();
     let path = |flag| Some(PathBuf::from(flags.path(flag))).filter(|it| !it.as_os_str().is_empty());
-    let peer_urls = net::parse_urls(flags.text("initial-advertise-peer-urls"));
+    let peer_urls = pintle_net::parse_urls(flags.text("initial-advertise-peer-urls"));
     let initial_cluster = InitialCluster::parse(flags.text("initial-cluster"));
     Ok(RestoreOptions {
         snapshot,

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use print::finding::Findings;
+use pintle_print::finding::Findings;
 
 use super::{Command, Context, Failure, WAL_DIR_FLAG};
 use crate::salvage::{SalvageOptions, Salvaged, salvage};

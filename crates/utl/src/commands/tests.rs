@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use env::{Disk, RealDisk, SimDisk};
-use testkit::TempDir;
+use pintle_env::{Disk, RealDisk, SimDisk};
+use pintle_testkit::TempDir;
 
 use crate::fixture::Fixture;
 
@@ -38,8 +38,9 @@ fn run_on(disk: Arc<dyn Disk>, arguments: &str) -> Outcome {
     let arguments: Vec<_> = arguments.split_whitespace().map(OsString::from).collect();
     let (mut output, mut errors) = (Vec::new(), Vec::new());
     let code = crate::run_with(&arguments, disk, &mut output, &mut errors);
-    let text =
-        |bytes| testkit::without_descriptions(&String::from_utf8(bytes).expect("valid UTF-8"));
+    let text = |bytes| {
+        pintle_testkit::without_descriptions(&String::from_utf8(bytes).expect("valid UTF-8"))
+    };
     Outcome { code, output: text(output), errors: text(errors) }
 }
 
@@ -168,10 +169,10 @@ fn restores_migrates_and_defragments_a_member() {
     assert_eq!(run(disk, "hashkv /data/member/snap/db"), success("977082260, 9, 5\n"));
     let error = "Error: data-dir \"/data\" not empty or could not be read\n";
     assert_eq!(run(disk, "snapshot restore /s.db --data-dir /data"), failure(1, error));
-    let member = bolt::Db::open(
+    let member = pintle_bolt::Db::open(
         Arc::new(disk.clone()),
         Path::new("/data/member/snap/db"),
-        bolt::Options::default(),
+        pintle_bolt::Options::default(),
     );
     let member = member.expect("the db file is valid");
     let error = "Error: Failed to defragment etcd data[/data] (/data/member/snap/db is in use by \
@@ -197,7 +198,7 @@ fn etcdutl_reads_the_same_from_restored_files() {
     let hash = run(&format!("hashkv {}", db.display()));
     assert_eq!(hash, success("24119496, 1009, 1009\n"));
     let status = run(&format!("snapshot status {}", db.display()));
-    let etcdutl = testkit::etcd_binary("etcdutl");
+    let etcdutl = pintle_testkit::etcd_binary("etcdutl");
     for (command, ours) in [(&["snapshot", "status"][..], status), (&["hashkv"], hash)] {
         let theirs = Command::new(&etcdutl).args(command).arg(&db).output().expect("it runs");
         assert_eq!(String::from_utf8_lossy(&theirs.stdout), ours.output, "{command:?}");

@@ -1,9 +1,9 @@
 //! The text of records.
 
-use mvcc::{KvFields, RecordKey};
-use print::text;
-use proto::authpb::{Role, User, permission};
-use proto::{Message as _, leasepb};
+use pintle_mvcc::{KvFields, RecordKey};
+use pintle_print::text;
+use pintle_proto::authpb::{Role, User, permission};
+use pintle_proto::{Message as _, leasepb};
 
 /// Returns key and value as quoted texts.
 pub(super) fn quote(key: &[u8], value: &[u8]) -> String {
@@ -29,7 +29,7 @@ pub(super) fn decode(bucket: &str, key: &[u8], value: &[u8]) -> Option<String> {
             Some(format!("key={name}, value=[{}]", bytes.join(" ")))
         }
         ("authRoles", _) => role(&Role::decode(value).ok()?),
-        ("authUsers", _) => Some(user(&proto::stored::decode_user(value).ok()?)),
+        ("authUsers", _) => Some(user(&pintle_proto::stored::decode_user(value).ok()?)),
         ("meta", b"scheduledCompactRev" | b"finishedCompactRev") => {
             let revision = RecordKey::parse(value).ok()?.revision;
             Some(format!("key={name}, value={{{} {}}}", revision.main, revision.sub))

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use env::{Access, Disk, File};
+use pintle_env::{Access, Disk, File};
 
 use super::record;
 use crate::Error;
@@ -87,7 +87,7 @@ fn print_page(id: u64, page: &[u8], from: i64, out: &mut dyn Write) -> Result<()
 fn print_records(id: u64, page: &[u8], from: i64, out: &mut dyn Write) -> Result<(), Error> {
     let last = count(page).saturating_sub(1);
     for (index, (_, key, value)) in elements(page).enumerate() {
-        let Ok(parsed) = mvcc::RecordKey::parse(key) else { continue };
+        let Ok(parsed) = pintle_mvcc::RecordKey::parse(key) else { continue };
         let text = record::change(key, value).filter(|_| parsed.revision.main >= from);
         if let Some(text) = text {
             writeln!(out, "pageID={id}, index={index}/{last}, {text}")?;

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, Request};
-use proto::json::internal_raft_request_to_text;
-use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType};
-use v2store::UnixTime;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Request};
+use pintle_proto::json::internal_raft_request_to_text;
+use pintle_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType};
+use pintle_v2store::UnixTime;
 
 /// The data of an entry. Its text is that of `etcd-dump-logs`.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Content {
             EntryType::EntryConfChangeV2 => None,
             EntryType::EntryNormal => Some(match internal_raft_request_to_text(&data) {
                 Ok(text) => {
-                    let request = proto::stored::decode_request(&data).unwrap_or_default();
+                    let request = pintle_proto::stored::decode_request(&data).unwrap_or_default();
                     Self::request(request, text)
                 }
                 Err(_) => {
@@ -111,9 +111,9 @@ fn excerpt(text: &[u8], first: usize, last: usize) -> String {
     let parts = text.get(..first).zip(text.len().checked_sub(last).and_then(|at| text.get(at..)));
     match parts {
         Some((start, end)) if first + last <= text.len() => {
-            format!("{}...{}", print::text::quote(start), print::text::quote(end))
+            format!("{}...{}", pintle_print::text::quote(start), pintle_print::text::quote(end))
         }
-        _ => print::text::quote(text),
+        _ => pintle_print::text::quote(text),
     }
 }
 

@@ -1,10 +1,10 @@
 use std::path::Path;
 
-use env::Disk;
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::{Entry, HardState};
-use wal::{Decoder, Record, RecordType, StoredEntries};
+use pintle_env::Disk;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::{Entry, HardState};
+use pintle_wal::{Decoder, Record, RecordType, StoredEntries};
 
 use crate::Error;
 
@@ -18,7 +18,7 @@ pub(super) struct Log {
     /// The entries that were not overwritten later, by ascending index.
     pub(super) entries: StoredEntries,
     /// The damage at which the log ends.
-    pub(super) damage: Option<wal::Error>,
+    pub(super) damage: Option<pintle_wal::Error>,
 }
 
 impl Log {
@@ -30,7 +30,7 @@ impl Log {
             let added = match decoder.next() {
                 Ok(None) => break,
                 Ok(Some(record)) => {
-                    log.add(record, &decoder, after).map_err(|source| wal::Error::Decode {
+                    log.add(record, &decoder, after).map_err(|source| pintle_wal::Error::Decode {
                         what: "a record",
                         segment: decoder.segment().to_owned(),
                         offset: decoder.offset(),
@@ -53,7 +53,7 @@ impl Log {
         record: Record,
         decoder: &Decoder,
         after: u64,
-    ) -> Result<(), proto::DecodeError> {
+    ) -> Result<(), pintle_proto::DecodeError> {
         match record.kind {
             RecordType::Metadata => self.metadata = Metadata::decode(record.data)?,
             RecordType::State => self.hard_state = HardState::decode(record.data)?,

@@ -1,12 +1,12 @@
 use std::io::Write;
 use std::path::Path;
 
-use env::{Access, Disk};
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::{Entry, EntryType, HardState};
-use proto::{DecodeError, walpb};
-use wal::{Decoder, Record, RecordType};
+use pintle_env::{Access, Disk};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::{Entry, EntryType, HardState};
+use pintle_proto::{DecodeError, walpb};
+use pintle_wal::{Decoder, Record, RecordType};
 
 use crate::Error;
 
@@ -97,7 +97,7 @@ fn entry_text(entry: &Entry) -> String {
     };
     let data = match entry.data() {
         [] => String::new(),
-        data => format!(" Data:\"{}\" ", proto::json::escape_octal(data)),
+        data => format!(" Data:\"{}\" ", pintle_proto::json::escape_octal(data)),
     };
     format!("Entry: Term:{} Index:{}{kind}{data}", entry.term(), entry.index())
 }

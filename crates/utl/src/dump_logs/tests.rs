@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Access, Disk, SimDisk};
-use proto::Message;
-use proto::etcdserverpb::{
+use pintle_env::{Access, Disk, SimDisk};
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{
     AuthUserChangePasswordRequest, InternalRaftRequest, LeaseGrantRequest, Metadata, PutRequest,
     Request, RequestHeader,
 };
-use proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState};
-use wal::{EntryRef, Wal};
+use pintle_proto::raftpb::{ConfChange, ConfChangeType, EntryType, HardState};
+use pintle_wal::{EntryRef, Wal};
 
 use super::{DumpLogsOptions, DumpStart, dump_logs, dump_raw_log};
 
@@ -22,7 +22,7 @@ fn create_log(entries: &[(EntryType, Vec<u8>)]) -> SimDisk {
     disk.create_dir_all(Path::new("/data/member/snap")).expect("the disk works");
     let metadata = Metadata { node_id: Some(0xab), cluster_id: Some(0xcd) }.encode_to_vec();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let options = wal::Options { segment_bytes: 64 << 10, ..wal::Options::default() };
+    let options = pintle_wal::Options { segment_bytes: 64 << 10, ..pintle_wal::Options::default() };
     let wal = Wal::create_with(shared, Path::new(WAL_DIR), &metadata, options);
     let mut wal = wal.expect("the disk works");
     let entries = (1..).zip(entries);
@@ -48,7 +48,7 @@ fn v2_request(method: &str, path: &str, val: &str) -> (EntryType, Vec<u8>) {
         path: Some(path.to_owned().into()),
         val: Some(val.to_owned().into()),
         time: Some(1),
-        ..state::empty_v2_request()
+        ..pintle_state::empty_v2_request()
     };
     (EntryType::EntryNormal, request.encode_to_vec())
 }

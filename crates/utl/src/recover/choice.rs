@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mvcc::Revision;
-use state::{EntryId, MemberId};
+use pintle_mvcc::Revision;
+use pintle_state::{EntryId, MemberId};
 
 /// The term of a log entry, and a checksum of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

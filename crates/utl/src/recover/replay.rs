@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mvcc::Backend;
-use proto::etcdserverpb::{AlarmMember, AlarmType};
-use proto::raftpb::EntryType;
-use state::{Member, MemberId, Membership, QuotaBytes, ReplayedState, State};
-use v2store::UnixTime;
+use pintle_mvcc::Backend;
+use pintle_proto::etcdserverpb::{AlarmMember, AlarmType};
+use pintle_proto::raftpb::EntryType;
+use pintle_state::{Member, MemberId, Membership, QuotaBytes, ReplayedState, State};
+use pintle_v2store::UnixTime;
 
 use super::stored_log::StoredLog;
 use crate::Error;
@@ -69,13 +69,13 @@ pub(super) fn replay(
 /// Returns the state at the index of the db file. As in the start of a member, the members and the
 /// keys of the v2 API come from the snapshot file and the log.
 fn load(backend: Backend, log: &StoredLog) -> Result<State, Error> {
-    let options = state::Options {
+    let options = pintle_state::Options {
         // The limits of the old members are unknown.
         max_learners: usize::MAX,
         quota: QuotaBytes::from_flag(-1),
-        store: mvcc::Options::without_values(),
+        store: pintle_mvcc::Options::without_values(),
         v2_history_len: V2_HISTORY_LEN,
-        ..state::Options::default()
+        ..pintle_state::Options::default()
     };
     let mut state = State::open(backend, options)?;
     let mut replayed = match &log.snapshot {

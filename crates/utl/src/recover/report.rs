@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use print::finding::{Finding, Findings};
-use print::recovery::{Directory, Recovery, Step};
-use proto::etcdserverpb::AlarmType;
-use restore::quote_for_shell;
-use state::{Member, MemberId};
+use pintle_print::finding::{Finding, Findings};
+use pintle_print::recovery::{Directory, Recovery, Step};
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_restore::quote_for_shell;
+use pintle_state::{Member, MemberId};
 
 use super::choice::{DbCondition, Difference, Loss};
 use super::replay::Content;

@@ -3,15 +3,15 @@
 use std::io::ErrorKind::PermissionDenied;
 use std::path::{Path, PathBuf};
 
-use datadir::{MemberDir, OLD_PREFIX, OwnFile};
-use env::Disk;
-use mvcc::Backend;
-use print::finding::Finding;
-use proto::etcdserverpb::AlarmType;
-use proto::raftpb::{Entry, EntryType};
-use restore::Image;
-use state::{EntryId, Member, State};
-use wal::SnapshotId;
+use pintle_datadir::{MemberDir, OLD_PREFIX, OwnFile};
+use pintle_env::Disk;
+use pintle_mvcc::Backend;
+use pintle_print::finding::Finding;
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_proto::raftpb::{Entry, EntryType};
+use pintle_restore::Image;
+use pintle_state::{EntryId, Member, State};
+use pintle_wal::SnapshotId;
 
 use super::choice::{Candidate, DbCondition, EntryDigest};
 use super::replay::{Content, replay};
@@ -63,7 +63,7 @@ impl SourceDirs {
         let names = disk.list(&dir).unwrap_or_default();
         let old = names.iter().rev().filter(|name| name.starts_with(OLD_PREFIX));
         let set_aside = old.map(|name| {
-            let mut places = datadir::old_wal_dirs(&self.wal_dir, name).into_iter();
+            let mut places = pintle_datadir::old_wal_dirs(&self.wal_dir, name).into_iter();
             let separate = places.find(|place| disk.exists(place).unwrap_or(false));
             Self::new(disk, &dir.join(name), separate.as_deref())
         });
@@ -87,8 +87,10 @@ impl SourceDirs {
 /// Returns whether a member uses a file, or this user may not read it.
 fn is_inaccessible(error: &Error) -> bool {
     match error {
-        Error::Files(restore::Error::InUse(_)) => true,
-        Error::Files(restore::Error::File { source, .. }) => source.kind() == PermissionDenied,
+        Error::Files(pintle_restore::Error::InUse(_)) => true,
+        Error::Files(pintle_restore::Error::File { source, .. }) => {
+            source.kind() == PermissionDenied
+        }
         _ => false,
     }
 }
@@ -168,7 +170,7 @@ impl Source {
         opener: &DbOpener,
         log: &StoredLog,
     ) -> Result<(State, Content), Error> {
-        let options = bolt::Options::default();
+        let options = pintle_bolt::Options::default();
         let backend = Backend::open_image(&*opener.disk, &self.db_path, options, None)?;
         replay(backend, log, |_| Ok(()))
     }
@@ -204,7 +206,7 @@ impl Source {
         if !self.is_verified && self.dirs.has_marker(&*opener.disk, OwnFile::DbDamaged) {
             return Err(Error::UnusableDb("its member has found damage in it".to_owned()));
         }
-        Ok(state::stored_applied(&backend)?)
+        Ok(pintle_state::stored_applied(&backend)?)
     }
 
     fn read_log(&mut self, disk: &dyn Disk) -> Result<(StoredLog, Candidate), Error> {
@@ -252,7 +254,8 @@ impl Source {
     ) -> Result<(), Error> {
         if applied.index < log.start.index {
             // The member may have crashed before it replaced its db file by a received one.
-            let received = self.db_path.with_file_name(wal::snap::db_file_name(log.start.index));
+            let received =
+                self.db_path.with_file_name(pintle_wal::snap::db_file_name(log.start.index));
             if opener.check_exists(&received).is_ok() {
                 self.db_path = received;
                 applied = self.open_db(opener)?;

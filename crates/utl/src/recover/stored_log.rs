@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use env::Disk;
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use proto::raftpb::Snapshot;
-use state::MemberId;
-use wal::{SnapshotId, StoredEntries, Wal};
+use pintle_env::Disk;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_proto::raftpb::Snapshot;
+use pintle_state::MemberId;
+use pintle_wal::{SnapshotId, StoredEntries, Wal};
 
 /// The entries after a snapshot.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(super) struct StoredLog {
     /// The stored commit index.
     pub(super) commit: u64,
     /// The error at which the entries end, if that is not the end of the log.
-    pub(super) damage: Option<wal::Error>,
+    pub(super) damage: Option<pintle_wal::Error>,
 }
 
 impl StoredLog {
@@ -32,10 +32,10 @@ impl StoredLog {
         disk: &dyn Disk,
         snap_dir: &Path,
         wal_dir: &Path,
-    ) -> Result<Self, wal::Error> {
+    ) -> Result<Self, pintle_wal::Error> {
         let starts = snapshot_ids(disk, snap_dir, wal_dir);
         let mut logs = starts.into_iter().map(|id| Self::read_from(disk, snap_dir, wal_dir, id));
-        let mut last_error = wal::Error::NoSnapshot;
+        let mut last_error = pintle_wal::Error::NoSnapshot;
         let newest = logs.find_map(|log| match log {
             Ok(log) => (log.start.index <= log.commit).then_some(log),
             Err(error) => {
@@ -66,15 +66,15 @@ impl StoredLog {
         snap_dir: &Path,
         wal_dir: &Path,
         start: SnapshotId,
-    ) -> Result<Self, wal::Error> {
-        let (log, damage) = wal::read_until_damage(disk, wal_dir, start)?;
+    ) -> Result<Self, pintle_wal::Error> {
+        let (log, damage) = pintle_wal::read_until_damage(disk, wal_dir, start)?;
         let metadata = Metadata::decode(log.metadata).unwrap_or_default();
-        let path = snap_dir.join(wal::snap::file_name(start.term, start.index));
+        let path = snap_dir.join(pintle_wal::snap::file_name(start.term, start.index));
         Ok(Self {
             cluster_id: metadata.cluster_id(),
             member_id: MemberId(metadata.node_id()),
             start,
-            snapshot: wal::snap::read(disk, &path).ok(),
+            snapshot: pintle_wal::snap::read(disk, &path).ok(),
             entries: log.entries,
             commit: log.hard_state.commit(),
             damage,

@@ -5,13 +5,13 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Access, SimDisk};
-use node::Stepped;
-use print::Printable as _;
-use proto::etcdserverpb::{
+use pintle_env::{Access, SimDisk};
+use pintle_node::Stepped;
+use pintle_print::Printable as _;
+use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, InternalRaftRequest, LeaseGrantRequest, PutRequest, Request,
 };
-use state::{LeaseId, MemberChange, MemberId};
+use pintle_state::{LeaseId, MemberChange, MemberId};
 
 use super::*;
 use crate::fixture::write_file;
@@ -252,7 +252,7 @@ fn leases_roles_and_v2_keys_are_kept_and_a_lost_snapshot_file_is_reported() {
     let mut cluster = Cluster::start(1, 1);
     let v2_put = |path: &'static str| {
         let (method, path) = (Some("PUT".to_owned()), Some(path.into()));
-        let v2 = Some(Box::new(Request { method, path, ..state::empty_v2_request() }));
+        let v2 = Some(Box::new(Request { method, path, ..pintle_state::empty_v2_request() }));
         InternalRaftRequest { v2, ..InternalRaftRequest::default() }
     };
     cluster.write(v2_put("/1/in-snapshot"));
@@ -279,7 +279,7 @@ fn leases_roles_and_v2_keys_are_kept_and_a_lost_snapshot_file_is_reported() {
     let (report, member) = recover(&disk, &options(&["/m0"]), false);
     assert!(report.contains("--data-dir /new --enable-v2") && report.contains("leases stay"));
     let views = member.views();
-    let v2_keys = views.v2_tree.reader().files(v2store::KEYS_DIRECTORY);
+    let v2_keys = views.v2_tree.reader().files(pintle_v2store::KEYS_DIRECTORY);
     assert_eq!(Vec::from_iter(v2_keys.keys()), ["/1/in-log", "/1/in-snapshot"]);
     assert!(views.v2_tree.reader().index() > BUMP);
     assert_eq!(views.leases.keys(LeaseId(7)).unwrap(), ["lock"]);
@@ -344,7 +344,7 @@ fn wiped_members_that_have_formed_a_cluster_with_the_same_ids_are_not_chosen_sil
     }
     cluster.run(1);
     let wiped = take(&cluster.disk, &options(&["/m0"]));
-    assert!(matches!(wiped, Err(Error::Files(restore::Error::InUse(_)))), "{wiped:?}");
+    assert!(matches!(wiped, Err(Error::Files(pintle_restore::Error::InUse(_)))), "{wiped:?}");
     cluster.members[0] = None;
     let (_, text) = run(&cluster.disk, "recover /m0 /m2");
     assert!(text.contains("has lost its data") && text.contains("may be lost"), "{text}");

@@ -2,11 +2,11 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{ManualClock, RealDisk};
-use node::{Environment, Fatal, Options, Stepped, StorageOptions};
-use print::finding::Severity;
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
-use testkit::TempDir;
+use pintle_env::{ManualClock, RealDisk};
+use pintle_node::{Environment, Fatal, Options, Stepped, StorageOptions};
+use pintle_print::finding::Severity;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_testkit::TempDir;
 
 use super::*;
 use crate::fixture::{Fixture, restore};
@@ -80,13 +80,13 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     assert!(error.text.contains("does not match its checksum"), "{error}");
     assert!(error.remedy.contains("pintle salvage"), "{error}");
     let defragmented = crate::defragment(&opener(), &old);
-    let migrated = crate::migrate(&opener(), &old, state::Version::new(3, 6), true);
+    let migrated = crate::migrate(&opener(), &old, pintle_state::Version::new(3, 6), true);
     let options = crate::fixture::restore_options(&db, &dir.join("restored"));
-    let restored = ::restore::restore(&opener().disk, &options, Default::default());
+    let restored = pintle_restore::restore(&opener().disk, &options, Default::default());
     let restored = restored.map(drop).map_err(Error::from);
     for result in [defragmented, migrated, restored] {
         assert!(
-            matches!(result, Err(Error::Files(::restore::Error::DamagedDb { .. }))),
+            matches!(result, Err(Error::Files(pintle_restore::Error::DamagedDb { .. }))),
             "{result:?}"
         );
     }
@@ -97,7 +97,7 @@ fn a_flipped_bit_is_refused_by_other_commands_and_corrected_in_the_copy() {
     assert_eq!(start(&dir.join("new")).unwrap().views().reader.hash_kv(0).unwrap().hash, hash);
     assert!(fs::read(db).unwrap() == damaged);
     assert_eq!(RealDisk.list(&old.join("member/pintle")).unwrap(), ["db-checksums"]);
-    let is_refused = matches!(run(&dir), Err(Error::Files(::restore::Error::Restore(_))));
+    let is_refused = matches!(run(&dir), Err(Error::Files(pintle_restore::Error::Restore(_))));
     assert!(is_refused, "the copy is not overwritten");
 }
 
@@ -138,7 +138,7 @@ fn a_member_starts_after_commands_that_make_its_checksums_outdated() {
     let (hash, old) = (create_member(&dir), dir.join("old"));
     for round in 0..4 {
         match round {
-            2 => crate::migrate(&opener(), &old, state::Version::new(3, 6), true).unwrap(),
+            2 => crate::migrate(&opener(), &old, pintle_state::Version::new(3, 6), true).unwrap(),
             _ => crate::defragment(&opener(), &old).unwrap(),
         }
         if round == 0 {

@@ -1,6 +1,6 @@
 //! The calls of `/v2/auth`.
 
-use urltext::clean_path;
+use pintle_urltext::clean_path;
 
 use super::proposal::Writes;
 use super::records::{find_role, find_user, is_enabled, role_names, user_names};

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use proto::json::{Escaping, write_json_string};
+use pintle_proto::json::{Escaping, write_json_string};
 
 use crate::json;
 

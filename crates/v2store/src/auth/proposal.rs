@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use proto::etcdserverpb::Request;
+use pintle_proto::etcdserverpb::Request;
 
 use super::records::{self, DIRECTORY, ENABLED, role_path, user_path};
 use super::roles::Role;

@@ -1,9 +1,9 @@
 //! Users, roles and access rules with the replies of etcd 3.4.23.
 
-use v2store::auth::{
+use pintle_v2store::auth::{
     Authentication, Call, Client, Credentials, KeyRequest, Reply, Step, authenticate, run,
 };
-use v2store::{Applied, DEFAULT_HISTORY_LEN, Store, UnixTime};
+use pintle_v2store::{Applied, DEFAULT_HISTORY_LEN, Store, UnixTime};
 
 /// The body of the reply to a request for a key without permission.
 const DENIED: &str = "{\"errorCode\":110,\"message\":\"The request requires user authentication\",\

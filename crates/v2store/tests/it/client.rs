@@ -1,8 +1,8 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use proto::etcdserverpb::Request;
-use v2store::{Applied, DEFAULT_HISTORY_LEN, Store, UnixTime, WatchRequest, Watcher};
+use pintle_proto::etcdserverpb::Request;
+use pintle_v2store::{Applied, DEFAULT_HISTORY_LEN, Store, UnixTime, WatchRequest, Watcher};
 
 pub(crate) const SECOND: i64 = 1_000_000_000;
 
@@ -109,7 +109,7 @@ impl Client {
     }
 }
 
-fn reply_to_error(error: &v2store::Error) -> String {
+fn reply_to_error(error: &pintle_v2store::Error) -> String {
     format!("{} {}", error.code.http_status(), text(error.to_json("/1")))
 }
 

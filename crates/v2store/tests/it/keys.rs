@@ -1,7 +1,7 @@
 //! Requests with the replies of etcd 3.4.23. Only the times differ.
 
-use proto::etcdserverpb::Request;
-use v2store::{Applied, UnixTime};
+use pintle_proto::etcdserverpb::Request;
+use pintle_v2store::{Applied, UnixTime};
 
 use crate::client::{Client, SECOND};
 
@@ -115,10 +115,10 @@ fn early_expirations_are_permanent_only_for_new_nodes() {
 fn values_can_be_left_out_of_replies() {
     let mut client = Client::new();
     let mut store =
-        |path, value| client.store.set(path, value, v2store::Ttl::default(), client.now);
-    let event = store("/1/a", v2store::NewNode::File("x")).expect("a new node");
+        |path, value| client.store.set(path, value, pintle_v2store::Ttl::default(), client.now);
+    let event = store("/1/a", pintle_v2store::NewNode::File("x")).expect("a new node");
     assert_eq!(event.to_json_without_value("/1"), br#"{"action":"set"}"#);
-    let event = client.store.delete("/1/a", v2store::DeleteScope::File, client.now);
+    let event = client.store.delete("/1/a", pintle_v2store::DeleteScope::File, client.now);
     let json = event.expect("the node exists").to_json_without_value("/1");
     assert!(json.starts_with(br#"{"action":"delete","node":{"key":"/a","#));
 }

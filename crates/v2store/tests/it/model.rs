@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use env::Random;
-use v2store::Snapshot;
+use pintle_env::Random;
+use pintle_v2store::Snapshot;
 
 use crate::client::{Client, SECOND};
 

@@ -2,9 +2,9 @@
 
 use std::task::{Context, Poll, Waker};
 
-use env::Random;
-use proto::etcdserverpb::Request;
-use v2store::{
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::Request;
+use pintle_v2store::{
     Applied, HttpRequest, KeysReply, KeysRequest, MAX_FORM_LEN, MAX_PATH_DEPTH, MemberState,
     Operation, WatchRequest, event_line,
 };
@@ -154,7 +154,7 @@ fn log_entries_are_those_of_etcd() {
     ] {
         match KeysRequest::parse(&parse(line), Client::new().now).expect("valid").operation {
             Operation::Replicated(request) => {
-                let entry = proto::Message::encode_to_vec(&Request { id: None, ..*request });
+                let entry = pintle_proto::Message::encode_to_vec(&Request { id: None, ..*request });
                 assert_eq!(entry.escape_ascii().to_string(), expected.escape_ascii().to_string());
             }
             other => panic!("{other:?}"),
@@ -168,13 +168,14 @@ fn a_snapshot_keeps_the_original_of_a_key_that_is_not_utf_8() {
     run(&mut client, &parse("PUT /v2/keys/m%FCller | value=1"));
     // A member of etcd may accept this write.
     run(&mut client, &parse("PUT /v2/keys/m%F6ller | value=2"));
-    let snapshot = v2store::Snapshot::decode(&client.store.snapshot().encode());
+    let snapshot = pintle_v2store::Snapshot::decode(&client.store.snapshot().encode());
     client.store.restore(snapshot.expect("the snapshot is valid"));
     let check = |path: &'static [u8]| {
-        let write = proto::etcdserverpb::Request { path: Some(path.into()), ..Default::default() };
+        let write =
+            pintle_proto::etcdserverpb::Request { path: Some(path.into()), ..Default::default() };
         client.store.reader().check_original_key(&write).ok()
     };
-    assert_eq!(check(b"/1/m\xfcller"), Some(v2store::WriteTarget::Own));
+    assert_eq!(check(b"/1/m\xfcller"), Some(pintle_v2store::WriteTarget::Own));
     assert_eq!(check(b"/1/m\xf6ller"), None);
     assert_eq!(check(b"/1/m\xf6ller/below"), None);
 }

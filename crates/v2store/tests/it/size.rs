@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock as _, RealClock};
-use v2store::{DeleteScope, NewNode, Snapshot, Ttl, UnixTime};
+use pintle_env::{Clock as _, RealClock};
+use pintle_v2store::{DeleteScope, NewNode, Snapshot, Ttl, UnixTime};
 
 use crate::client::Client;
 

@@ -1,5 +1,5 @@
-use env::Random;
-use v2store::{DEFAULT_HISTORY_LEN, Snapshot, Store, UnixTime};
+use pintle_env::Random;
+use pintle_v2store::{DEFAULT_HISTORY_LEN, Snapshot, Store, UnixTime};
 
 use crate::client::{Client, SECOND, text};
 
@@ -30,11 +30,11 @@ fn etcds_snapshot_is_read_and_written_without_a_change() {
 fn the_same_requests_lead_to_the_same_snapshot_as_in_etcd() {
     let mut client = Client::new();
     let id = "/0/members/1c13123abba1e698";
-    let file = v2store::NewNode::File;
+    let file = pintle_v2store::NewNode::File;
     let attributes = r#"{"name":"n1","clientURLs":["http://127.0.0.1:40147"]}"#;
     let raft_attributes = r#"{"peerURLs":["http://127.0.0.1:34103"]}"#;
     let store = &mut client.store;
-    let (now, ttl) = (client.now, v2store::Ttl::default());
+    let (now, ttl) = (client.now, pintle_v2store::Ttl::default());
     store.create(&format!("{id}/raftAttributes"), file(raft_attributes), None, now).expect("new");
     store.set(&format!("{id}/attributes"), file(attributes), ttl, now).expect("new");
     store.set("/0/version", file("3.4.0"), ttl, now).expect("new");

@@ -1,7 +1,7 @@
 //! Reads of committed entries, compared with a model of the log.
 
-use ::wal::CommittedRead;
-use env::Random;
+use pintle_env::Random;
+use pintle_wal::CommittedRead;
 
 use super::*;
 

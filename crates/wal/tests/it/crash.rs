@@ -3,11 +3,11 @@
 //! The model is the list of appended records. After any fault, the reopened log must equal a prefix
 //! of that list that includes every record covered by a successful sync.
 
-use env::{DiskCall, Random};
+use pintle_env::{DiskCall, Random};
 
 use super::*;
-use ::wal::{Decoder, Error, RecordType, purge};
-use proto::Message;
+use pintle_proto::Message;
+use pintle_wal::{Decoder, Error, RecordType, purge};
 
 #[derive(Debug, Clone, PartialEq)]
 enum ModelRecord {

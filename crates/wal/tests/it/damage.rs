@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use env::Random;
+use pintle_env::Random;
 
 use super::*;
-use ::wal::{Decoder, Error};
+use pintle_wal::{Decoder, Error};
 
 const NAME: &str = "0000000000000000-0000000000000000.wal";
 
@@ -291,5 +291,5 @@ fn bytes_after_the_last_record_are_zeroed_on_open() {
 }
 
 fn read_from(decoder: &mut Decoder, from: SnapshotId) -> Result<LoadedLog, Error> {
-    Ok(::wal::read_from(decoder, from)?.load().expect("the entries can be read again"))
+    Ok(pintle_wal::read_from(decoder, from)?.load().expect("the entries can be read again"))
 }

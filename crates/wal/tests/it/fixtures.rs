@@ -1,11 +1,11 @@
 //! Tests with logs of real etcd servers (3.4 to 3.7, stopped cleanly or killed), if available.
 
-use ::wal::snap;
-use env::RealDisk;
-use proto::Message;
-use proto::etcdserverpb::{InternalRaftRequest, Metadata};
+use pintle_env::RealDisk;
+use pintle_proto::Message;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Metadata};
+use pintle_testkit::{ETCD_DATA, TempDir, unpack_fixture};
+use pintle_wal::snap;
 use serde_json::Value;
-use testkit::{ETCD_DATA, TempDir, unpack_fixture};
 
 use super::*;
 

@@ -11,10 +11,10 @@ mod wal;
 use std::path::Path;
 use std::sync::Arc;
 
-use ::wal::{EntryRef, LoadedLog, MustSync, Options, SnapshotId, Wal};
-use env::{Access, Disk, SimDisk};
-use proto::raftpb::{ConfState, EntryType, HardState};
-use proto::walpb;
+use pintle_env::{Access, Disk, SimDisk};
+use pintle_proto::raftpb::{ConfState, EntryType, HardState};
+use pintle_proto::walpb;
+use pintle_wal::{EntryRef, LoadedLog, MustSync, Options, SnapshotId, Wal};
 
 const METADATA: &[u8] =
     b"\x08\xcd\x9b\x88\xc6\xf2\xe8\xc4\xc1\x61\x10\x97\xca\xe4\xdd\xc6\x84\xf2\x8f\xd1\x01";
@@ -43,7 +43,7 @@ fn create(disk: &SimDisk, options: Options) -> Wal {
     Wal::create_with(shared(disk), dir(), METADATA, options).unwrap()
 }
 
-fn open(disk: &SimDisk, options: Options) -> Result<(Wal, LoadedLog), ::wal::Error> {
+fn open(disk: &SimDisk, options: Options) -> Result<(Wal, LoadedLog), pintle_wal::Error> {
     open_at(shared(disk), dir(), SnapshotId::default(), options)
 }
 
@@ -52,13 +52,13 @@ fn open_at(
     dir: &Path,
     from: SnapshotId,
     options: Options,
-) -> Result<(Wal, LoadedLog), ::wal::Error> {
+) -> Result<(Wal, LoadedLog), pintle_wal::Error> {
     let (wal, log) = Wal::open_with(disk, dir, from, options)?;
     Ok((wal, log.load()?))
 }
 
-fn read_log(disk: &dyn Disk, dir: &Path, from: SnapshotId) -> Result<LoadedLog, ::wal::Error> {
-    ::wal::read(disk, dir, from)?.load()
+fn read_log(disk: &dyn Disk, dir: &Path, from: SnapshotId) -> Result<LoadedLog, pintle_wal::Error> {
+    pintle_wal::read(disk, dir, from)?.load()
 }
 
 fn entry(term: u64, index: u64, data: &[u8]) -> EntryRef<'_> {
@@ -96,6 +96,6 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 
 /// Returns the terms and indexes of the recovered entries.
 fn terms_and_indexes(recovered: &LoadedLog) -> Vec<(u64, u64)> {
-    let place = |entry: &proto::raftpb::Entry| (entry.term.unwrap(), entry.index.unwrap());
+    let place = |entry: &pintle_proto::raftpb::Entry| (entry.term.unwrap(), entry.index.unwrap());
     recovered.entries.iter().map(place).collect()
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use ::wal::{Error, snap};
-use proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
+use pintle_proto::raftpb::{ConfState, Snapshot, SnapshotMetadata};
+use pintle_wal::{Error, snap};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Behaviour of the log on a healthy disk, on a full one, and after failed calls.
 
 use super::*;
-use ::wal::{Error, purge};
+use pintle_wal::{Error, purge};
 
 #[test]
 fn a_log_and_its_jobs_can_be_sent_to_other_threads() {
@@ -255,7 +255,7 @@ fn other_files_survive_the_creation_and_the_purge_of_a_log() {
     let others = [dir().join("backups/monday.db"), dir().join("0.wal"), beside];
     for path in &others {
         disk.create_dir_all(path.parent().unwrap()).unwrap();
-        disk.open(path, env::Access::Create).unwrap();
+        disk.open(path, pintle_env::Access::Create).unwrap();
     }
     let mut wal = create(&disk, small(1000));
     let _ = wal.append(&[entry(1, 1, &[1; 1000])], None).unwrap();
@@ -266,14 +266,14 @@ fn other_files_survive_the_creation_and_the_purge_of_a_log() {
 
 #[test]
 fn a_link_to_the_directory_stays_also_while_its_target_is_missing() {
-    let root = testkit::TempDir::new("linked-log");
+    let root = pintle_testkit::TempDir::new("linked-log");
     let (link, target) = (root.join("link"), root.join("target"));
     std::os::unix::fs::symlink(&target, &link).unwrap();
-    let create = || Wal::create_with(Arc::new(env::RealDisk), &link, METADATA, small(1000));
+    let create = || Wal::create_with(Arc::new(pintle_env::RealDisk), &link, METADATA, small(1000));
     create().unwrap_err();
     std::fs::create_dir(&target).unwrap();
     create().unwrap();
-    assert!(link.is_symlink() && Wal::exists(&env::RealDisk, &target).unwrap());
+    assert!(link.is_symlink() && Wal::exists(&pintle_env::RealDisk, &target).unwrap());
 }
 
 #[test]
@@ -314,7 +314,8 @@ fn rejects_segments_with_different_metadata() {
     other[3] ^= 1;
     let crc = u32::from_le_bytes(crc_before(&bytes).to_le_bytes());
     let crc = crc32c::crc32c_append(crc, &other);
-    let record = proto::walpb::Record { r#type: Some(1), crc: Some(crc), data: Some(other.into()) };
+    let record =
+        pintle_proto::walpb::Record { r#type: Some(1), crc: Some(crc), data: Some(other.into()) };
     let mut changed = bytes[..frame_len(&bytes)].to_vec();
     changed.extend(frame(&record));
     write_file(&disk, &path, &changed);
@@ -355,7 +356,7 @@ fn after_a_failed_sync_the_log_must_be_reopened() {
     let disk = disk(1);
     let mut wal = create(&disk, Options::default());
     let _ = wal.append(&[entry(1, 1, b"x")], None).unwrap();
-    disk.fail(env::DiskCall::SyncData, ".wal", 0);
+    disk.fail(pintle_env::DiskCall::SyncData, ".wal", 0);
     assert!(matches!(wal.sync(), Err(Error::Io { action: "sync", .. })));
     assert!(matches!(wal.append(&[entry(1, 2, b"")], None), Err(Error::Broken)));
     assert!(matches!(wal.sync(), Err(Error::Broken)));
@@ -370,7 +371,7 @@ fn entries_read_after_a_failed_sync_survive_a_power_failure() {
     for seed in 0..6 {
         let disk = disk(seed);
         let mut wal = create(&disk, Options::default());
-        disk.fail(env::DiskCall::SyncData, ".wal", seed / 2 % 3);
+        disk.fail(pintle_env::DiskCall::SyncData, ".wal", seed / 2 % 3);
         let mut index = 0;
         while index < 50 {
             let entries: Vec<_> = (index + 1..=index + 10)
@@ -403,8 +404,8 @@ fn without_fsync_no_sync_is_called() {
     let disk = disk(1);
     let options = Options { sync: false, segment_bytes: 1000 };
     let mut wal = create(&disk, options);
-    disk.fail(env::DiskCall::SyncData, "", 0);
-    disk.fail(env::DiskCall::SyncDir, "", 0);
+    disk.fail(pintle_env::DiskCall::SyncData, "", 0);
+    disk.fail(pintle_env::DiskCall::SyncDir, "", 0);
     for index in 1..=4 {
         let _ = wal.append(&[entry(1, index, &[1; 1000])], Some(state(1, 1, index))).unwrap();
     }
@@ -418,13 +419,13 @@ fn frame_len(bytes: &[u8]) -> usize {
 }
 
 fn crc_before(bytes: &[u8]) -> u32 {
-    use proto::Message;
+    use pintle_proto::Message;
     let len = bytes[0] as usize;
-    proto::walpb::Record::decode(&bytes[8..8 + len]).unwrap().crc.unwrap()
+    pintle_proto::walpb::Record::decode(&bytes[8..8 + len]).unwrap().crc.unwrap()
 }
 
-fn frame(record: &proto::walpb::Record) -> Vec<u8> {
-    use proto::Message;
+fn frame(record: &pintle_proto::walpb::Record) -> Vec<u8> {
+    use pintle_proto::Message;
     let body = record.encode_to_vec();
     let padding = body.len().next_multiple_of(8) - body.len();
     let top = if padding > 0 { (0x80 | padding as u64) << 56 } else { 0 };
@@ -436,7 +437,7 @@ fn frame(record: &proto::walpb::Record) -> Vec<u8> {
 
 #[test]
 fn any_part_of_a_log_with_overwritten_entries_can_be_read_from_its_files() {
-    let (disk, mut random) = (disk(1), env::Random::new(1));
+    let (disk, mut random) = (disk(1), pintle_env::Random::new(1));
     let (mut wal, data) = (create(&disk, small(3 << 20)), vec![7; 300_000]);
     let (mut expected, mut term) = (Vec::new(), 1);
     for round in 1..=60 {
@@ -448,8 +449,8 @@ fn any_part_of_a_log_with_overwritten_entries_can_be_read_from_its_files() {
         let _ = wal.append(&[entry(term, index, &data[..len])], Some(state(term, 1, 0))).unwrap();
         expected.push((index, term, len));
     }
-    let entries = ::wal::read(&disk, dir(), SnapshotId::default()).unwrap().entries;
-    let read = |part: ::wal::StoredEntries| -> Vec<_> {
+    let entries = pintle_wal::read(&disk, dir(), SnapshotId::default()).unwrap().entries;
+    let read = |part: pintle_wal::StoredEntries| -> Vec<_> {
         part.read().map(Result::unwrap).map(|it| (it.index(), it.term(), it.data().len())).collect()
     };
     assert_eq!(entries.count(), expected.len() as u64);

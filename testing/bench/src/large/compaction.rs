@@ -1,8 +1,8 @@
 //! Measures a physical compaction of a few old versions in a large db file.
 
 use anyhow::ensure;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::CompactionRequest;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::CompactionRequest;
 
 use super::LargeOptions;
 use super::store::{OBJECTS, Store, current_revision, write_in_bulk};

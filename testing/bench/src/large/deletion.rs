@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     RangeRequest, StatusRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::task::spawn_local;
 
 use super::LargeOptions;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, Compare, RangeRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest,
     WatchRequest, WatchResponse,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::interval;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use env::{Clock, RealClock};
+use pintle_env::{Clock, RealClock};
 use rustix::fs::{Advice, fadvise};
 
 /// Evicts a file, or all files below a directory. The member must not run, since mapped pages stay.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, RangeRequest};
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, RangeRequest};
 
 use super::LargeOptions;
 use super::page_cache::{evict, time_cold_read};

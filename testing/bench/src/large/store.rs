@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
 use super::LargeOptions;

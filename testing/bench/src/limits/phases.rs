@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, MemberAddRequest, PutRequest, RangeRequest,
     WatchCreateRequest, WatchRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::task::JoinSet;
 
 use super::host::Host;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock, RealClock};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
-use proto::rpc;
+use pintle_env::{Clock, RealClock};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_proto::rpc;
 use tokio::task::JoinSet;
 
 use crate::fill::grant_leases;

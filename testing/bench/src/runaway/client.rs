@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 
 use crate::grpc::{Body, Connection, STREAM_WINDOW, frame};
@@ -287,7 +287,7 @@ impl Link {
         let request = |offset: usize| {
             let number = self.counts.done.get() + offset as u64;
             let key = Bytes::from(format!("/runaway/{slot}/{number}/{padding}"));
-            let range_end = proto::prefix_end(&key);
+            let range_end = pintle_proto::prefix_end(&key);
             let create = WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() };
             frame(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
         };

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use proto::Rpc;
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use pintle_proto::Rpc;
+use pintle_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::grpc::{GrpcClient, Status, reply_within};
 

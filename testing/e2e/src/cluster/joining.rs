@@ -9,7 +9,8 @@ use crate::time;
 impl Cluster {
     /// Starts a member of pintle that knows only this URL, and returns its index at once.
     pub fn join_member(&mut self, url: &str, flags: &[&str]) -> anyhow::Result<usize> {
-        let index = self.prepare_member(&Server::pintle(), loopback(testkit::free_port()))?;
+        let index =
+            self.prepare_member(&Server::pintle(), loopback(pintle_testkit::free_port()))?;
         let identity = vec![
             format!("--name={}", name_of(index)),
             format!("--initial-advertise-peer-urls={}", self.peer_url(index)),
@@ -22,7 +23,8 @@ impl Cluster {
 
     /// Adds a learner of pintle that serves clients, and waits until it does.
     pub fn add_serving_learner(&mut self) -> anyhow::Result<usize> {
-        let index = self.prepare_member(&Server::pintle(), loopback(testkit::free_port()))?;
+        let index =
+            self.prepare_member(&Server::pintle(), loopback(pintle_testkit::free_port()))?;
         self.register_member(index, true)?;
         self.add_flag(index, "--learner-serves-clients");
         self.restart(index).map(|()| index)
@@ -46,7 +48,7 @@ impl Cluster {
 
     fn prepare_clone(&mut self, original: usize) -> anyhow::Result<usize> {
         let server = self.member(original).server().clone();
-        let index = self.prepare_member(&server, loopback(testkit::free_port()))?;
+        let index = self.prepare_member(&server, loopback(pintle_testkit::free_port()))?;
         let identity = self.member(original).identity().to_vec();
         self.members[index].member.set_identity(identity);
         self.links().redirect(index, original, self.member(index).peer_address());

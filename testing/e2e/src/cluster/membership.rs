@@ -1,7 +1,7 @@
 //! Changes of the members and of the leader, by the API.
 
 use anyhow::{Context as _, anyhow, ensure};
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     Member as ListedMember, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MoveLeaderRequest,
 };
@@ -37,7 +37,7 @@ impl Cluster {
 
     /// Adds a member, starts it with an empty data directory, and waits until it is ready.
     pub fn add_member(&mut self, server: &Server, is_learner: bool) -> anyhow::Result<usize> {
-        let index = self.prepare_member(server, super::loopback(testkit::free_port()))?;
+        let index = self.prepare_member(server, super::loopback(pintle_testkit::free_port()))?;
         self.register_member(index, is_learner)?;
         self.restart_as(index, server)?;
         Ok(index)

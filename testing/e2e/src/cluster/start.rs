@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, bail, ensure};
-use state::member_id;
+use pintle_state::member_id;
 
 use super::{Cluster, Network, TOKEN, loopback, name_of, peer_url};
 use crate::dns_server::{DnsServer, Zone};
@@ -198,7 +198,7 @@ impl Cluster {
         identity: impl Fn(&Self, usize) -> Vec<String>,
     ) -> anyhow::Result<Self> {
         let mut link_addresses: Vec<_> =
-            servers.iter().map(|_| loopback(testkit::free_port())).collect();
+            servers.iter().map(|_| loopback(pintle_testkit::free_port())).collect();
         let scheme = peer_scheme(&self.flags);
         link_addresses.sort_by_key(|address| member_id(&[peer_url(scheme, *address)], TOKEN, None));
         for (server, address) in servers.iter().zip(link_addresses) {

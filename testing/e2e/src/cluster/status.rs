@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     HashKvRequest, HashKvResponse, RangeRequest, StatusRequest, StatusResponse,
 };
 

@@ -1,7 +1,7 @@
 //! Random requests about users and roles.
 
-use proto::authpb::{Permission, UserAddOptions};
-use proto::etcdserverpb::{
+use pintle_proto::authpb::{Permission, UserAddOptions};
+use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthUserAddRequest,
     AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,

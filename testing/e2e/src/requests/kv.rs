@@ -3,9 +3,9 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::range_request::SortTarget;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::range_request::SortTarget;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseLeasesResponse, LeaseTimeToLiveResponse,
     PutRequest, RangeRequest, RangeResponse, RequestOp, StatusResponse, TxnRequest, TxnResponse,
     request_op, response_op,

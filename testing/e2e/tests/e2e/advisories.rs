@@ -15,12 +15,12 @@ mod watch_resumption;
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use e2e::{Client, Member, Proxy, Server, TempDir};
-use proto::Rpc;
-use proto::authpb::Permission;
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Proxy, Server, TempDir};
+use pintle_proto::Rpc;
+use pintle_proto::authpb::Permission;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, DeleteRangeRequest, PutRequest, RangeRequest,
     RequestOp, TxnRequest,

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use e2e::{Client, Member, Server, TempDir};
-use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
+use pintle_e2e::{Client, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 use serde_json::{Value, json};
 
 use crate::gateway::http::{Connection, HttpRequest};
@@ -46,7 +46,7 @@ fn calls_are_logged_with_their_keys_and_outcome() {
 
 /// Waits until the log has this number of lines. Returns it as text and as JSON.
 fn wait_for_lines(path: &Path, count: usize) -> (String, Vec<Value>) {
-    let lines = e2e::wait_until(TIMEOUT, || {
+    let lines = pintle_e2e::wait_until(TIMEOUT, || {
         let text = std::fs::read_to_string(path).ok()?;
         (text.lines().count() >= count).then_some(text)
     });

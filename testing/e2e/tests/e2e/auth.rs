@@ -4,9 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use e2e::{Client, Cluster, Member, Server, Status, TempDir};
-use proto::authpb::Permission;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, Member, Server, Status, TempDir};
+use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthStatusRequest,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
     AuthUserListRequest, AuthenticateRequest, HashKvRequest, MemberPromoteRequest,
@@ -61,7 +61,11 @@ const DENIED: &str = "etcdserver: permission denied";
 const INVALID: &str = "etcdserver: invalid auth token";
 
 /// Makes a call with this token.
-fn call_as<R: proto::Rpc>(client: &Client, token: &str, request: &R) -> Result<R::Reply, Status> {
+fn call_as<R: pintle_proto::Rpc>(
+    client: &Client,
+    token: &str,
+    request: &R,
+) -> Result<R::Reply, Status> {
     client.block_on(async |grpc| grpc.clone().with_token(token).call(request).await)
 }
 
@@ -121,7 +125,8 @@ fn a_snapshot_ends_only_the_tokens_of_users_whose_password_it_changes() {
     let before = lost_peers();
     cluster.isolate(2);
     // Until then, the links would hold appends, and these could later overtake the snapshot.
-    e2e::wait_until(TIMEOUT, || (lost_peers() > before).then_some(())).expect("the streams end");
+    pintle_e2e::wait_until(TIMEOUT, || (lost_peers() > before).then_some(()))
+        .expect("the streams end");
     let write = |count| (0..count).try_for_each(|_| cluster.call_as(&root, 0, &put("b")).map(drop));
     write(3).unwrap();
     let (name, password) = ("u".into(), "new".into());
@@ -130,7 +135,7 @@ fn a_snapshot_ends_only_the_tokens_of_users_whose_password_it_changes() {
     write(600).unwrap();
     cluster.heal();
     let has_snapshot = || cluster.member(2).log().contains("applied snapshot").then_some(());
-    e2e::wait_until(TIMEOUT, has_snapshot).expect("a snapshot is received");
+    pintle_e2e::wait_until(TIMEOUT, has_snapshot).expect("a snapshot is received");
     assert_eq!(cluster.call_as(&root, 2, &get("b")).unwrap().count, 1);
     assert_eq!(refusal(cluster.call_as(&u, 2, &get("b"))), INVALID);
 }
@@ -175,7 +180,7 @@ fn a_token_is_valid_at_every_member() {
             let status = cluster.call_as(&root, at, &StatusRequest {});
             status.is_ok_and(|status| ![0, killed].contains(&status.leader))
         };
-        e2e::wait_until(TIMEOUT, || (1..3).all(has_leader).then_some(()))
+        pintle_e2e::wait_until(TIMEOUT, || (1..3).all(has_leader).then_some(()))
             .expect("two of three members have a leader");
         cluster.call_as(&u, 1, &put("a")).unwrap();
         cluster.call_as(&u, 2, &get("a")).unwrap();
@@ -231,7 +236,7 @@ fn a_follower_forwards_the_token_with_a_promotion() {
             (0..3).for_each(|at| _ = cluster.call_as(&root, at, &request));
             None
         };
-        e2e::wait_until(TIMEOUT, move_leadership).expect("the leadership can be moved");
+        pintle_e2e::wait_until(TIMEOUT, move_leadership).expect("the leadership can be moved");
         let request = MemberPromoteRequest { id: learner };
         let promote = |token: &str| cluster.call_as(token, follower, &request);
         assert_eq!(refusal(promote(&u)), DENIED);
@@ -243,7 +248,7 @@ fn a_follower_forwards_the_token_with_a_promotion() {
             }
         }
         // The learner may not have caught up yet.
-        let promoted = e2e::wait_until(TIMEOUT, || promote(&root).ok());
+        let promoted = pintle_e2e::wait_until(TIMEOUT, || promote(&root).ok());
         let members = promoted.expect("root may promote at any member").members;
         assert!(members.iter().any(|member| member.id == learner && !member.is_learner));
         let again = forward_promotion(&cluster, leader, learner, Some(&root));
@@ -264,19 +269,19 @@ fn an_unused_token_expires() {
         let member = Member::start(server, temp_dir.path(), &flags).unwrap();
         let client = Client::connect(&member).unwrap();
         set_up_users!(|request| client.call(request));
-        let start = e2e::now();
+        let start = pintle_e2e::now();
         let new_token = || client.call(&login("u", "u")).unwrap().token;
         let used = new_token();
         // A check would renew a token, so each one is checked only once.
         let idle: Vec<_> = (0..TIMEOUT.as_secs()).map(|_| new_token()).collect();
         let refused = idle.iter().find_map(|token| {
-            e2e::sleep(Duration::from_secs(1));
+            pintle_e2e::sleep(Duration::from_secs(1));
             let refused = call_as(&client, token, &get("a")).err();
             call_as(&client, &used, &get("a")).unwrap();
             refused
         });
         assert_eq!(refused.expect("a token expires").message, INVALID, "{}", server.name);
-        assert!((e2e::now() - start).as_secs() >= TTL_SECONDS, "{}", server.name);
+        assert!((pintle_e2e::now() - start).as_secs() >= TTL_SECONDS, "{}", server.name);
     });
 }
 
@@ -319,7 +324,7 @@ fn invalid_token_options_are_refused_at_startup() {
 #[ignore = "needs etcd"]
 fn jwts_survive_a_restart_but_no_change_of_the_auth_revision() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let keys = e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures");
+    let keys = pintle_e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures");
     for (number, (method, private, public)) in [
         ("HS256", "ed.pem", None),
         ("HS512", "ed.pem", None),

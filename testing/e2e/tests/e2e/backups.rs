@@ -13,9 +13,9 @@ mod undelete;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir, all_keys};
-use proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
-use proto::mvccpb::KeyValue;
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir, all_keys};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
+use pintle_proto::mvccpb::KeyValue;
 use serde_json::Value;
 
 use crate::timing::TIMEOUT;
@@ -50,7 +50,7 @@ impl Backup {
     fn run(&self, arguments: &[&str]) -> CommandOutput {
         let mut command = Command::new(&self.pintle.path);
         command.env_clear().current_dir(self.dir.path()).args(arguments);
-        e2e::run(&mut command, "", self.dir.path()).unwrap()
+        pintle_e2e::run(&mut command, "", self.dir.path()).unwrap()
     }
 
     /// Runs a command of `ctl` at a member.
@@ -117,7 +117,8 @@ fn metric(member: &Member, name: &str) -> f64 {
 
 /// Waits until a metric has at least this value.
 pub(crate) fn wait_for(member: &Member, name: &str, least: i64) {
-    let reached = e2e::wait_until(TIMEOUT, || (metric(member, name) >= least as f64).then_some(()));
+    let reached =
+        pintle_e2e::wait_until(TIMEOUT, || (metric(member, name) >= least as f64).then_some(()));
     assert!(reached.is_some(), "{name} stays below {least}\n{}", member.log_tail());
 }
 

@@ -2,11 +2,11 @@
 //! quota. pintle and etcd must give the same replies.
 
 use bytes::Bytes;
-use e2e::{Client, Member, Request, Server, TempDir};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::compare::TargetUnion;
-use proto::etcdserverpb::request_op::Request::{RequestPut, RequestRange, RequestTxn};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Request, Server, TempDir};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::compare::TargetUnion;
+use pintle_proto::etcdserverpb::request_op::Request::{RequestPut, RequestRange, RequestTxn};
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, MemberListRequest, PutRequest, RangeRequest, RequestOp, StatusRequest,

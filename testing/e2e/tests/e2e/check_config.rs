@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use config::options::{OPTIONS, ValueKind};
-use e2e::{CertificateAuthority, Server, TempDir};
+use pintle_config::options::{OPTIONS, ValueKind};
+use pintle_e2e::{CertificateAuthority, Server, TempDir};
 
 const CLIENT_TLS: &str = "--listen-client-urls=https://127.0.0.1:0 --cert-file=own.crt \
     --key-file=own.key --client-cert-file=own.crt --client-key-file=own.key";
@@ -21,13 +21,13 @@ fn files() -> TempDir {
     dir
 }
 
-fn run(dir: &Path, flags: &str) -> e2e::CommandOutput {
+fn run(dir: &Path, flags: &str) -> pintle_e2e::CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     for option in ["listen-client", "listen-peer", "advertise-client", "initial-advertise-peer"] {
         command.arg(format!("--{option}-urls=http://127.0.0.1:0"));
     }
     command.current_dir(dir).args(["--name=m", "--data-dir=data", "--unsafe-no-fsync"]);
-    e2e::run(command.args(flags.split_whitespace()), "", dir).expect(flags)
+    pintle_e2e::run(command.args(flags.split_whitespace()), "", dir).expect(flags)
 }
 
 fn assert_both_refuse(dir: &Path, flags: &str, text: &str) {

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use e2e::{CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{CommandOutput, Member, Server, TempDir};
 
 use crate::comparison::side_by_side;
 
@@ -21,7 +21,7 @@ fn go_client_prints_the_same() {
 fn python_client_prints_the_same() {
     compare_output("python", |folder| {
         let mut command = Command::new(folder.join("python/bin/python"));
-        command.arg(e2e::workspace_root().join("testing/e2e/clients/python/main.py"));
+        command.arg(pintle_e2e::workspace_root().join("testing/e2e/clients/python/main.py"));
         command
     });
 }
@@ -30,7 +30,7 @@ fn python_client_prints_the_same() {
 #[ignore = "needs clients in other languages"]
 fn node_client_prints_the_same() {
     compare_output("node", |folder| {
-        let mut command = Command::new(e2e::in_path("node"));
+        let mut command = Command::new(pintle_e2e::in_path("node"));
         command.arg(folder.join("node/main.js"));
         command
     });
@@ -40,7 +40,7 @@ fn node_client_prints_the_same() {
 #[ignore = "needs clients in other languages"]
 fn more_calls_of_the_node_client_print_the_same() {
     compare_output("node", |folder| {
-        let mut command = Command::new(e2e::in_path("node"));
+        let mut command = Command::new(pintle_e2e::in_path("node"));
         command.arg(folder.join("node/more.js"));
         command
     });
@@ -51,7 +51,7 @@ fn more_calls_of_the_node_client_print_the_same() {
 fn python_gateway_requests_print_the_same() {
     compare_output("python", |folder| {
         let mut command = Command::new(folder.join("python/bin/python"));
-        command.arg(e2e::workspace_root().join("testing/e2e/clients/python/gateway.py"));
+        command.arg(pintle_e2e::workspace_root().join("testing/e2e/clients/python/gateway.py"));
         command
     });
 }
@@ -60,7 +60,7 @@ fn python_gateway_requests_print_the_same() {
 #[ignore = "needs clients in other languages"]
 fn node_gateway_requests_print_the_same() {
     compare_output("node", |folder| {
-        let mut command = Command::new(e2e::in_path("node"));
+        let mut command = Command::new(pintle_e2e::in_path("node"));
         command.arg(folder.join("node/gateway.js"));
         command
     });
@@ -74,9 +74,9 @@ fn rust_client_prints_the_same() {
 
 /// Returns the folder of the installed clients. The test needs this one.
 pub(crate) fn find_client(name: &str) -> PathBuf {
-    let folder = testkit::configured_path("PINTLE_CLIENTS", "target/clients");
+    let folder = pintle_testkit::configured_path("PINTLE_CLIENTS", "target/clients");
     let is_installed = folder.join(format!("{name}.done")).exists();
-    testkit::require(&format!("the client {name}"), is_installed);
+    pintle_testkit::require(&format!("the client {name}"), is_installed);
     folder
 }
 
@@ -98,7 +98,7 @@ fn run_client(server: &Server, mut command: Command) -> CommandOutput {
     let member = Member::start(server, temp_dir.path(), &flags).unwrap();
     // The address of the member differs in each run.
     let endpoint = member.endpoint();
-    let mut outcome = e2e::run(command.arg(&endpoint), "", temp_dir.path()).unwrap();
+    let mut outcome = pintle_e2e::run(command.arg(&endpoint), "", temp_dir.path()).unwrap();
     outcome.stdout = outcome.stdout.replace(&endpoint, "ENDPOINT");
     outcome
 }

@@ -45,9 +45,9 @@ const FLAGS: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=500"];
 
 /// Waits until the leader of a cluster with [`FLAGS`] drops old entries again. For an election
 /// timeout, a new one keeps them all for a member that has not answered yet.
-fn wait_until_the_leader_drops_entries(cluster: &e2e::Cluster) -> usize {
+fn wait_until_the_leader_drops_entries(cluster: &pintle_e2e::Cluster) -> usize {
     let leader = cluster.wait_for_leader().unwrap();
-    e2e::sleep(Duration::from_millis(500));
+    pintle_e2e::sleep(Duration::from_millis(500));
     leader
 }
 

@@ -4,9 +4,9 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{GrpcClient, Member, Server, TempDir};
-use proto::Rpc;
-use proto::etcdserverpb::{
+use pintle_e2e::{GrpcClient, Member, Server, TempDir};
+use pintle_proto::Rpc;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op,
 };
 

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::process::Command;
 
-use e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server, TempDir, in_path};
+use pintle_e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server, TempDir, in_path};
 use serde_json::{Value, json};
 
 use crate::clients::find_client;
@@ -17,12 +17,13 @@ const WRITABLE: [&str; 2] = ["--enable-console", "--console-allow-writes"];
 fn browse(scenario: &str, console_url: &str, members: &[&Member], dir: &TempDir) {
     let pids: Vec<_> = members.iter().map(|member| member.pid().unwrap().to_string()).collect();
     let mut node = Command::new(in_path("node"));
-    node.arg(e2e::workspace_root().join("testing/e2e/clients/browser/main.js")).arg(scenario);
+    node.arg(pintle_e2e::workspace_root().join("testing/e2e/clients/browser/main.js"))
+        .arg(scenario);
     node.env("NODE_PATH", find_client("browser").join("browser/node_modules"));
     node.env("PINTLE", Server::pintle().path);
     node.env("CHROMIUM", in_path("chromium")).env("CONSOLE_URL", console_url);
     node.env("ENDPOINT", format!("http://{}", members[0].endpoint())).env("PIDS", pids.join(","));
-    let output = e2e::run(&mut node, "", dir.path()).unwrap();
+    let output = pintle_e2e::run(&mut node, "", dir.path()).unwrap();
     assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
 }
 
@@ -39,7 +40,8 @@ fn start_ctl(dir: &TempDir, flags: &[&str]) -> (RunningCommand, String) {
     let mut command = Command::new(Server::pintle().path);
     command.env_clear().args(["ctl", "console"]).args(flags);
     let running = RunningCommand::start(&mut command, "", dir.path()).unwrap();
-    let url = e2e::wait_until(TIMEOUT, || running.stdout().strip_suffix('\n').map(str::to_owned));
+    let url =
+        pintle_e2e::wait_until(TIMEOUT, || running.stdout().strip_suffix('\n').map(str::to_owned));
     let url = url.unwrap_or_else(|| panic!("{}", running.stderr()));
     (running, url)
 }
@@ -49,14 +51,14 @@ fn run_ctl(dir: &TempDir, flags: &[&str], commands: &[&str]) {
     for command in commands {
         let mut ctl = Command::new(Server::pintle().path);
         ctl.env_clear().arg("ctl").args(flags).args(command.split(' '));
-        let output = e2e::run(&mut ctl, "", dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut ctl, "", dir.path()).unwrap();
         assert_eq!(output.code, 0, "{output:?}");
     }
 }
 
 /// Starts nginx with its default headers and limits, and returns the URL of the console there.
 fn start_nginx(dir: &TempDir, member: &Member) -> (RunningCommand, String) {
-    let (port, endpoint) = (e2e::free_port(), member.endpoint());
+    let (port, endpoint) = (pintle_e2e::free_port(), member.endpoint());
     let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = kinds.map(|kind| format!("{kind}_temp_path {kind};")).concat();
     let config = format!(
@@ -70,7 +72,7 @@ fn start_nginx(dir: &TempDir, member: &Member) -> (RunningCommand, String) {
     let mut nginx = Command::new(find_client("nginx").join("nginx/usr/sbin/nginx"));
     nginx.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(dir.path());
     let running = RunningCommand::start(&mut nginx, "", dir.path()).unwrap();
-    let listens = e2e::wait_until(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).ok());
+    let listens = pintle_e2e::wait_until(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).ok());
     assert!(listens.is_some(), "{}", running.stderr());
     (running, format!("http://etcd.example.test:{port}/etcd/console"))
 }
@@ -79,7 +81,7 @@ fn start_nginx(dir: &TempDir, member: &Member) -> (RunningCommand, String) {
 fn curl(dir: &TempDir, url: &str, options: &[&str]) -> (u16, String) {
     let mut command = Command::new("curl");
     command.args(["-sS", "--noproxy", "*", "-w", "\n%{http_code}", url]).args(options);
-    let output = e2e::run(&mut command, "", dir.path()).unwrap();
+    let output = pintle_e2e::run(&mut command, "", dir.path()).unwrap();
     let (text, status) = output.stdout.rsplit_once('\n').unwrap();
     (status.parse().unwrap(), text.to_owned())
 }
@@ -208,7 +210,8 @@ impl SecureCluster {
         let dir = TempDir::new("console");
         let authority = CertificateAuthority::new(&dir.join("tls")).unwrap();
         authority.issue("admin", 1).and_then(|()| authority.issue("alice", 2)).unwrap();
-        let urls = |scheme| [0, 1].map(|_| format!("{scheme}://127.0.0.1:{}", e2e::free_port()));
+        let urls =
+            |scheme| [0, 1].map(|_| format!("{scheme}://127.0.0.1:{}", pintle_e2e::free_port()));
         let (clients, peers) = (urls("https"), urls("http"));
         let http = if has_own_http_port { urls("https") } else { clients.clone() };
         let members = [0, 1].map(|at| {
@@ -229,7 +232,7 @@ impl SecureCluster {
             RunningCommand::start(&mut pintle, "", dir.path()).unwrap()
         });
         let is_ready = |member: &RunningCommand| member.stderr().contains("serving the console");
-        e2e::wait_until(TIMEOUT, || members.iter().all(is_ready).then_some(())).unwrap();
+        pintle_e2e::wait_until(TIMEOUT, || members.iter().all(is_ready).then_some(())).unwrap();
         let (endpoint, url) =
             (format!("--endpoints={}", clients[0]), format!("{}/console/", http[0]));
         let cluster = Self { _members: members, endpoint, url, dir };
@@ -293,7 +296,7 @@ fn with_client_certificates_all_members_are_shown_and_totals_only_to_root() {
     let arguments = json!({ "member": "1", "target": "file:///none" });
     let call = |user, name| cluster.call(user, &cluster.url, name, &arguments);
     for (user, is_root) in [("admin", true), ("alice", false)] {
-        let other = e2e::wait_until(TIMEOUT, || {
+        let other = pintle_e2e::wait_until(TIMEOUT, || {
             call(user, "members").1["members"][1].get("status").cloned()
         });
         let other = other.unwrap();
@@ -343,7 +346,7 @@ fn neither_undo_nor_undelete_brings_back_a_released_lock() {
     let ctl = |words: &[&str]| {
         let mut command = Command::new(Server::pintle().path);
         command.args(words).args(["--endpoints", &member.endpoint()]);
-        e2e::run(&mut command, "", dir.path()).unwrap()
+        pintle_e2e::run(&mut command, "", dir.path()).unwrap()
     };
     let granted = ctl(&["lease", "grant", "600"]).stdout;
     let lease = granted.split(' ').nth(1).unwrap().trim_start_matches('0');

@@ -11,7 +11,7 @@ mod top;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir};
 
 use crate::comparison::side_by_side;
 use crate::timing::ETCDCTL_TIMEOUTS;
@@ -70,7 +70,7 @@ scripts! {
 /// Runs a script with both programs in these formats.
 fn compare(text: &str, formats: &[&str]) {
     let server = Server::pintle();
-    let etcdctl = e2e::etcd_binary("etcdctl");
+    let etcdctl = pintle_e2e::etcd_binary("etcdctl");
     let script = Script::parse(text);
     let etcdctl = [etcdctl.as_path()];
     let pintle_ctl = [server.path.as_path(), Path::new("ctl")];
@@ -131,8 +131,9 @@ impl ScriptTarget for CtlTarget<'_> {
         let CommandOutput { code, stdout, stderr } = outcome;
         let places =
             [(self.member.endpoint(), "ENDPOINT"), (format!("{}", self.folder().display()), "DIR")];
-        let stdout = mask(&e2e::without_descriptions(stdout), &places, args);
-        let mut stderr = mask::logs(&mask(&e2e::without_descriptions(stderr), &places, args));
+        let stdout = mask(&pintle_e2e::without_descriptions(stdout), &places, args);
+        let mut stderr =
+            mask::logs(&mask(&pintle_e2e::without_descriptions(stderr), &places, args));
         // Only `pintle ctl` names the line of an invalid input, and has this flag.
         for message in LIBRARY_LOGS.into_iter().chain(["standard input, line ", "--kill-on-loss"]) {
             let lines = stderr.split_inclusive('\n');

@@ -1,7 +1,7 @@
 //! The size of the db file after a defragmentation.
 
-use e2e::{Client, Member, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     DefragmentRequest, HashKvRequest, HashRequest, PutRequest, StatusRequest,
 };
 

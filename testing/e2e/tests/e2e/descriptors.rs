@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use e2e::{Server, TempDir, free_port, wait_until};
+use pintle_e2e::{Server, TempDir, free_port, wait_until};
 
 use crate::timing::TIMEOUT;
 

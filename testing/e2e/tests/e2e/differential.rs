@@ -3,9 +3,9 @@
 //! Long run: `PINTLE_ROUNDS=500 cargo test --release -p pintle-e2e differential --
 //! --include-ignored`.
 
-use e2e::{Client, Member, RequestGenerator, RequestMix, Server, TempDir};
-use env::Random;
-use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashRequest, PutRequest};
+use pintle_e2e::{Client, Member, RequestGenerator, RequestMix, Server, TempDir};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashRequest, PutRequest};
 
 use crate::etcd_tools::log_entries;
 
@@ -22,7 +22,7 @@ const FLAGS: [&str; 5] = [
 #[ignore = "needs etcd"]
 fn replies_are_the_same() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    for seed in e2e::round_seeds("differential", 6) {
+    for seed in pintle_e2e::round_seeds("differential", 6) {
         let (ours, theirs) = compare(&pintle, &etcd, seed, RequestMix { auth: false, reads: true });
         compare_files(&ours, &theirs, seed);
         compare_logs(ours, theirs, seed);
@@ -34,7 +34,7 @@ fn replies_are_the_same() {
 #[ignore = "needs etcd"]
 fn auth_replies_are_the_same() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    for seed in e2e::round_seeds("differential-auth", 3) {
+    for seed in pintle_e2e::round_seeds("differential-auth", 3) {
         compare(&pintle, &etcd, seed, RequestMix { auth: true, reads: true });
     }
 }
@@ -80,8 +80,8 @@ fn compare(pintle: &Server, etcd: &Server, seed: u64, mix: RequestMix) -> (TestS
             before[before.len().saturating_sub(5)..].join("\n"),
             ours.temp_dir.path().display(),
             answer.text,
-            theirs.client.call(&e2e::all_keys(0)),
-            ours.client.call(&e2e::all_keys(0)),
+            theirs.client.call(&pintle_e2e::all_keys(0)),
+            ours.client.call(&pintle_e2e::all_keys(0)),
         );
         generator.observe(&request, &answer);
         if number == count / 2 {

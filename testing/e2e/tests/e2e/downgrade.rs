@@ -1,7 +1,7 @@
 //! Downgrade requests get the same answers, and set the same versions in the files.
 
-use e2e::{Client, Member, Server, Status, TempDir};
-use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse, PutRequest, StatusRequest};
+use pintle_e2e::{Client, Member, Server, Status, TempDir};
+use pintle_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse, PutRequest, StatusRequest};
 
 use crate::comparison::side_by_side;
 use crate::timing::TIMEOUT;
@@ -72,7 +72,7 @@ fn call_downgrade(client: &Client, action: i32, version: &str) -> String {
 /// Waits until the cluster and the storage have this version.
 fn wait_for(member: &Member, version: &str) {
     let expected = (format!("\"etcdcluster\":\"{version}\""), format!("\"storage\":\"{version}\""));
-    let reached = e2e::wait_until(TIMEOUT, || {
+    let reached = pintle_e2e::wait_until(TIMEOUT, || {
         let (_, body) = member.get("/version").ok()?;
         (body.contains(&expected.0) && body.contains(&expected.1)).then_some(())
     });

@@ -1,14 +1,14 @@
 //! The election service gives the same answers in pintle and in etcd.
 
-use e2e::{Call, Client, Member, Server, TempDir, wait_until};
-use proto::etcdserverpb::{
+use pintle_e2e::{Call, Client, Member, Server, TempDir, wait_until};
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, RangeRequest,
 };
-use proto::v3electionpb::{
+use pintle_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ResignRequest,
 };
-use proto::{Rpc as _, rpc};
+use pintle_proto::{Rpc as _, rpc};
 
 use crate::comparison::{Session, compare_servers, with_timeout};
 use crate::lock::{grant, record_keys_when};

@@ -4,12 +4,13 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::CommandOutput;
+use pintle_e2e::CommandOutput;
 
 /// Asserts that `bbolt check` and `etcd-dump-logs` accept the files.
 pub(crate) fn check_with_etcd_tools(data: &Path, folder: &Path, done: &str) {
-    let mut command = Command::new(e2e::etcd_binary("bbolt"));
-    let outcome = e2e::run(command.arg("check").arg(data.join("member/snap/db")), "", folder);
+    let mut command = Command::new(pintle_e2e::etcd_binary("bbolt"));
+    let outcome =
+        pintle_e2e::run(command.arg("check").arg(data.join("member/snap/db")), "", folder);
     let CommandOutput { code, stdout, stderr } = outcome.unwrap();
     assert!(code == 0 && stdout.contains("OK"), "bbolt, {done}:\n{stdout}{stderr}");
     if let Some(dump) = dump_logs(data, folder, done) {
@@ -37,13 +38,13 @@ fn without_request_id(line: &str) -> String {
 
 /// Returns the output of `etcd-dump-logs`, which starts at the newest snapshot in the log.
 fn dump_logs(data: &Path, folder: &Path, done: &str) -> Option<String> {
-    let dump_logs = e2e::etcd_binary("etcd-dump-logs");
+    let dump_logs = pintle_e2e::etcd_binary("etcd-dump-logs");
     let dump = |start: Option<&OsStr>| {
         let mut command = Command::new(&dump_logs);
         if let Some(name) = start {
             command.arg("-start-snap").arg(name);
         }
-        e2e::run(command.arg(data), "", folder).unwrap()
+        pintle_e2e::run(command.arg(data), "", folder).unwrap()
     };
     let mut outcome = dump(None);
     if outcome.code != 0 && outcome.stderr.contains("snapshot not found") {

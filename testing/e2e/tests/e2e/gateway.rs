@@ -9,7 +9,7 @@ mod oversized_bodies;
 pub(crate) mod streams;
 pub(crate) mod websocket;
 
-use e2e::{Member, Request, Server, TempDir};
+use pintle_e2e::{Member, Request, Server, TempDir};
 use serde_json::Value;
 
 use generator::JsonRequestGenerator;
@@ -51,7 +51,7 @@ impl GatewayMember {
 #[ignore = "needs etcd"]
 fn replies_are_the_same() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    for seed in e2e::round_seeds("gateway", 2) {
+    for seed in pintle_e2e::round_seeds("gateway", 2) {
         compare(&pintle, &etcd, seed);
     }
 }

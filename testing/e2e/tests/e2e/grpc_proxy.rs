@@ -9,8 +9,8 @@ mod namespace;
 mod tls;
 mod watchers;
 
-use e2e::{Client, GrpcClient, Member, Proxy, Server, TempDir};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::{Client, GrpcClient, Member, Proxy, Server, TempDir};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 /// Starts a member, and a proxy with these flags in front of it.
 fn start_with_proxy(server: &Server, flags: &[&str]) -> (TempDir, Member, Proxy) {

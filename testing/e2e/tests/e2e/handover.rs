@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use e2e::{Member, Server, TempDir};
-use env::{Random, RealDisk};
+use pintle_e2e::{Member, Server, TempDir};
+use pintle_env::{Random, RealDisk};
 
 use crate::etcd_tools::check_with_etcd_tools;
 use crate::writers::Writers;
@@ -13,7 +13,7 @@ use crate::writers::Writers;
 #[test]
 #[ignore = "needs etcd"]
 fn etcd_and_pintle_take_turns_on_one_directory() {
-    take_turns(&TempDir::new("handover"), e2e::rounds(6));
+    take_turns(&TempDir::new("handover"), pintle_e2e::rounds(6));
 }
 
 /// etcd gives a new db file the page size of its machine, which on arm64 can be one of these.
@@ -24,8 +24,8 @@ fn they_take_turns_on_db_files_with_pages_of_16_and_64_kib() {
         let temp_dir = TempDir::new("handover-pages");
         let db = temp_dir.join("data/member/snap/db");
         std::fs::create_dir_all(db.parent().unwrap()).unwrap();
-        let options = bolt::Options { page_size, ..bolt::Options::default() };
-        drop(bolt::Db::open(Arc::new(RealDisk), &db, options).unwrap());
+        let options = pintle_bolt::Options { page_size, ..pintle_bolt::Options::default() };
+        drop(pintle_bolt::Db::open(Arc::new(RealDisk), &db, options).unwrap());
         let mut etcd = Member::start(&Server::etcd(), temp_dir.path(), &[]).unwrap();
         etcd.stop().unwrap();
         take_turns(&temp_dir, 3);
@@ -37,7 +37,7 @@ fn they_take_turns_on_db_files_with_pages_of_16_and_64_kib() {
 
 fn take_turns(temp_dir: &TempDir, rounds: u64) {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let seed = e2e::seed("handover");
+    let seed = pintle_e2e::seed("handover");
     let flags = ["--heartbeat-interval=10", "--election-timeout=100", "--snapshot-count=300"];
     let mut random = Random::new(seed);
     let mut writers = Writers::new(seed);

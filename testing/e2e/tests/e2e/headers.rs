@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use e2e::{GrpcClient, Member, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{GrpcClient, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     HashKvRequest, PutRequest, RangeRequest, RangeResponse, RangeStreamResponse,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 use tokio::runtime::Runtime;
 
 const KEY: &[u8] = b"k";
@@ -41,7 +41,7 @@ fn check_revisions_under_writes(server: &Server) {
     let stopped = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> =
         (0..WRITERS).map(|_| runtime.spawn(write(address, Arc::clone(&stopped)))).collect();
-    let reads = e2e::rounds(1) * READS;
+    let reads = pintle_e2e::rounds(1) * READS;
     runtime.block_on(async {
         let grpc = GrpcClient::connect(address).await.unwrap();
         let readers = (0..4).map(|_| tokio::spawn(read(address, reads)));

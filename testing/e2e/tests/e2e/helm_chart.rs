@@ -91,7 +91,7 @@ fn values_for_bitnamis_chart_are_accepted() {
     ];
     assert_eq!(unused, expected);
     let manual =
-        std::fs::read_to_string(e2e::workspace_root().join("docs/install/helm.md")).unwrap();
+        std::fs::read_to_string(pintle_e2e::workspace_root().join("docs/install/helm.md")).unwrap();
     for name in &expected[3..] {
         assert!(*name == "replicas" || manual.contains(&format!("`{name}`")), "{name}");
     }

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use e2e::{Member, Server, TempDir, member_flags};
+use pintle_e2e::{Member, Server, TempDir, member_flags};
 
 use crate::timing::TIMEOUT;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{CommandOutput, RunningCommand, Server, TempDir};
+use pintle_e2e::{CommandOutput, RunningCommand, Server, TempDir};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -348,7 +348,7 @@ fn a_learner_with_a_password_may_start_before_the_voters() {
         image.start(&image.volume(&name), &settings, &[])
     };
     let wait_for = |is_done: &dyn Fn() -> bool, member: &RunningCommand| {
-        let done = e2e::wait_until(TIMEOUT, || is_done().then_some(()));
+        let done = pintle_e2e::wait_until(TIMEOUT, || is_done().then_some(()));
         assert!(done.is_some(), "{}", member.stderr());
     };
     let has_checked = |name| image.volume(name).join("data/member/auth-enabled").exists();
@@ -388,7 +388,7 @@ fn a_joiner_with_a_password_serves_only_once_authentication_is_on() {
         ];
         let member = image.start(&image.volume(name), &[&settings, more].concat(), &[]);
         let serves = || member.stderr().contains("ready to serve").then_some(());
-        assert!(e2e::wait_until(TIMEOUT, serves).is_some(), "{}", member.stderr());
+        assert!(pintle_e2e::wait_until(TIMEOUT, serves).is_some(), "{}", member.stderr());
         member
     };
     let _founder = start("m0", "127.0.0.1", &[("ALLOW_NONE_AUTHENTICATION", "yes")]);
@@ -420,7 +420,7 @@ fn the_root_image_runs_in_the_pods_of_etcd_operator() {
     let test = "the_root_image_runs_in_the_pods_of_etcd_operator";
     let Some((_dir, images)) = prepare(test) else { return };
     let unprivileged = images.unpack("", "/var/lib/etcd");
-    let refused = e2e::run(&mut operator_pod(&unprivileged, 0, 1), "", &images.dir).unwrap();
+    let refused = pintle_e2e::run(&mut operator_pod(&unprivileged, 0, 1), "", &images.dir).unwrap();
     assert!(refused.code != 0 && refused.stderr.contains("Permission denied"), "{refused:?}");
 
     let image = images.unpack("root-", "/var/lib/etcd");
@@ -430,7 +430,7 @@ fn the_root_image_runs_in_the_pods_of_etcd_operator() {
         let command = [&["pintle", &endpoint, "--write-out=json"], arguments].concat();
         // The operator repeats its calls too.
         let mut last = None;
-        let reply = e2e::wait_until(TIMEOUT, || {
+        let reply = pintle_e2e::wait_until(TIMEOUT, || {
             let output = last.insert(image.run(&client, &[], &command));
             (output.code == 0).then(|| output.stdout.clone())
         });
@@ -449,7 +449,7 @@ fn the_root_image_runs_in_the_pods_of_etcd_operator() {
         let member = RunningCommand::start(&mut container, "", &image.dir).unwrap();
         // Kubernetes publishes the name of a pod only after its container has started.
         let has_started = || member.stderr().contains("starting an etcd server").then_some(());
-        assert!(e2e::wait_until(TIMEOUT, has_started).is_some(), "{}", member.stderr());
+        assert!(pintle_e2e::wait_until(TIMEOUT, has_started).is_some(), "{}", member.stderr());
         let record = format!("echo {} {} >>\"$1/etc/hosts\"", pod_address(pod), pod_host(pod));
         shell(&record, &[&image.root]);
         member
@@ -526,10 +526,10 @@ struct Image {
 /// the outer run.
 fn prepare(test: &str) -> Option<(TempDir, Images)> {
     let pintle = Server::pintle();
-    testkit::require("root", rustix::process::geteuid().is_root());
+    pintle_testkit::require("root", rustix::process::geteuid().is_root());
     // The namespaces have no network for a build.
-    e2e::xtask();
-    if !e2e::rerun_in_namespaces(&format!("image::{test}"), &pintle) {
+    pintle_e2e::xtask();
+    if !pintle_e2e::rerun_in_namespaces(&format!("image::{test}"), &pintle) {
         return None;
     }
     let dir = TempDir::new(test);
@@ -545,13 +545,13 @@ fn build(pintle: &Server, output: &Path) {
 }
 
 fn build_with(pintle: &Server, arguments: &[&str], output: &Path) {
-    e2e::in_path("busybox");
+    pintle_e2e::in_path("busybox");
     std::fs::create_dir_all(output).unwrap();
     let program = crate::packages::stripped(pintle, output);
-    let mut command = Command::new(e2e::xtask());
+    let mut command = Command::new(pintle_e2e::xtask());
     command.args(["dist", "image", "--program"]).arg(program).arg("--output").arg(output);
     command.args(arguments).current_dir(output);
-    let result = e2e::run(&mut command, "", output).unwrap();
+    let result = pintle_e2e::run(&mut command, "", output).unwrap();
     assert_eq!(result.code, 0, "{}", result.stderr);
 }
 
@@ -599,7 +599,7 @@ impl Image {
 
     /// Runs a container until it ends.
     fn run(&self, volume: &Path, env: &[(&str, &str)], command: &[&str]) -> CommandOutput {
-        e2e::run(&mut self.command(volume, env, command), "", &self.dir).unwrap()
+        pintle_e2e::run(&mut self.command(volume, env, command), "", &self.dir).unwrap()
     }
 
     fn command(&self, volume: &Path, env: &[(&str, &str)], command: &[&str]) -> Command {
@@ -620,9 +620,9 @@ impl Image {
     fn wait_until_healthy(&self, member: &RunningCommand, volume: &Path, env: &[(&str, &str)]) {
         let ready = "ready to serve client requests";
         let is_ready = || member.stderr().contains(ready).then_some(());
-        assert!(e2e::wait_until(TIMEOUT, is_ready).is_some(), "{}", member.stderr());
+        assert!(pintle_e2e::wait_until(TIMEOUT, is_ready).is_some(), "{}", member.stderr());
         let mut last = None;
-        let healthy = e2e::wait_until(TIMEOUT, || {
+        let healthy = pintle_e2e::wait_until(TIMEOUT, || {
             let output = self.run(volume, env, &["etcdctl", "endpoint", "health"]);
             let healthy = output.code == 0;
             last = Some(output);

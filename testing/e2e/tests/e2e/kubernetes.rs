@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server};
+use pintle_e2e::{CertificateAuthority, Cluster, Member, RunningCommand, Server};
 use serde_json::{Value, json};
 
 use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
@@ -90,8 +90,8 @@ fn kube_apiserver_continues_on_a_restored_backup() {
     apiserver.wait_for_config_maps(&["before", "restored"]);
 }
 
-fn issue_certificates() -> (e2e::TempDir, CertificateAuthority) {
-    let folder = e2e::TempDir::new("kubernetes-certs");
+fn issue_certificates() -> (pintle_e2e::TempDir, CertificateAuthority) {
+    let folder = pintle_e2e::TempDir::new("kubernetes-certs");
     let authority = CertificateAuthority::new(folder.path()).unwrap();
     authority.issue("server", 10).unwrap();
     authority.issue("client", 11).unwrap();
@@ -116,7 +116,7 @@ fn kill_leaders(
     apiserver: &mut KubeApiserver,
 ) -> String {
     for milestone in ["half of the configmaps are created", "half of the secrets are updated"] {
-        e2e::wait_until(CLIENT_TIMEOUT, || {
+        pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
             let is_over = client.has_ended() || apiserver.process.has_ended();
             (is_over || client.stdout().contains(milestone)).then_some(())
         });
@@ -172,8 +172,8 @@ struct KubeApiserver {
 
 impl Programs {
     fn find() -> Self {
-        let apiserver = e2e::kubernetes_binary("kube-apiserver");
-        Self { apiserver, client: e2e::kubernetes_binary("kubeclient") }
+        let apiserver = pintle_e2e::kubernetes_binary("kube-apiserver");
+        Self { apiserver, client: pintle_e2e::kubernetes_binary("kubeclient") }
     }
 
     /// Starts kube-apiserver on these members with the usual flags, but with short intervals for
@@ -188,7 +188,7 @@ impl Programs {
         let endpoints =
             members.iter().map(|at| format!("https://{}", cluster.member(*at).endpoint()));
         let endpoints: Vec<_> = endpoints.collect();
-        let port = e2e::free_port();
+        let port = pintle_e2e::free_port();
         let mut command = Command::new(&self.apiserver);
         command.env_clear().current_dir(cluster.temp_dir().path());
         command.arg(format!("--etcd-servers={}", endpoints.join(",")));
@@ -241,12 +241,12 @@ impl KubeApiserver {
     /// before that, but exits if its store fails during a hook.
     fn wait_until_ready(&self) {
         let is_ready = || (self.request("/readyz", &[]) == b"ok").then_some(());
-        assert!(e2e::wait_until(CLIENT_TIMEOUT, is_ready).is_some(), "{}", self.log_tail());
+        assert!(pintle_e2e::wait_until(CLIENT_TIMEOUT, is_ready).is_some(), "{}", self.log_tail());
     }
 
     fn create_config_map(&self, name: &str) {
         let body = json!({ "metadata": { "name": name } }).to_string();
-        let created = e2e::wait_until(CLIENT_TIMEOUT, || {
+        let created = pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
             let reply = self.call("", &["-H", "Content-Type: application/json", "-d", &body])?;
             (reply["kind"] == "ConfigMap" || reply["reason"] == "AlreadyExists").then_some(())
         });
@@ -255,7 +255,7 @@ impl KubeApiserver {
 
     /// Waits until the cache of kube-apiserver has exactly these.
     fn wait_for_config_maps(&self, names: &[&str]) {
-        let listed = e2e::wait_until(CLIENT_TIMEOUT, || {
+        let listed = pintle_e2e::wait_until(CLIENT_TIMEOUT, || {
             let list = self.call("?resourceVersion=0", &[])?;
             let found = list["items"].as_array()?.iter().map(|it| it["metadata"]["name"].as_str());
             found.flatten().eq(names.iter().copied()).then_some(())

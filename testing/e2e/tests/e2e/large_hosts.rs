@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use e2e::{Client, Member, Server, ServiceUser, TempDir, free_port, run, wait_until};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Client, Member, Server, ServiceUser, TempDir, free_port, run, wait_until};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use crate::timing::TIMEOUT;
 
@@ -113,7 +113,7 @@ fn a_member_starts_within_a_limit_of_processes_or_names_it() {
 fn a_restart_and_offline_tools_fit_a_container_that_is_smaller_than_the_data() {
     let dir = TempDir::new("large-host");
     let check = run(Command::new("unshare").args(["--mount", "true"]), "", dir.path());
-    testkit::require("mount namespaces", check.is_ok_and(|output| output.code == 0));
+    pintle_testkit::require("mount namespaces", check.is_ok_and(|output| output.code == 0));
     let server = on_large_host(dir.path(), SMALL_CONTAINER, &Server::pintle().path);
     let target = dir.join("backup").display().to_string();
     let flags = ["--unsafe-no-fsync", &format!("--backup-url={target}")];

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use e2e::Call;
-use proto::etcdserverpb::{
+use pintle_e2e::Call;
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
     RequestOp, TxnRequest, request_op,
 };
-use proto::mvccpb::event::EventType;
-use proto::rpc;
+use pintle_proto::mvccpb::event::EventType;
+use pintle_proto::rpc;
 use tokio::task::JoinSet;
 
 use crate::comparison::{Session, compare_servers, sleep_ms, with_timeout};
@@ -24,7 +24,7 @@ const TTL: i64 = 10;
 
 /// Asserts that the whole TTL has passed since a time before the grant or the last renewal.
 fn assert_ttl_has_passed(since: Duration) {
-    let lifetime = e2e::now() - since;
+    let lifetime = pintle_e2e::now() - since;
     assert!(lifetime.as_secs() >= TTL.unsigned_abs(), "{lifetime:?}");
 }
 
@@ -74,7 +74,7 @@ fn a_lease_expires_after_its_ttl() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
-        let start = e2e::now();
+        let start = pintle_e2e::now();
         grant(session, 7, TTL).await;
         for key in ["b", "c", "a"] {
             put_with_lease(session, key, 7).await;
@@ -106,9 +106,9 @@ fn a_lease_lives_while_it_is_renewed() {
         put_with_lease(session, "a", 7).await;
         stream.record_next(session, 1).await;
         let mut keep_alive = KeepAlive::open(session).await;
-        let mut last = e2e::now();
+        let mut last = pintle_e2e::now();
         for _ in 0..8 {
-            last = e2e::now();
+            last = pintle_e2e::now();
             let renewed = keep_alive.renew(7).await;
             session.record("renewed", renewed);
             sleep_ms(500).await;
@@ -146,7 +146,7 @@ fn the_remaining_ttl_counts_down() {
 #[ignore = "needs etcd"]
 fn a_lease_keeps_its_remaining_ttl_after_kill_9() {
     compare_servers(&[], async |session| {
-        let granted = e2e::now();
+        let granted = pintle_e2e::now();
         grant(session, 7, TTL).await;
         grant(session, 8, 1000).await;
         for (key, lease) in [("a", 7), ("b", 8), ("c", 7)] {
@@ -178,7 +178,7 @@ fn an_expired_lease_does_not_return_after_a_restart() {
         session.restart().await;
         record_lease(session, 7, -1..=-1).await;
         session.record_call(LeaseLeasesRequest {}).await;
-        session.record_call(e2e::all_keys(0)).await;
+        session.record_call(pintle_e2e::all_keys(0)).await;
     });
 }
 
@@ -248,7 +248,7 @@ fn a_put_without_the_lease_detaches_the_key() {
         record_lease(session, 8, 400..=500).await;
         stream.record_next(session, 1).await;
         stream.record_no_response(session).await;
-        session.record_call(e2e::all_keys(0)).await;
+        session.record_call(pintle_e2e::all_keys(0)).await;
     });
 }
 
@@ -258,7 +258,7 @@ fn a_thousand_leases_expire_together() {
     compare_servers(&[], async |session| {
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(on_all()).await;
-        let start = e2e::now();
+        let start = pintle_e2e::now();
         // On a busy machine, a thousand single calls would take longer than the leases last.
         let mut grants = JoinSet::new();
         for id in 1..=1000 {

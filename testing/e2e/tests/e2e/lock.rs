@@ -1,14 +1,14 @@
 //! The lock service gives the same answers in pintle and in etcd.
 
 use bytes::Bytes;
-use e2e::{Call, all_keys};
-use proto::Rpc as _;
-use proto::etcdserverpb::{
+use pintle_e2e::{Call, all_keys};
+use pintle_proto::Rpc as _;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, RangeRequest,
 };
-use proto::mvccpb::KeyValue;
-use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 
 use crate::comparison::{Session, compare_servers, sleep_ms, with_timeout};
 use crate::timing::ETCDCTL_TIMEOUTS;
@@ -196,7 +196,8 @@ fn a_lock_without_a_lease_gets_one_of_a_minute() {
 fn the_revision_of_a_lock_fences_off_earlier_holders() {
     compare_servers(&[], async |session| {
         let text =
-            std::fs::read_to_string(e2e::workspace_root().join("docs/develop/locks.md")).unwrap();
+            std::fs::read_to_string(pintle_e2e::workspace_root().join("docs/develop/locks.md"))
+                .unwrap();
         let template = text.split("```txn\n").nth(1).and_then(|rest| rest.split("```").next());
         let template = template.expect("the document shows the transaction");
         let write_if_locked = |session: &Session, lock: &LockResponse, value: &str| {
@@ -206,15 +207,15 @@ fn the_revision_of_a_lock_fences_off_earlier_holders() {
                 .replace("KEY", &key)
                 .replace("REVISION+1", &(revision + 1).to_string())
                 .replace("VALUE", value);
-            let etcdctl = e2e::etcd_binary("etcdctl");
+            let etcdctl = pintle_e2e::etcd_binary("etcdctl");
             let mut command = std::process::Command::new(etcdctl);
             command
                 .args(ETCDCTL_TIMEOUTS)
                 .arg("--endpoints")
                 .arg(session.member.endpoint())
                 .args(["txn", "--interactive=false"]);
-            let output_dir = e2e::TempDir::new("fencing");
-            let outcome = e2e::run(&mut command, &txn, output_dir.path()).unwrap();
+            let output_dir = pintle_e2e::TempDir::new("fencing");
+            let outcome = pintle_e2e::run(&mut command, &txn, output_dir.path()).unwrap();
             (outcome.code, outcome.stdout)
         };
         grant(session, &[1, 2]).await;

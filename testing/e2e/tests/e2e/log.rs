@@ -1,9 +1,9 @@
 //! The same requests produce the same log lines as in etcd, which operators may match.
 
-use e2e::{Client, Cluster, Files, Member, Server, TempDir};
-use proto::etcdserverpb::compare::TargetUnion;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, Files, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::compare::TargetUnion;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, Compare, DefragmentRequest, DeleteRangeRequest, LeaseGrantRequest,
     PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
@@ -39,7 +39,7 @@ fn a_warning_names_the_disk_if_syncs_are_slow() {
     let cluster = Cluster::start_with_sync_faults("slow-syncs", &[&Server::pintle()], &[]).unwrap();
     cluster.slow_syncs(0, Files::Log, std::time::Duration::from_millis(300));
     let client = Client::connect(cluster.member(0)).unwrap();
-    let warned = e2e::wait_until(crate::timing::TIMEOUT, || {
+    let warned = pintle_e2e::wait_until(crate::timing::TIMEOUT, || {
         client.call(&PutRequest { key: "k".into(), ..Default::default() }).ok()?;
         cluster.member(0).log().contains("disk is slow").then_some(())
     });
@@ -197,7 +197,7 @@ fn log_lines_from_start_to_stop_have_the_fields_of_etcd() {
         client.call(&CompactionRequest { revision: 9, physical: true }).unwrap();
         client.call(&DefragmentRequest {}).unwrap();
         let saved = || member.log().contains("saved snapshot to disk").then_some(());
-        assert!(e2e::wait_until(TIMEOUT, saved).is_some(), "{}", member.log_tail());
+        assert!(pintle_e2e::wait_until(TIMEOUT, saved).is_some(), "{}", member.log_tail());
         member.stop().unwrap();
         let log = member.log();
         let first = |message| lines(&log, message).into_iter().next();
@@ -252,7 +252,7 @@ fn the_slow_request_log_shows_the_time_of_each_step() {
         ("\"ReadonlyTxn\"", "confirming the leader: "),
     ];
     for (kind, part) in parts {
-        let is_logged = e2e::wait_until(TIMEOUT, || {
+        let is_logged = pintle_e2e::wait_until(TIMEOUT, || {
             let log = member.log();
             let mut lines = log.lines().filter(|line| line.contains("a request took long"));
             lines.any(|line| line.contains(kind) && line.contains(part)).then_some(())

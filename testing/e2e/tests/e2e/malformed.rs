@@ -8,8 +8,8 @@ mod http1;
 mod pings;
 mod raw_http2;
 
-use e2e::GrpcClient;
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::GrpcClient;
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use crate::comparison::{Session, sleep_ms, with_timeout};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 
-use e2e::{Client, Cluster, Member, Server, TempDir};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest,
 };
@@ -277,7 +277,7 @@ fn metrics_of_a_cluster(pintle: &Server) -> String {
     cluster.call(leader, &RangeRequest { key: "a".into(), ..Default::default() }).unwrap();
     cluster.member(leader).get("/readyz").unwrap();
     let wanted = ["etcd_network_peer_sent_failures_total{", "etcd_network_peer_round_trip_time_"];
-    let found = e2e::wait_until(TIMEOUT, || {
+    let found = pintle_e2e::wait_until(TIMEOUT, || {
         cluster.call(leader, &put()).unwrap();
         let (_, metrics) = cluster.member(leader).get("/metrics").unwrap();
         wanted.iter().all(|name| metrics.contains(name)).then_some(metrics)

@@ -5,16 +5,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{
+use pintle_e2e::{
     Client, Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, all_keys,
     member_flags, wait_until,
 };
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RequestOp, StatusRequest, TxnRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use crate::gateway::http::{Connection, HttpRequest};
 
@@ -67,7 +67,7 @@ impl Clusters {
     fn run(&self, line: &str) -> CommandOutput {
         let mut command = Command::new(&self.pintle.path);
         command.args(line.split_whitespace()).current_dir(self.temp_dir.path());
-        let output = e2e::run(&mut command, "", self.temp_dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut command, "", self.temp_dir.path()).unwrap();
         assert_eq!(output.code, 0, "{line}: {}", output.stderr);
         output
     }

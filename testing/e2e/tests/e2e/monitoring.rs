@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::Command;
 
-use e2e::{Cluster, GrpcClient, Member, Server, TempDir, workspace_root};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
-use proto::rpc::Rpc;
+use pintle_e2e::{Cluster, GrpcClient, Member, Server, TempDir, workspace_root};
+use pintle_proto::etcdserverpb::request_op::Request;
+use pintle_proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::rpc::Rpc;
 use serde_json::Value;
 
 use crate::timing::TIMEOUT;
@@ -33,7 +33,8 @@ fn each_alert_fires_in_a_test_of_promtool() {
     let tests = workspace_root().join("testing/e2e/tests/e2e/monitoring/alerts_test.yaml");
     let directory = TempDir::new("promtool");
     let mut promtool = Command::new(program("promtool"));
-    let output = e2e::run(promtool.args(["test", "rules"]).arg(&tests), "", directory.path());
+    let output =
+        pintle_e2e::run(promtool.args(["test", "rules"]).arg(&tests), "", directory.path());
     let output = output.unwrap();
     assert_eq!(output.code, 0, "{}{}", output.stdout, output.stderr);
     let tests = std::fs::read_to_string(tests).unwrap();
@@ -113,7 +114,7 @@ fn calls_whose_clients_give_up_are_counted_and_logged() {
     let is_counted = |name: &str, action: &dyn Fn()| {
         let before = sample(member, name);
         // A stall of the machine can use up the deadline before the call begins to wait.
-        let counted = e2e::wait_until(TIMEOUT, || {
+        let counted = pintle_e2e::wait_until(TIMEOUT, || {
             action();
             (sample(member, name) > before).then_some(())
         });
@@ -137,7 +138,8 @@ fn calls_whose_clients_give_up_are_counted_and_logged() {
         let before = sample(member, received);
         let mut stream = std::net::TcpStream::connect(member.address()).unwrap();
         write!(stream, "PUT /v2/keys/a?value=1 HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        e2e::wait_until(TIMEOUT, || (sample(member, received) > before).then_some(())).unwrap();
+        pintle_e2e::wait_until(TIMEOUT, || (sample(member, received) > before).then_some(()))
+            .unwrap();
     });
     let log = member.log();
     for words in [
@@ -163,6 +165,6 @@ fn log_metrics_and_diagnose_have_the_version_of_pintle() {
     assert!(build.unwrap().ends_with(&format!(",version=\"{version}\"}} 1")), "{build:?}");
     let mut diagnose = Command::new(&pintle.path);
     diagnose.args(["ctl", "diagnose", "--command-timeout=60s", "--endpoints", &member.endpoint()]);
-    let report = e2e::run(&mut diagnose, "", directory.path()).unwrap().stdout;
+    let report = pintle_e2e::run(&mut diagnose, "", directory.path()).unwrap().stdout;
     assert!(report.contains(&format!("version 3.7.1, pintle {version} (")), "{report}");
 }

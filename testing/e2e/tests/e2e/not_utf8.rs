@@ -6,8 +6,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, Member, RunningCommand, Server, TempDir};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::{Client, Member, RunningCommand, Server, TempDir};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use crate::timing::TIMEOUT;
 
@@ -56,7 +56,7 @@ fn paths_in_variables_and_flags_keep_their_bytes() {
     command.args(["--listen-client-urls", urls[0], "--advertise-client-urls", urls[1]]);
     command.args(["--listen-peer-urls", urls[0]]);
     let running = RunningCommand::start(&mut command, "", temp_dir.path()).unwrap();
-    let served = e2e::wait_until(TIMEOUT, || {
+    let served = pintle_e2e::wait_until(TIMEOUT, || {
         running.stderr().contains("ready to serve client requests").then_some(())
     });
     served.unwrap_or_else(|| panic!("the member does not become ready: {}", running.stderr()));
@@ -73,7 +73,7 @@ fn other_options_are_refused_by_name() {
         let mut command = Command::new(&pintle.path);
         command.env_clear().current_dir(temp_dir.path());
         change(&mut command);
-        let outcome = e2e::run(&mut command, "", temp_dir.path()).unwrap();
+        let outcome = pintle_e2e::run(&mut command, "", temp_dir.path()).unwrap();
         assert!(outcome.code > 0, "{outcome:?}");
         outcome.stderr
     };

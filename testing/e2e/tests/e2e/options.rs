@@ -1,10 +1,10 @@
 //! Options whose effects are visible only in the files, the log or the health service.
 
-use e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, GrpcClient, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashRequest, PutRequest,
 };
-use proto::health::{HealthCheckRequest, HealthListRequest};
+use pintle_proto::health::{HealthCheckRequest, HealthListRequest};
 
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::timing::TIMEOUT;
@@ -83,7 +83,7 @@ fn periodic_corruption_checks_raise_no_alarm_on_a_healthy_member() {
     let member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
     let client = Client::connect(&member).unwrap();
     let put = PutRequest { key: "a".into(), value: "b".into(), ..Default::default() };
-    let checked = e2e::wait_until(TIMEOUT, || {
+    let checked = pintle_e2e::wait_until(TIMEOUT, || {
         client.call(&put).unwrap();
         let (_, metrics) = member.get("/metrics").unwrap();
         let count = metrics

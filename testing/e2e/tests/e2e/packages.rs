@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use e2e::{RunningCommand, Server, TempDir, free_port, workspace_root};
-use testkit::require;
+use pintle_e2e::{RunningCommand, Server, TempDir, free_port, workspace_root};
+use pintle_testkit::require;
 
 /// Builds the packages from the program under test, in a new directory.
 fn packages() -> TempDir {
     require("nfpm", workspace_root().join("target/tools/bin/nfpm").exists());
     let output = TempDir::new("packages");
     let input = TempDir::new("program");
-    let mut xtask = Command::new(e2e::xtask());
+    let mut xtask = Command::new(pintle_e2e::xtask());
     xtask.args(["dist", "packages", "--program"]).arg(stripped(&Server::pintle(), input.path()));
     run(xtask.arg("--output").arg(output.path()));
     output
@@ -57,7 +57,7 @@ struct Debian {
 
 impl Debian {
     fn new(name: &str) -> Self {
-        let original = testkit::configured_path("PINTLE_DEBIAN_ROOT", "target/debian-root");
+        let original = pintle_testkit::configured_path("PINTLE_DEBIAN_ROOT", "target/debian-root");
         require("root", rustix::process::geteuid().is_root());
         require("a Debian system", original.exists());
         let packages = packages();
@@ -244,7 +244,7 @@ fn a_new_installation_is_enabled_and_reads_the_config_file() {
 #[test]
 #[ignore = "needs rpm"]
 fn the_rpm_can_be_installed_upgraded_and_removed() {
-    let program = e2e::in_path("rpm");
+    let program = pintle_e2e::in_path("rpm");
     let debian = Debian::new("rpm-package");
     let package = find(debian.packages.path(), "pintle-", ".rpm").display().to_string();
     let rpm = |arguments: &[&str]| {
@@ -297,7 +297,7 @@ fn the_rpm_and_the_tarball_have_the_same_files() {
         assert!(files.contains(&file), "{file} is not in {files:?}");
     }
 
-    let rpm = e2e::in_path("rpm");
+    let rpm = pintle_e2e::in_path("rpm");
     let query = |arguments: &[&str]| {
         let mut rpm = Command::new(&rpm);
         run(rpm

@@ -5,8 +5,8 @@ mod api;
 pub(crate) mod nodes;
 
 use api::{Api, TTL_S};
-use e2e::{Cluster, Server};
 use nodes::{Nodes, Programs, SCOPE, poll};
+use pintle_e2e::{Cluster, Server};
 use serde_json::Value;
 
 /// Elections are slow enough for a busy machine: a failed one could cost the primary its leader

@@ -5,7 +5,7 @@ mod quotas;
 
 use std::process::Command;
 
-use e2e::{CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{CommandOutput, Member, Server, TempDir};
 
 use crate::timing::ETCDCTL_TIMEOUTS;
 
@@ -13,7 +13,7 @@ use crate::timing::ETCDCTL_TIMEOUTS;
 fn run(member: &Member, arguments: &str, input: &str) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     command.env_clear().args(["ctl", "--endpoints", &member.endpoint()]).args(ETCDCTL_TIMEOUTS);
-    e2e::run(command.args(arguments.split(' ')), input, TempDir::new("ctl").path()).unwrap()
+    pintle_e2e::run(command.args(arguments.split(' ')), input, TempDir::new("ctl").path()).unwrap()
 }
 
 #[track_caller]

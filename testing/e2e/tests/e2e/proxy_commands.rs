@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use e2e::{Member, Proxy, Server, TempDir};
+use pintle_e2e::{Member, Proxy, Server, TempDir};
 
 use crate::timing::TIMEOUT;
 
@@ -65,7 +65,8 @@ fn proxy_commands_print_the_same_as_etcd() {
             // Help texts contain the name of the program.
             let mut program = Command::new(&server.path);
             let output = program.arg0("etcd").arg(command).args(*arguments).output().unwrap();
-            let text = |bytes: &[u8]| e2e::without_descriptions(&String::from_utf8_lossy(bytes));
+            let text =
+                |bytes: &[u8]| pintle_e2e::without_descriptions(&String::from_utf8_lossy(bytes));
             // Log lines may follow an output that has no line end.
             let stderr = text(&output.stderr);
             let stderr = stderr.lines().filter_map(|line| line.split("{\"level\"").next());
@@ -111,6 +112,6 @@ fn the_gateway_command_forwards_to_any_live_member() {
     members[1].kill().unwrap();
     assert_eq!(version(&proxy), None);
     members[0].restart(&pintle).unwrap();
-    let is_forwarding = e2e::wait_until(TIMEOUT, || version(&proxy));
+    let is_forwarding = pintle_e2e::wait_until(TIMEOUT, || version(&proxy));
     assert!(is_forwarding.is_some(), "the gateway has not connected again");
 }

@@ -1,7 +1,7 @@
 //! The space quota: a warning before it is used up, the NOSPACE alarm, and writes after the alarm.
 
-use e2e::{Client, Member, Server, TempDir, all_keys};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Server, TempDir, all_keys};
+use pintle_proto::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
     request_op::Request,
 };
@@ -48,14 +48,14 @@ fn a_nearly_full_quota_is_logged_and_the_alarm_stays_until_disarmed() {
     let client = Client::connect(&member).unwrap();
     assert_eq!(fill(&client), "etcdserver: mvcc: database space exceeded");
     assert_eq!(alarms(&client), 1);
-    let is_logged = e2e::wait_until(TIMEOUT, || {
+    let is_logged = pintle_e2e::wait_until(TIMEOUT, || {
         let log = member.log();
         let line = log.lines().find(|line| line.contains("the space quota is nearly used up"))?;
         Some(line.contains("\"used-percent-at-least\":"))
     });
     assert_eq!(is_logged, Some(true), "{}", member.log_tail());
     delete_and_compact(&client);
-    let is_logged = e2e::wait_until(TIMEOUT, || {
+    let is_logged = pintle_e2e::wait_until(TIMEOUT, || {
         member.log().contains("the space quota is no longer nearly used up").then_some(())
     });
     assert!(is_logged.is_some(), "{}", member.log_tail());
@@ -76,7 +76,7 @@ fn the_alarm_is_disarmed_automatically_with_its_flag() {
     assert_eq!(alarms(&client), 1);
     delete_and_compact(&client);
     // Logged after the alarm is disarmed.
-    let is_logged = e2e::wait_until(TIMEOUT, || {
+    let is_logged = pintle_e2e::wait_until(TIMEOUT, || {
         member.log().contains("took back the NOSPACE alarm").then_some(())
     });
     assert!(is_logged.is_some(), "{}", member.log_tail());

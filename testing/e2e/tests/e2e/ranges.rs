@@ -1,12 +1,14 @@
 //! Ranges that etcd 3.7.1 answers wrongly: `keys_only` with leases, and a sort target without an
 //! order.
 
-use e2e::{Client, Member, Proxy, Request, Server, TempDir, all_keys};
-use proto::Message as _;
-use proto::etcdserverpb::range_request::SortTarget;
-use proto::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
-use proto::etcdserverpb::response_op::Response::ResponseRange;
-use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_e2e::{Client, Member, Proxy, Request, Server, TempDir, all_keys};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::range_request::SortTarget;
+use pintle_proto::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
+use pintle_proto::etcdserverpb::response_op::Response::ResponseRange;
+use pintle_proto::etcdserverpb::{
+    LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 
 use crate::gateway::generator::post;
 use crate::gateway::http::Connection;

@@ -6,7 +6,7 @@ mod page;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use e2e::{TempDir, in_path};
+use pintle_e2e::{TempDir, in_path};
 
 use crate::clients::find_client;
 use crate::takeover::documented_commands::code_blocks;
@@ -55,7 +55,7 @@ fn the_gateway_and_scripts_print_what_their_pages_show() {
 
 #[test]
 fn the_recipes_quote_their_go_files_exactly() {
-    let files = fs::read_dir(e2e::workspace_root().join("docs/develop/recipes/go")).unwrap();
+    let files = fs::read_dir(pintle_e2e::workspace_root().join("docs/develop/recipes/go")).unwrap();
     let sources: String =
         files.filter_map(|file| fs::read_to_string(file.unwrap().path()).ok()).collect();
     for page in pages_in("develop/recipes") {

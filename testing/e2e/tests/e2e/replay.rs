@@ -1,7 +1,7 @@
 //! Replaying the log of a real etcd in pintle gives the same db file, byte for byte.
 //!
 //! Each round starts etcd on an empty directory, sends random requests, stops it, and applies its
-//! log to [`state::State`]. Hashes that etcd returned in between are compared too, while
+//! log to [`pintle_state::State`]. Hashes that etcd returned in between are compared too, while
 //! compactions are still running.
 //!
 //! Long run: `PINTLE_ROUNDS=2000 cargo test --release -p pintle-e2e replay -- --include-ignored`.
@@ -14,9 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use e2e::{Client, Member, Request, RequestGenerator, RequestMix, Server, TempDir};
-use env::{Random, RealDisk};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Request, RequestGenerator, RequestMix, Server, TempDir};
+use pintle_env::{Random, RealDisk};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     CompactionRequest, HashKvRequest, HashKvResponse, PutRequest, StatusRequest,
 };
@@ -30,7 +30,7 @@ const FLAGS: [&str; 4] =
 #[ignore = "needs etcd"]
 fn replaying_the_log_of_etcd_gives_its_db() {
     let etcd = Server::etcd();
-    for seed in e2e::round_seeds("replay", 5) {
+    for seed in pintle_e2e::round_seeds("replay", 5) {
         replay(&etcd, seed);
     }
 }
@@ -46,8 +46,8 @@ fn replay(etcd: &Server, seed: u64) {
     let ours = temp_dir.join("db");
     let mut state_machine = StateMachine::open(&ours, Random::new(seed));
     let wal = temp_dir.join("data/member/wal");
-    let log = wal::read(&RealDisk, &wal, wal::SnapshotId::default())
-        .and_then(wal::RecoveredLog::load)
+    let log = pintle_wal::read(&RealDisk, &wal, pintle_wal::SnapshotId::default())
+        .and_then(pintle_wal::RecoveredLog::load)
         .expect("the log is readable");
     for entry in &log.entries {
         state_machine.apply(entry);
@@ -131,7 +131,7 @@ type Records = BTreeMap<Bytes, Bytes>;
 /// Compares all records of all buckets, including the index of the last entry.
 fn compare(ours: &Path, theirs: &Path, seed: u64) {
     let open = |path: &Path| {
-        bolt::Db::open(Arc::new(RealDisk), path, bolt::Options::default())
+        pintle_bolt::Db::open(Arc::new(RealDisk), path, pintle_bolt::Options::default())
             .expect("the db file is readable")
     };
     let (our_db, their_db) = (open(ours), open(theirs));
@@ -153,7 +153,7 @@ fn compare(ours: &Path, theirs: &Path, seed: u64) {
     assert_eq!(our_db.check(), []);
 }
 
-fn records(tx: &bolt::ReadTx, bucket: &[u8]) -> Records {
+fn records(tx: &pintle_bolt::ReadTx, bucket: &[u8]) -> Records {
     let bucket = tx.bucket(bucket).expect("the records are readable").expect("the bucket exists");
     let records = bucket.range(Bound::Unbounded, Bound::Unbounded);
     records.collect::<Result<_, _>>().expect("the records are readable")

@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, HashKvRequest, HashKvResponse,
     LeaseGrantRequest, LeaseLeasesRequest, PutRequest, TxnRequest,
 };
@@ -43,7 +43,8 @@ struct Tools {
 
 /// Saves snapshots of several sizes under writes, and starts a member from each.
 fn restore_from(from: &Server, to: &Server) {
-    let (etcdctl, etcdutl) = (e2e::etcd_binary("etcdctl"), e2e::etcd_binary("etcdutl"));
+    let (etcdctl, etcdutl) =
+        (pintle_e2e::etcd_binary("etcdctl"), pintle_e2e::etcd_binary("etcdutl"));
     let tools = Tools { etcdctl, etcdutl };
     let temp_dir = TempDir::new("snapshot");
     let mut member = Member::start(from, temp_dir.path(), &FLAGS).unwrap();
@@ -91,7 +92,8 @@ impl Tools {
         let mut command = Command::new(&self.etcdctl);
         command.args(["--endpoints", &member.endpoint(), "snapshot", "save"]);
         let mut saving =
-            e2e::RunningCommand::start(command.arg(folder.join("saved.db")), "", folder).unwrap();
+            pintle_e2e::RunningCommand::start(command.arg(folder.join("saved.db")), "", folder)
+                .unwrap();
         while !saving.has_ended() {
             let (key, value) = ("busy".into(), vec![b'b'; 100].into());
             client.call(&PutRequest { key, value, ..PutRequest::default() }).unwrap();
@@ -102,18 +104,18 @@ impl Tools {
     fn check(&self, folder: &Path) {
         let mut status = Command::new(&self.etcdutl);
         status.args(["snapshot", "status"]).arg(folder.join("saved.db"));
-        expect_success(e2e::run(&mut status, "", folder));
-        let mut check = Command::new(e2e::etcd_binary("bbolt"));
+        expect_success(pintle_e2e::run(&mut status, "", folder));
+        let mut check = Command::new(pintle_e2e::etcd_binary("bbolt"));
         check.arg("check").arg(folder.join("saved.db"));
-        expect_success(e2e::run(&mut check, "", folder));
+        expect_success(pintle_e2e::run(&mut check, "", folder));
     }
 
     fn restore(&self, folder: &Path) {
         let mut command = Command::new(&self.etcdutl);
         command.args(["snapshot", "restore"]).arg(folder.join("saved.db"));
         command.arg("--data-dir").arg(folder.join("data"));
-        command.args(e2e::member_flags());
-        expect_success(e2e::run(&mut command, "", folder));
+        command.args(pintle_e2e::member_flags());
+        expect_success(pintle_e2e::run(&mut command, "", folder));
     }
 }
 
@@ -125,9 +127,9 @@ fn expect_success(outcome: anyhow::Result<CommandOutput>) {
 /// Asserts that the restored member has the keys, hash and leases of the original at the snapshot's
 /// revision.
 fn compare(original: &Client, restored: &Client) {
-    let found = restored.call(&e2e::all_keys(0)).unwrap();
+    let found = restored.call(&pintle_e2e::all_keys(0)).unwrap();
     let revision = found.header.unwrap().revision;
-    let expected = original.call(&e2e::all_keys(revision)).unwrap();
+    let expected = original.call(&pintle_e2e::all_keys(revision)).unwrap();
     assert_eq!(found.kvs, expected.kvs, "at revision {revision}");
     let hash = |client: &Client| {
         let reply = client.call(&HashKvRequest { revision }).unwrap();
@@ -147,7 +149,7 @@ fn write_and_delete(client: &Client) {
     let reply = client.call(&PutRequest { key: "new".into(), ..PutRequest::default() }).unwrap();
     let revision = reply.header.unwrap().revision;
     client.call(&CompactionRequest { revision, physical: true }).unwrap();
-    let all = e2e::all_keys(0);
+    let all = pintle_e2e::all_keys(0);
     let (key, range_end) = (all.key.clone(), all.range_end.clone());
     client.call(&DeleteRangeRequest { key, range_end, prev_kv: true }).unwrap();
     client.call(&CompactionRequest { revision: revision + 1, physical: true }).unwrap();

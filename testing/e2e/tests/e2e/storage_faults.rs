@@ -10,8 +10,8 @@ mod full_disk;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use e2e::GrpcClient;
-use proto::etcdserverpb::{HashKvRequest, RangeResponse};
+use pintle_e2e::GrpcClient;
+use pintle_proto::etcdserverpb::{HashKvRequest, RangeResponse};
 
 use crate::comparison::{Session, with_timeout};
 
@@ -26,7 +26,8 @@ struct Contents {
 }
 
 async fn contents(session: &Session) -> Contents {
-    let mut all = with_timeout("all keys", session.grpc.call(&e2e::all_keys(0))).await.unwrap();
+    let mut all =
+        with_timeout("all keys", session.grpc.call(&pintle_e2e::all_keys(0))).await.unwrap();
     // The term increases with each start.
     all.header.as_mut().expect("a reply has a header").raft_term = 0;
     let hash =

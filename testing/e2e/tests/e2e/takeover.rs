@@ -8,10 +8,10 @@ pub(crate) mod documented_commands;
 
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server};
-use env::Random;
-use proto::authpb::UserAddOptions;
-use proto::etcdserverpb::{
+use pintle_e2e::{Cluster, GrpcClient, Server};
+use pintle_env::Random;
+use pintle_proto::authpb::UserAddOptions;
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthStatusRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     AuthenticateRequest, DowngradeRequest, LeaseGrantRequest, MemberAddRequest, PutRequest,
     RangeRequest, RequestOp, TxnRequest, request_op,
@@ -52,7 +52,7 @@ fn start(name: &str, minor: u32, etcd: &Server, more: &[&str]) -> Cluster {
 fn pintle_takes_over_a_stopped_cluster() {
     let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2, 4]) {
-        for seed in e2e::round_seeds("takeover of a stopped cluster", 1) {
+        for seed in pintle_e2e::round_seeds("takeover of a stopped cluster", 1) {
             let mut random = Random::new(seed);
             let mut cluster = start("stopped", minor, &etcd, &["--snapshot-count=100"]);
             cluster.add_flag(1, "--snapshot-count=100000");
@@ -91,7 +91,7 @@ fn pintle_takes_over_a_stopped_cluster() {
 fn members_of_a_running_cluster_switch_to_pintle_and_back() {
     let pintle = Server::pintle();
     for (minor, etcd) in versions(&[2, 4]) {
-        for seed in e2e::round_seeds("takeover in place", 1) {
+        for seed in pintle_e2e::round_seeds("takeover in place", 1) {
             let mut cluster = start("in-place", minor, &etcd, &[]);
             let load = Load::start(&cluster, seed);
             let steps =
@@ -144,7 +144,7 @@ fn return_to_etcd(cluster: &mut Cluster, minor: u32, etcd: &Server) {
 fn pintle_members_join_an_older_cluster() {
     let pintle = Server::pintle();
     for (minor, etcd) in versions(&[4]) {
-        for seed in e2e::round_seeds("takeover by new members", 1) {
+        for seed in pintle_e2e::round_seeds("takeover by new members", 1) {
             let mut cluster = start("come-and-go", minor, &etcd, &["--snapshot-count=50"]);
             // An older leader keeps this many entries for slow followers.
             write_many(&cluster, 5000);
@@ -197,11 +197,11 @@ fn write_many(cluster: &Cluster, entries: usize) {
     let clients = (0..CLIENTS).map(|client| async move {
         let grpc = GrpcClient::connect(address).await.unwrap();
         let put = PutRequest { key: format!("c{client}").into(), ..PutRequest::default() };
-        let deadline = e2e::now() + Duration::from_secs(300);
+        let deadline = pintle_e2e::now() + Duration::from_secs(300);
         for _ in 0..entries.div_ceil(CLIENTS) {
             // An election makes writes fail.
             while let Err(status) = grpc.call(&put).await {
-                assert!(e2e::now() < deadline, "{status:?}");
+                assert!(pintle_e2e::now() < deadline, "{status:?}");
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
@@ -260,7 +260,7 @@ fn requests_unknown_to_older_members_are_refused() {
             let put = PutRequest { key: format!("by-{at}").into(), ..PutRequest::default() };
             cluster.call_as(&token, at, &put).unwrap();
             for other in cluster.running() {
-                let listed = cluster.call_as(&token, other, &e2e::all_keys(0)).unwrap();
+                let listed = cluster.call_as(&token, other, &pintle_e2e::all_keys(0)).unwrap();
                 assert_eq!(listed.kvs.len(), at + 1, "m{other} has all keys");
             }
         }
@@ -271,8 +271,8 @@ fn requests_unknown_to_older_members_are_refused() {
         cluster.call_as(&token, 0, &put).unwrap();
         for at in cluster.running() {
             let token = cluster.call(at, &request).unwrap().token;
-            let all = RangeRequest { serializable: true, ..e2e::all_keys(0) };
-            let gone = e2e::wait_until(Duration::from_secs(60), || {
+            let all = RangeRequest { serializable: true, ..pintle_e2e::all_keys(0) };
+            let gone = pintle_e2e::wait_until(Duration::from_secs(60), || {
                 let rows = cluster.call_as(&token, at, &all).ok()?.kvs;
                 rows.iter().all(|row| row.key != "leased").then_some(())
             });

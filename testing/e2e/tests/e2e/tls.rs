@@ -9,7 +9,7 @@ mod server_names;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{CertificateAuthority, CommandOutput, Member, RunningCommand, TempDir};
+use pintle_e2e::{CertificateAuthority, CommandOutput, Member, RunningCommand, TempDir};
 
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
@@ -69,7 +69,7 @@ fn run_etcdctl(
 ) -> CommandOutput {
     let mut command = etcdctl_command(etcdctl, member, authority, name);
     let output_dir = TempDir::new("etcdctl");
-    e2e::run(command.args(words), "", output_dir.path()).unwrap()
+    pintle_e2e::run(command.args(words), "", output_dir.path()).unwrap()
 }
 
 /// Asserts that the member rejects the connection of an [`etcdctl_command`], and logs this reason.
@@ -89,7 +89,7 @@ fn assert_rejected(
     let output_dir = TempDir::new("etcdctl");
     let put =
         RunningCommand::start(command.args(["put", "a", "x"]), "", output_dir.path()).unwrap();
-    let is_logged = e2e::wait_until(TIMEOUT, || (rejections() > before).then_some(()));
+    let is_logged = pintle_e2e::wait_until(TIMEOUT, || (rejections() > before).then_some(()));
     assert_eq!(put.stdout(), "", "{} accepts {name:?}", member.name());
     assert!(is_logged.is_some(), "{} has not logged {reason:?}", member.name());
 }

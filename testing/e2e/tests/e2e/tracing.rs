@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Client, GrpcClient, Member, Server, SpanCollector, TempDir};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, GrpcClient, Member, Server, SpanCollector, TempDir};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseKeepAliveResponse, LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
     WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use proto::opentelemetry::any_value::Value;
-use proto::opentelemetry::{KeyValue, ResourceSpans, Span};
-use proto::{Message, rpc};
+use pintle_proto::opentelemetry::any_value::Value;
+use pintle_proto::opentelemetry::{KeyValue, ResourceSpans, Span};
+use pintle_proto::{Message, rpc};
 
 use crate::timing::TIMEOUT;
 
@@ -28,7 +28,7 @@ struct Traced<'a> {
 }
 
 impl Traced<'_> {
-    async fn open(&mut self, path: &str) -> e2e::Call {
+    async fn open(&mut self, path: &str) -> pintle_e2e::Call {
         self.number += 1;
         let parent = traceparent(self.number);
         self.grpc.open_with(path, &[("traceparent", &parent)]).await.unwrap()
@@ -150,7 +150,7 @@ fn spans_match_etcd_and_join_the_trace_of_the_client() {
         client.block_on(make_all_calls);
         // The span of a call ends a little after its answer.
         let enough = || (spans_by_trace(&collector.spans()).len() >= 12).then_some(());
-        assert!(e2e::wait_until(TIMEOUT, enough).is_some(), "{}", member.log_tail());
+        assert!(pintle_e2e::wait_until(TIMEOUT, enough).is_some(), "{}", member.log_tail());
         member.stop().unwrap();
         let collected = collector.spans();
         let resource: Vec<_> =
@@ -173,7 +173,7 @@ fn spans_match_etcd_and_join_the_trace_of_the_client() {
 fn requests_succeed_without_a_collector() {
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("tracing");
-    let address = format!("--distributed-tracing-address=127.0.0.1:{}", e2e::free_port());
+    let address = format!("--distributed-tracing-address=127.0.0.1:{}", pintle_e2e::free_port());
     let flags = [
         "--unsafe-no-fsync",
         "--enable-distributed-tracing",
@@ -188,7 +188,7 @@ fn requests_succeed_without_a_collector() {
         client.call(&PutRequest { key, ..PutRequest::default() }).unwrap();
     }
     let is_logged = || member.log().contains("failed to send spans").then_some(());
-    assert!(e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
+    assert!(pintle_e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
     assert_eq!(member.log().matches("failed to send spans").count(), 1);
     member.stop().unwrap();
 }

@@ -11,8 +11,8 @@ pub(crate) mod transport;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Proxy, Server, TempDir};
 use mask::mask;
+use pintle_e2e::{Client, CommandOutput, Member, Proxy, Server, TempDir};
 use runner::{ScriptRunner, ScriptTarget};
 use script::Script;
 use transport::{ClientTransport, Transport};
@@ -39,7 +39,7 @@ macro_rules! scripts {
 
         #[test]
         fn every_script_is_run() {
-            let folder = e2e::workspace_root().join("testing/e2e/tests/e2e/scripts");
+            let folder = pintle_e2e::workspace_root().join("testing/e2e/tests/e2e/scripts");
             let there = std::fs::read_dir(folder).expect("the folder of scripts exists").count();
             assert_eq!(there, [$(stringify!($name)),*].len());
         }
@@ -67,7 +67,10 @@ scripts! {
 
 /// Returns two versions of etcdctl.
 pub(crate) fn clients() -> [(&'static str, PathBuf); 2] {
-    [("3.7.1", e2e::etcd_binary("etcdctl")), ("distribution's", e2e::in_path("etcdctl"))]
+    [
+        ("3.7.1", pintle_e2e::etcd_binary("etcdctl")),
+        ("distribution's", pintle_e2e::in_path("etcdctl")),
+    ]
 }
 
 /// Runs a script against both servers: in all formats over plain connections, and in the first

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use anyhow::{Context as _, anyhow};
-use e2e::{Server, TempDir};
+use pintle_e2e::{Server, TempDir};
 
 use crate::clients::find_client;
 use judge::{Margins, Pair, Verdict};
@@ -29,7 +29,7 @@ const FIXED_SEEDS: [u64; 2] = [1, 6];
 fn clients_suffer_no_more_than_with_etcd() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let programs = Programs { pintle, etcd, client: find_client("go").join("twinclient") };
-    let (seeds, margins) = match e2e::long_run_seeds() {
+    let (seeds, margins) = match pintle_e2e::long_run_seeds() {
         Some(seeds) => (seeds, Margins::Normal),
         None => (FIXED_SEEDS.to_vec(), Margins::Wide),
     };
@@ -37,7 +37,7 @@ fn clients_suffer_no_more_than_with_etcd() {
     let (queue, failures) = (Mutex::new(seeds.iter()), Mutex::new(Vec::new()));
     let next_seed = || queue.lock().unwrap().next().copied();
     std::thread::scope(|scope| {
-        for _ in 0..e2e::jobs() {
+        for _ in 0..pintle_e2e::jobs() {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
                     if let Err(report) = check_seed(&programs, seed, margins, logs.path()) {
@@ -72,7 +72,7 @@ fn check_seed(programs: &Programs, seed: u64, margins: Margins, logs: &Path) -> 
         Schedule::new(seed)
     };
     let logs = logs.join(format!("seed-{seed}"));
-    let (start, mut pairs) = (e2e::now(), Vec::new());
+    let (start, mut pairs) = (pintle_e2e::now(), Vec::new());
     let mut first_losses = None;
     let verdict = loop {
         match run_pair(programs, &schedule, &logs.join(format!("run-{}", pairs.len() + 1))) {
@@ -84,7 +84,7 @@ fn check_seed(programs: &Programs, seed: u64, margins: Margins, logs: &Path) -> 
             verdict => break verdict,
         }
     };
-    let line = format!("seed {seed} ({} s; {schedule})", (e2e::now() - start).as_secs());
+    let line = format!("seed {seed} ({} s; {schedule})", (pintle_e2e::now() - start).as_secs());
     let Verdict::Failed(reasons) = verdict else {
         match first_losses {
             Some(losses) => eprintln!("{line}: ok at the second run, after {losses}"),

@@ -2,7 +2,7 @@
 //!
 //! `TESTING.md` has the commands.
 
-use e2e::{Cluster, Server};
+use pintle_e2e::{Cluster, Server};
 
 use crate::cluster::load::Load;
 
@@ -17,7 +17,7 @@ fn members_switch_to_this_build_and_back_under_load() {
         "--snapshot-catchup-entries=50",
         "--experimental-value-memory-bytes=4096",
     ];
-    for seed in e2e::round_seeds("upgrade", 1) {
+    for seed in pintle_e2e::round_seeds("upgrade", 1) {
         let mut cluster = Cluster::start("upgrade", &[&other; 3], &flags).unwrap();
         let load = Load::start(&cluster, seed);
         let steps = [&new, &other, &new].into_iter().flat_map(|it| (0..3).map(move |at| (at, it)));

@@ -7,8 +7,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir, free_port};
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeResponse};
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir, free_port};
+use pintle_proto::etcdserverpb::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeResponse,
+};
 
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::timing::STABLE_LEADER;
@@ -43,13 +45,13 @@ fn both_servers_start_from_restored_snapshots() {
             let dir = saved.dir.join(&format!("{}-{amount}", to.name));
             let bump = ["--bump-revision=1000".to_owned(), "--mark-compacted".to_owned()];
             let bump = if amount == 0 { &[][..] } else { &bump };
-            saved.restore(&pintle, &dir, &[&e2e::member_flags(), bump].concat());
+            saved.restore(&pintle, &dir, &[&pintle_e2e::member_flags(), bump].concat());
             let flags: &[&str] = if to.name == "pintle" { &["--enable-v2"] } else { &[] };
             let member = Member::start(to, &dir, &[&FLAGS, flags].concat()).unwrap();
             let client = Client::connect(&member).unwrap();
             saved.check_keys(&client, amount);
             if amount > 0 {
-                let error = client.call(&e2e::all_keys(saved.revision())).unwrap_err();
+                let error = client.call(&pintle_e2e::all_keys(saved.revision())).unwrap_err();
                 assert!(error.message.contains("has been compacted"), "{error:?}");
             }
             if to.name == "pintle" {
@@ -90,7 +92,7 @@ fn three_members_start_from_a_restored_snapshot() {
         }
         put(&clients[0], "new", 1);
         for client in &clients {
-            let count = client.call(&e2e::all_keys(0)).unwrap().count;
+            let count = client.call(&pintle_e2e::all_keys(0)).unwrap().count;
             assert_eq!(count, saved.keys.count + 1, "{}", to.name);
         }
     }
@@ -154,7 +156,7 @@ fn links_run_the_programs_and_replace_nothing() {
     let (links, taken) = (temp_dir.join("links"), temp_dir.join("taken"));
     let install = |dir: &Path| {
         let mut command = Command::new(&pintle.path);
-        e2e::run(command.arg("install-links").arg(dir), "", temp_dir.path()).unwrap()
+        pintle_e2e::run(command.arg("install-links").arg(dir), "", temp_dir.path()).unwrap()
     };
     let inodes = || {
         ["etcd", "etcdctl", "etcdutl"]
@@ -172,7 +174,7 @@ fn links_run_the_programs_and_replace_nothing() {
         ("etcdutl", "version", "etcdutl version: 3.7.1\n"),
     ] {
         let mut command = Command::new(links.join(name));
-        let output = e2e::run(command.arg(argument), "", temp_dir.path()).unwrap();
+        let output = pintle_e2e::run(command.arg(argument), "", temp_dir.path()).unwrap();
         assert!(output.code == 0 && output.stdout.starts_with(expected), "{name}: {output:?}");
     }
 
@@ -209,10 +211,10 @@ impl Saved {
         if from.name == "pintle" {
             assert_eq!(v2_request(&member, "PUT", "v2?value=1"), 201);
         }
-        let keys = client.call(&e2e::all_keys(0)).unwrap();
+        let keys = client.call(&pintle_e2e::all_keys(0)).unwrap();
         let mut command = Command::new(&pintle.path);
         command.args(["ctl", "--endpoints", &member.endpoint(), "snapshot", "save"]);
-        let output = e2e::run(command.arg(dir.join(SNAPSHOT)), "", dir.path()).unwrap();
+        let output = pintle_e2e::run(command.arg(dir.join(SNAPSHOT)), "", dir.path()).unwrap();
         assert_eq!(output.code, 0, "{output:?}");
         Self { dir, keys }
     }
@@ -226,13 +228,13 @@ impl Saved {
         let mut command = Command::new(&pintle.path);
         command.args(["utl", "snapshot", "restore"]).arg(self.dir.join(SNAPSHOT));
         command.arg("--data-dir").arg(dir.join("data")).args(flags);
-        let output = e2e::run(&mut command, "", self.dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut command, "", self.dir.path()).unwrap();
         assert!(output.code == 0 && output.stdout.is_empty(), "{output:?}");
     }
 
     /// Asserts that a restored member has all keys, at a revision that is higher by `amount`.
     fn check_keys(&self, client: &Client, amount: i64) {
-        let found = client.call(&e2e::all_keys(0)).unwrap();
+        let found = client.call(&pintle_e2e::all_keys(0)).unwrap();
         assert_eq!(found.kvs, self.keys.kvs);
         assert_eq!(found.header.unwrap().revision, self.revision() + amount);
     }
@@ -246,7 +248,7 @@ struct Tools {
 
 impl Tools {
     fn new(pintle: &Server) -> Self {
-        Self { pintle: pintle.path.clone(), etcdutl: e2e::etcd_binary("etcdutl") }
+        Self { pintle: pintle.path.clone(), etcdutl: pintle_e2e::etcd_binary("etcdutl") }
     }
 
     /// Asserts that both tools print the same and end with the same exit code.
@@ -265,7 +267,7 @@ impl Tools {
                 std::fs::write(dir.join(file), content).unwrap();
             }
             command.current_dir(&dir).args(arguments.split(' '));
-            let output = e2e::run(&mut command, "", copies.path()).unwrap();
+            let output = pintle_e2e::run(&mut command, "", copies.path()).unwrap();
             (comparable(output), dir)
         };
         let mut ours = Command::new(&self.pintle);
@@ -295,8 +297,8 @@ fn comparable(output: CommandOutput) -> CommandOutput {
     let is_same = |line: &&str| !is_log(line) && !line.starts_with("      --safe ");
     let stderr: String = output.stderr.split_inclusive('\n').filter(is_same).collect();
     CommandOutput {
-        stdout: e2e::without_descriptions(&output.stdout),
-        stderr: e2e::without_descriptions(&stderr),
+        stdout: pintle_e2e::without_descriptions(&output.stdout),
+        stderr: pintle_e2e::without_descriptions(&stderr),
         ..output
     }
 }

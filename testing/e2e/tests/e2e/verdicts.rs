@@ -2,13 +2,13 @@
 
 use std::process::Command;
 
-use e2e::{CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{CommandOutput, Member, Server, TempDir};
 
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
 fn pintle(args: &[&str]) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
-    e2e::run(command.env_clear().args(args), "", TempDir::new("verdict").path()).unwrap()
+    pintle_e2e::run(command.env_clear().args(args), "", TempDir::new("verdict").path()).unwrap()
 }
 
 /// Runs `diagnose` with the endpoint of a member.
@@ -22,7 +22,7 @@ pub(crate) fn diagnose(member: &Member, flags: &[&str]) -> CommandOutput {
 #[track_caller]
 fn diagnose_until(member: &Member, is_expected: impl Fn(&CommandOutput) -> bool) -> String {
     let (mut last, mut seconds) = (None, 0);
-    let found = e2e::wait_until(TIMEOUT, || {
+    let found = pintle_e2e::wait_until(TIMEOUT, || {
         seconds += 1;
         let output = last.insert(diagnose(member, &[&format!("--command-timeout={seconds}s")]));
         eprintln!("diagnose, exit code {}:\n{}", output.code, output.stdout);

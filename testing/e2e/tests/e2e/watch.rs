@@ -17,13 +17,13 @@ mod watch_ids;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use e2e::{Call, GrpcClient, Status};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_e2e::{Call, GrpcClient, Status};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use proto::mvccpb::Event;
-use proto::rpc;
+use pintle_proto::mvccpb::Event;
+use pintle_proto::rpc;
 
 use crate::comparison::{Session, with_timeout};
 

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use e2e::{Client, GrpcClient, Member, Status};
-use env::Random;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, GrpcClient, Member, Status};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest, HashKvResponse,
     LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     compare, request_op,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 use tokio::runtime::Runtime;
 
 use crate::timing::TIMEOUT;
@@ -107,10 +107,10 @@ impl Writers {
                 })
             })
             .collect();
-        e2e::sleep(Duration::from_millis(write_ms));
+        pintle_e2e::sleep(Duration::from_millis(write_ms));
         // On a slow machine, no writer may have started yet.
         let some = || (acknowledged.load(Ordering::Relaxed) > 0).then_some(());
-        e2e::wait_until(TIMEOUT, some).expect("a write is acknowledged");
+        pintle_e2e::wait_until(TIMEOUT, some).expect("a write is acknowledged");
         end(member);
         stopped.store(true, Ordering::Relaxed);
         for task in tasks {
@@ -123,7 +123,7 @@ impl Writers {
     /// Reads all keys and compares them with the expected ones.
     pub(crate) fn verify(&mut self, member: &Member) {
         let client = Client::connect(member).unwrap();
-        let reply = client.call(&e2e::all_keys(0)).unwrap();
+        let reply = client.call(&pintle_e2e::all_keys(0)).unwrap();
         let header = reply.header.expect("a reply has a header");
         let newest = self.revisions.iter().max().copied().unwrap_or(1);
         assert!(

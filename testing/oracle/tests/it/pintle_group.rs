@@ -2,7 +2,7 @@
 
 use crate::inputs::{self, ChangeKind, Input, Transition};
 use crate::{Group, State, election_tick};
-use raft::{
+use pintle_raft::{
     Body, ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfState, Config,
     Entry, EntryBody, EntryId, HardState, LogIndex, MemStorage, Message, NodeId, RawNode, Ready,
     Snapshot, SnapshotMeta, SnapshotStatus, StateRole, Storage, StorageError, Term,

@@ -1,14 +1,14 @@
 //! Answers in a common form for members, clients and models.
 
 use bytes::Bytes;
-use proto::Message as _;
-use proto::etcdserverpb::response_op::Response;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::response_op::Response;
+use pintle_proto::etcdserverpb::{
     DeleteRangeResponse, LeaseRevokeResponse, PutResponse, RangeResponse, ResponseHeader,
     ResponseOp, TxnResponse,
 };
-use proto::mvccpb::KeyValue;
-use state::{OpReply, RangeReply};
+use pintle_proto::mvccpb::KeyValue;
+use pintle_state::{OpReply, RangeReply};
 
 /// The answer to a request on keys. Revisions are those of the response header.
 #[derive(Debug, Clone, PartialEq)]

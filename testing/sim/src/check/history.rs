@@ -1,8 +1,8 @@
 //! Histories of client requests.
 
-use proto::etcdserverpb::request_op;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
-use proto::mvccpb::KeyValue;
+use pintle_proto::etcdserverpb::request_op;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use pintle_proto::mvccpb::KeyValue;
 
 use super::{Answer, Timestamp};
 

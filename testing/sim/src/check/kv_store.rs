@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use bytes::Bytes;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use super::{Answer, Request};
 

@@ -11,10 +11,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use proto::etcdserverpb::compare::CompareTarget;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
-use proto::mvccpb::KeyValue;
+use pintle_proto::etcdserverpb::compare::CompareTarget;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use pintle_proto::mvccpb::KeyValue;
 
 use super::kv_store::{Change, KvStore};
 use super::{Answer, History, Operation, Outcome, Request, Rule, RuleViolation, Timestamp, ensure};

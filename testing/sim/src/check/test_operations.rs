@@ -1,12 +1,12 @@
 //! Operations for the tests of the checkers.
 
 use bytes::Bytes;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op;
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use super::{Answer, Operation, Outcome, Request, Timestamp};
 

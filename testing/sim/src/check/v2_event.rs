@@ -1,6 +1,6 @@
 //! Replies and events of the v2 API in a form that both the model and a member can produce.
 
-use v2store::{Event, EventNode, WriteResult};
+use pintle_v2store::{Event, EventNode, WriteResult};
 
 /// The state of a node in the tree or in an event.
 #[derive(Debug, Clone, PartialEq, Eq)]

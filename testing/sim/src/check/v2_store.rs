@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::etcdserverpb::Request;
+use pintle_proto::etcdserverpb::Request;
 
 use super::v2_event::{V2Answer, V2Error, V2Event, V2Node};
 

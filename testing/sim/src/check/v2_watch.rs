@@ -92,7 +92,7 @@ impl V2WatchHistory {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::Request;
+    use pintle_proto::etcdserverpb::Request;
 
     use super::super::v2_store::V2Store;
     use super::*;

@@ -1,7 +1,7 @@
 //! Checks the events that watchers have received.
 
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
 
 use super::kv_store::Change;
 use super::{Replay, Rule, RuleViolation, Timestamp, ensure};

@@ -9,11 +9,11 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use backup::{
+use pintle_backup::{
     Buffer, Identity, Keys, LossSearch, Merging, RunId, Shipper, ShipperOptions, Store, UnixMillis,
 };
-use env::{Clock as _, ManualClock, Random};
-use node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
+use pintle_env::{Clock as _, ManualClock, Random};
+use pintle_node::{BackupEvent, BackupTargetId, Image, PendingImage, Stepped};
 
 use super::event_queue::HostIndex;
 use super::supervision::STEP_INTERVAL;
@@ -135,7 +135,7 @@ impl Backups {
         let max_bytes = [8 << 10, 1 << 20, 1 << 20][self.random.index(3)];
         let buffer = Buffer::new(Arc::new(clock.clone()), max_bytes);
         let (mut tap, apply_times) =
-            (backup::tap(vec![buffer.clone()], member.views()), ApplyTimes::default());
+            (pintle_backup::tap(vec![buffer.clone()], member.views()), ApplyTimes::default());
         let (times, is_bug_planted) =
             (Arc::clone(&apply_times), self.bug == Some(ClusterBug::AlteredBackup));
         member.set_tap(Box::new(move |mut entry, state| {
@@ -272,7 +272,7 @@ impl Cluster {
             backups.step(&mut process, member);
         }
         if std::mem::take(&mut process.wants_entry) {
-            let request = node::no_op_request();
+            let request = pintle_node::no_op_request();
             self.committed_state.record_proposal(member.propose(request.clone()), request)?;
         }
         // Its faults also meet a cluster that has just recovered from its own.
@@ -287,7 +287,7 @@ impl Cluster {
     }
 }
 
-impl backup::Member for Member<'_> {
+impl pintle_backup::Member for Member<'_> {
     fn applied(&self) -> u64 {
         self.stepped.applied().index
     }

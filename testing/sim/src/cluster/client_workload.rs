@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::Random;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, Compare, DeleteRangeRequest, InternalRaftRequest,
     LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 
-use proto::membershippb::ClusterVersionSetRequest;
+use pintle_proto::membershippb::ClusterVersionSetRequest;
 
 use crate::check::{Answer, Request};
 use crate::v2_workload::{V2Read, V2Workload};
@@ -30,7 +30,7 @@ pub(super) enum ClientRequest {
     /// Renews a lease.
     Renew { id: i64 },
     /// A write of the v2 API.
-    V2Write(Box<proto::etcdserverpb::Request>),
+    V2Write(Box<pintle_proto::etcdserverpb::Request>),
     /// A read of the v2 API.
     V2Read(V2Read),
     /// A request that is not part of the history of keys.

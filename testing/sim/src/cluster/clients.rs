@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use env::Random;
-use node::Error;
-use state::RangeReply;
+use pintle_env::Random;
+use pintle_node::Error;
+use pintle_state::RangeReply;
 
 use super::Cluster;
 use super::cases::Case;
@@ -349,12 +349,12 @@ impl Cluster {
         &mut self,
         client: usize,
         pending: PendingRequest,
-        range: &proto::etcdserverpb::RangeRequest,
+        range: &pintle_proto::etcdserverpb::RangeRequest,
     ) -> CheckResult {
         self.timestamp += 1;
         let host = &self.hosts[pending.host];
         let Some(member) = &host.member else { return Ok(()) };
-        let Ok(ranged) = member.views().reader.range(&state::to_mvcc_range(range)) else {
+        let Ok(ranged) = member.views().reader.range(&pintle_state::to_mvcc_range(range)) else {
             // The revision is compacted or in the future, so nothing was read.
             return Ok(());
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::{Clock as _, ManualClock};
+use pintle_env::{Clock as _, ManualClock};
 
 use crate::member_clock::{MemberClock, WALL_CLOCK_START};
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use node::{Member, MemberId};
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
-use proto::raftpb::{Entry, EntryType, Message, MessageType};
-use raft::StateRole;
-use state::Rejected;
+use pintle_node::{Member, MemberId};
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use pintle_proto::raftpb::{Entry, EntryType, Message, MessageType};
+use pintle_raft::StateRole;
+use pintle_state::Rejected;
 
 use super::host::Host;
 use crate::check::{EntryDigest, RaftChecker, RaftStatus, RuleViolation};
@@ -38,12 +38,12 @@ pub(super) struct CommittedState {
 }
 
 impl CommittedState {
-    pub(super) fn new(options: &node::Options) -> CheckResult<Self> {
+    pub(super) fn new(options: &pintle_node::Options) -> CheckResult<Self> {
         Ok(Self {
             raft: RaftChecker::new(),
             seen: BTreeMap::new(),
             log: Vec::new(),
-            model: Model::new(state::min_lease_ttl(options.raft.election_ticks, 100)),
+            model: Model::new(pintle_state::min_lease_ttl(options.raft.election_ticks, 100)),
             reference: Reference::new(options)?,
             proposals: HashMap::new(),
             expected_answer: HashMap::new(),
@@ -90,7 +90,7 @@ impl CommittedState {
         let status = RaftStatus {
             member: host.id,
             term: status.hard_state.term.0,
-            vote: status.hard_state.vote.map_or(0, raft::NodeId::get),
+            vote: status.hard_state.vote.map_or(0, pintle_raft::NodeId::get),
             leads: status.soft_state.role == StateRole::Leader,
             commit: status.hard_state.commit.0,
             applied: member.applied().index,
@@ -196,7 +196,7 @@ impl CommittedState {
     /// Returns whether a request is in the log, and is one whose rejection counts as a success.
     pub(super) fn is_committed_no_op(&self, id: u64) -> bool {
         self.expected_answer.contains_key(&id)
-            && self.proposals.get(&id) == Some(&node::no_op_request())
+            && self.proposals.get(&id) == Some(&pintle_node::no_op_request())
     }
 
     /// Checks the votes in a message.

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use env::{Access, Disk as _};
-use node::MemberId;
+use pintle_env::{Access, Disk as _};
+use pintle_node::MemberId;
 
 use super::Cluster;
 use super::cases::Case;
@@ -169,7 +169,7 @@ impl Cluster {
                 })
             }),
             1 => disk.remove_dir_all(wal_dir),
-            _ => env::remove_file(disk, Path::new(DB)),
+            _ => pintle_env::remove_file(disk, Path::new(DB)),
         };
         damaged.expect("a member that serves has its files");
         Ok(())

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Disk;
-use node::Fatal;
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
-use restore::{RestoreOptions, Steps};
+use pintle_env::Disk;
+use pintle_node::Fatal;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_restore::{RestoreOptions, Steps};
 
 use super::Cluster;
 use super::cases::Case;
@@ -178,13 +178,13 @@ impl Cluster {
             data_dir: "/data".into(),
             wal_dir: None,
             name: machine.options.name.clone(),
-            initial_cluster: net::InitialCluster::parse(&founders.join(","))?,
+            initial_cluster: pintle_net::InitialCluster::parse(&founders.join(","))?,
             cluster_token: "simulation".to_owned(),
-            peer_urls: net::parse_urls(&url(host))?,
+            peer_urls: pintle_net::parse_urls(&url(host))?,
             skip_hash_check: true,
             bump_revision: 0,
         };
-        restore::restore(
+        pintle_restore::restore(
             &disk,
             &options,
             Steps { segment_bytes: 8 << 10, safe_at, ..Steps::default() },

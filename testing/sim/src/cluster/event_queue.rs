@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::rejoin::Quorum;
-use proto::raftpb;
+use pintle_node::rejoin::Quorum;
+use pintle_proto::raftpb;
 
 use super::healer::{Caller, Request};
 use super::renewals::ForwardedRenewal;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::DiskCall;
+use pintle_env::DiskCall;
 
 use super::Cluster;
 use super::event_queue::{Event, HostIndex};

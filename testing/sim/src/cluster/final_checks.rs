@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use raft::StateRole;
+use pintle_raft::StateRole;
 
 use super::Cluster;
 use super::cases::Case;
@@ -288,7 +288,7 @@ impl Cluster {
             let has_snapshot = log.first().is_some_and(|first| first.index() > 1);
             self.report.cases.record_if(is_complete && has_snapshot, Case::LogAfterSnapshot);
             let Some(member) = self.hosts[at].member.as_mut() else { continue };
-            let broken = |error: node::Fatal| (Checker::Bootstrap, error.to_string());
+            let broken = |error: pintle_node::Fatal| (Checker::Bootstrap, error.to_string());
             while member.step_compaction(1000).map_err(broken)?.is_some() {}
             while member.seal() || member.commit_sealed().map_err(broken)? {
                 member.commit_sealed().map_err(broken)?;
@@ -361,7 +361,7 @@ impl Cluster {
     }
 }
 
-fn member_hash(member: u64, views: &state::Views) -> CheckResult<MemberHash> {
+fn member_hash(member: u64, views: &pintle_state::Views) -> CheckResult<MemberHash> {
     let hash = views.reader.hash_kv(0).map_err(|error| (Checker::Hash, error.to_string()))?;
     Ok(MemberHash {
         member,

@@ -12,11 +12,11 @@ mod running;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use node::rejoin::{
+use pintle_node::rejoin::{
     Action, Answer, Answers, OtherCluster, Policy, Promotion, Quorum, Rejoin, choose_cluster,
 };
-use node::{Bootstrap, Fatal, MemberId, RejoinOptions};
-use state::MemberChange;
+use pintle_node::{Bootstrap, Fatal, MemberId, RejoinOptions};
+use pintle_state::MemberChange;
 
 use super::cases::Case;
 use super::event_queue::{Event, HostIndex};
@@ -106,7 +106,7 @@ enum Task {
 
 impl Healer {
     /// Creates a host with `--join`, or with the state `new` or `auto` if it has initial members.
-    pub(super) fn new(options: &node::Options, peer_url: String, may_add: bool) -> Self {
+    pub(super) fn new(options: &pintle_node::Options, peer_url: String, may_add: bool) -> Self {
         let initial_members = match &options.bootstrap {
             Some(Bootstrap::New { members }) => Some(members.clone()),
             _ => None,
@@ -169,13 +169,13 @@ impl Cluster {
     /// Switches on a new machine with `--join`.
     pub(super) fn add_joining_host(&mut self) {
         let at = self.hosts.len();
-        let mut options = node::Options { bootstrap: None, ..options_of(at, &self.common) };
+        let mut options = pintle_node::Options { bootstrap: None, ..options_of(at, &self.common) };
         options.raft.leader_priority = self.plan.priority(&mut self.random);
         let healer = Healer::new(&options, url(at), true);
         self.add_healing_host(options, healer);
     }
 
-    pub(super) fn add_healing_host(&mut self, options: node::Options, healer: Healer) {
+    pub(super) fn add_healing_host(&mut self, options: pintle_node::Options, healer: Healer) {
         let host = self.hosts.len();
         self.hosts.push(Host::new(options, &mut self.random, &self.digest));
         self.healers.push(healer);
@@ -199,7 +199,7 @@ impl Cluster {
         healer.policy.max_voters = self.plan.members.filter(|_| self.plan.limits_voters);
         let rejoin_delay_at_start = std::mem::replace(&mut healer.has_started, true)
             && self.plan.bug != Some(ClusterBug::EveryStartIsWanted);
-        let options = node::Options {
+        let options = pintle_node::Options {
             rejoin: RejoinOptions {
                 is_automatic: self.common.rejoin.is_automatic,
                 ..self.hosts[host].options.rejoin
@@ -208,7 +208,7 @@ impl Cluster {
         };
         match Rejoin::open(
             &environment,
-            node::Options {
+            pintle_node::Options {
                 process_id,
                 rejoin: RejoinOptions { delay_at_start: rejoin_delay_at_start, ..options.rejoin },
                 ..options

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Disk as _, Random, SimDisk};
-use node::{
+use pintle_env::{Disk as _, Random, SimDisk};
+use pintle_node::{
     Bootstrap, DbSnapshot, Environment, Error, Fatal, LeaseTimeToLive, Options, Peer, PeerError,
     PeerHash, PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
     StorageOptions,
 };
-use proto::etcdserverpb::Member;
-use proto::raftpb;
-use wal::{SnapshotId, Wal};
+use pintle_proto::etcdserverpb::Member;
+use pintle_proto::raftpb;
+use pintle_wal::{SnapshotId, Wal};
 
 use super::cases::{Case, CaseCounts};
 use super::clock::HostClock;
@@ -231,7 +231,7 @@ impl Host {
             RecordingDisk::new(self.disk.clone(), digest.clone(), removed_segments, unsynced);
         self.clock.set(now);
         self.incarnation += 1;
-        self.options.process_id = env::Random::new(self.incarnation).next_u64();
+        self.options.process_id = pintle_env::Random::new(self.incarnation).next_u64();
         self.steps_to_v2_comparison = 0;
         let clock = Arc::new(self.clock.member_clock());
         let environment = Environment { disk: Arc::new(self.recording_disk.clone()), clock };
@@ -266,7 +266,7 @@ impl Host {
     pub(super) fn logged_indexes(&self) -> Option<LoggedIndexes> {
         let snapshot =
             SnapshotId::from(Wal::valid_snapshots(&self.disk, self.wal_dir()).ok()?.last()?);
-        let log = wal::read(&self.disk, self.wal_dir(), snapshot).ok()?;
+        let log = pintle_wal::read(&self.disk, self.wal_dir(), snapshot).ok()?;
         Some(LoggedIndexes { commit: log.hard_state.commit(), snapshot: snapshot.index })
     }
 
@@ -343,7 +343,7 @@ impl Host {
         let marks = Wal::valid_snapshots(&complete_log, wal).ok()?;
         let marks = marks.iter().map(SnapshotId::from);
         let mut marks = std::iter::once(SnapshotId::default()).chain(marks);
-        let read = marks.find_map(|mark| wal::read(&complete_log, wal, mark).ok())?;
+        let read = marks.find_map(|mark| pintle_wal::read(&complete_log, wal, mark).ok())?;
         Some(read.load().ok()?.entries)
     }
 

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use env::{Disk as _, Random};
+use pintle_env::{Disk as _, Random};
 
 use super::Cluster;
 use super::cases::Case;
 use super::event_queue::HostIndex;
 
-pub(super) fn set_options(options: &mut node::Options, random: &mut Random) {
+pub(super) fn set_options(options: &mut pintle_node::Options, random: &mut Random) {
     options.raft.catch_up_log_bytes = [None, Some(128 << 10), Some(1 << 30)][random.index(3)];
     options.raft.catchup_entries = options.raft.catchup_entries.min(30);
     options.keys_per_step = random.index(4);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::Feature;
+use pintle_node::Feature;
 
 use super::Cluster;
 use super::client_workload::ClientRequest;
@@ -98,7 +98,7 @@ impl Cluster {
         host: HostIndex,
         id: i64,
         called: Duration,
-        answer: &Result<Option<i64>, node::Error>,
+        answer: &Result<Option<i64>, pintle_node::Error>,
     ) -> CheckResult {
         let returned = self.now();
         let mut pause = Duration::from_millis(self.random.below(60));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use node::{Bootstrap, Member, MemberId};
-use state::MemberChange;
+use pintle_node::{Bootstrap, Member, MemberId};
+use pintle_state::MemberChange;
 
 use super::Cluster;
 use super::cases::Case;
@@ -66,7 +66,7 @@ impl Cluster {
         let url = url.unwrap_or_else(|| super::host::url(100 + self.joining.len()));
         let urls = vec![url.clone()];
         // The time makes the id unique.
-        let id = state::member_id(&urls, "", i64::try_from(self.timestamp).ok());
+        let id = pintle_state::member_id(&urls, "", i64::try_from(self.timestamp).ok());
         self.joining.push(JoiningMember { id, url });
         let is_learner = needs_learner || self.random.chance(3, 4);
         MemberChange::Add(Member { id, peer_urls: urls, is_learner, ..Member::default() })
@@ -112,7 +112,7 @@ impl Cluster {
                     members: members.clone(),
                 };
                 let options = options_of(host, &self.common);
-                let mut options = node::Options { bootstrap: Some(bootstrap), ..options };
+                let mut options = pintle_node::Options { bootstrap: Some(bootstrap), ..options };
                 options.raft.leader_priority = self.plan.priority(&mut self.random);
                 self.digest.record(&joining.url, &[joining.id.0], &[]);
                 self.hosts.push(Host::new(options, &mut self.random, &self.digest));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::raftpb::{Message, MessageType};
+use pintle_proto::raftpb::{Message, MessageType};
 
 use super::Cluster;
 use super::event_queue::{Event, HostIndex, SentSnapshot};
@@ -19,7 +19,7 @@ impl Cluster {
             if self.is_checked(host) {
                 self.committed_state.check_vote(&message)?;
             }
-            let bytes = proto::Message::encode_to_vec(&message);
+            let bytes = pintle_proto::Message::encode_to_vec(&message);
             self.digest.record("message", &[host as u64, now.as_micros() as u64], &bytes);
             let Some(&to) = self.by_id.get(&message.to()) else { continue };
             let to = self.stream_owner(to);
@@ -52,7 +52,7 @@ impl Cluster {
         &mut self,
         host: HostIndex,
         message: Message,
-        image: &node::DbSnapshot,
+        image: &pintle_node::DbSnapshot,
     ) -> CheckResult {
         let now = self.now();
         let incarnation = self.hosts[host].incarnation;

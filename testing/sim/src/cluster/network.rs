@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use env::Random;
+use pintle_env::Random;
 
 use super::event_queue::HostIndex;
 

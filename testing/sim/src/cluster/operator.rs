@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use node::rejoin::Answers;
-use node::{Member, MemberId};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
-use state::MemberChange;
+use pintle_node::rejoin::Answers;
+use pintle_node::{Member, MemberId};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
+use pintle_state::MemberChange;
 
 use super::Cluster;
 use super::cases::Case;
@@ -114,7 +114,7 @@ impl Cluster {
             return self.crash_host(host, false);
         }
         let peer_urls = self.healers[host].policy.peer_urls.clone();
-        let id = state::member_id(&peer_urls, "", i64::try_from(self.timestamp).ok());
+        let id = pintle_state::member_id(&peer_urls, "", i64::try_from(self.timestamp).ok());
         let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
         self.call_member(leader, |member| {
             member.change_members(&MemberChange::Add(learner));
@@ -173,7 +173,7 @@ impl Cluster {
         if self.common.rejoin.is_automatic && self.random.chance(1, 2) {
             self.healers[host].has_damaged_files = true;
             // An earlier start may have got over a missing file.
-            let _ = env::remove_file(&self.hosts[host].disk, Path::new(DB));
+            let _ = pintle_env::remove_file(&self.hosts[host].disk, Path::new(DB));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use env::Random;
+use pintle_env::Random;
 
 use super::backups::BackupReport;
 use super::cases::CaseCounts;
@@ -108,7 +108,7 @@ impl ClusterPlan {
     }
 
     /// Returns the options that all members have in common.
-    pub(super) fn options(&self, random: &mut Random, members: usize) -> node::Options {
+    pub(super) fn options(&self, random: &mut Random, members: usize) -> pintle_node::Options {
         let mut common = options(random, members);
         common.protections.scrub_interval = Some(Duration::from_secs(3));
         common.protections.data_checksums = self.has_checksums;

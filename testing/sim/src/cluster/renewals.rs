@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak, mpsc};
 use std::task::Poll;
 use std::time::Duration;
 
-use node::{Error, PeerError, PeerResponse, PendingRenewal};
-use state::LeaseId;
+use pintle_node::{Error, PeerError, PeerResponse, PendingRenewal};
+use pintle_state::LeaseId;
 
 use super::Cluster;
 use super::cases::Case;

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use env::{Random, SimDisk};
-use node::{Fatal, Stepped};
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_env::{Random, SimDisk};
+use pintle_node::{Fatal, Stepped};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::host::{Host, options, options_of};
 use crate::digest::Digest;
@@ -205,7 +205,7 @@ impl Run {
         self.hosts[at].member.as_ref().is_some_and(Stepped::leads)
     }
 
-    fn status(&self, at: usize) -> Option<raft::Status<'_>> {
+    fn status(&self, at: usize) -> Option<pintle_raft::Status<'_>> {
         self.hosts[at].member.as_ref().map(Stepped::raft)
     }
 

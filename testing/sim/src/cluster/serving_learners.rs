@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use node::MemberId;
+use pintle_node::MemberId;
 
 use super::Cluster;
 use super::cases::Case;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::{Question, Stepped};
-use proto::etcdserverpb::AlarmType;
-use raft::StateRole;
+use pintle_node::{Question, Stepped};
+use pintle_proto::etcdserverpb::AlarmType;
+use pintle_raft::StateRole;
 
 use super::Cluster;
 use super::cases::Case;

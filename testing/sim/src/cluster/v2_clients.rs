@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::raftpb::Message;
+use pintle_proto::raftpb::Message;
 
 use super::Cluster;
 use super::clients::PendingRequest;

@@ -3,11 +3,11 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use env::Random;
-use mvcc::{EventKind, WatchContent, WatchCreate, WatchNext, WatchStream};
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
-use state::Views;
+use pintle_env::Random;
+use pintle_mvcc::{EventKind, WatchContent, WatchCreate, WatchNext, WatchStream};
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
+use pintle_state::Views;
 
 use super::event_queue::HostIndex;
 use super::plan::ClusterBug;
@@ -55,7 +55,7 @@ impl ClusterWatcher {
             range_end: Bytes::from(self.watcher.range_end.clone()),
             start_revision: start,
             prev_kv: self.watcher.prev_kv,
-            filters: mvcc::WatchFilters {
+            filters: pintle_mvcc::WatchFilters {
                 no_put: self.watcher.no_put,
                 no_delete: self.watcher.no_delete,
             },
@@ -147,7 +147,7 @@ impl ClusterWatcher {
     }
 }
 
-fn event(event: mvcc::WatchEvent<'_>) -> Event {
+fn event(event: pintle_mvcc::WatchEvent<'_>) -> Event {
     let kind = match event.event.kind {
         EventKind::Put => EventType::Put,
         EventKind::Delete => EventType::Delete,

@@ -6,17 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{
+use pintle_backup::{
     Buffer, Catalog, DbFile, Error, Identity, Merging, Plan, Routes, RunId, Shipper,
     ShipperOptions, Store, TargetStatus, Uploader,
 };
-use datadir::MemberDir;
-use env::{Access, Disk, ManualClock, Random, SimDisk};
-use mvcc::Backend;
-use proto::Message as _;
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader};
-use proto::raftpb::{ConfState, Entry};
-use state::{Image, SnapshotInfo, State};
+use pintle_datadir::MemberDir;
+use pintle_env::{Access, Disk, ManualClock, Random, SimDisk};
+use pintle_mvcc::Backend;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader};
+use pintle_proto::raftpb::{ConfState, Entry};
+use pintle_state::{Image, SnapshotInfo, State};
 
 use super::failure;
 use crate::violation::CheckResult;
@@ -99,10 +99,10 @@ impl Site {
     ) -> CheckResult {
         self.stop();
         self.machine.random = random.split();
-        self.machine.apply(node::no_op_request())?;
+        self.machine.apply(pintle_node::no_op_request())?;
         let buffer = Buffer::new(Arc::new(clock.clone()), 1 << 20);
         self.machine.tap =
-            Some(Box::new(backup::tap(vec![buffer.clone()], self.machine.state.views())));
+            Some(Box::new(pintle_backup::tap(vec![buffer.clone()], self.machine.state.views())));
         self.begin_uploads(store, buffer, random);
         Ok(())
     }
@@ -136,10 +136,16 @@ impl Site {
     }
 
     pub(super) fn writes(&self) -> Writes {
-        let all = self.machine.state.views().reader.range(&mvcc::Range::of(mvcc::KeyRange::all()));
+        let all = self
+            .machine
+            .state
+            .views()
+            .reader
+            .range(&pintle_mvcc::Range::of(pintle_mvcc::KeyRange::all()));
         let rows = all.expect("the disk has no faults").kvs;
-        let number =
-            |row: &[u8]| str::from_utf8(mvcc::KvFields::parse(row).ok()?.key).ok()?.parse().ok();
+        let number = |row: &[u8]| {
+            str::from_utf8(pintle_mvcc::KvFields::parse(row).ok()?.key).ok()?.parse().ok()
+        };
         rows.iter().filter_map(|row| number(row.as_ref())).collect()
     }
 
@@ -167,8 +173,8 @@ impl Site {
 }
 
 fn open(disk: SimDisk) -> CheckResult<State> {
-    let backend = Backend::open(Arc::new(disk), Path::new("/db"), bolt::Options::default());
-    State::open(backend.map_err(failure)?, state::Options::default()).map_err(failure)
+    let backend = Backend::open(Arc::new(disk), Path::new("/db"), pintle_bolt::Options::default());
+    State::open(backend.map_err(failure)?, pintle_state::Options::default()).map_err(failure)
 }
 
 impl Machine {
@@ -185,7 +191,7 @@ impl Machine {
     }
 }
 
-impl backup::Member for Machine {
+impl pintle_backup::Member for Machine {
     fn applied(&self) -> u64 {
         self.state.applied().index
     }
@@ -195,7 +201,7 @@ impl backup::Member for Machine {
     }
 
     fn add_entry(&mut self) {
-        self.apply(node::no_op_request()).expect("the disk has no faults");
+        self.apply(pintle_node::no_op_request()).expect("the disk has no faults");
     }
 
     fn poll_image(&mut self) -> Option<Image> {

@@ -1,6 +1,6 @@
 //! Tests that the checkers of a single member detect planted bugs.
 
-use sim::{Bug, Checker, Plan, run};
+use pintle_sim::{Bug, Checker, Plan, run};
 
 /// Checks that one of these checkers detects the bug, in up to three seeds.
 #[track_caller]

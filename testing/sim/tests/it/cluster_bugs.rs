@@ -1,6 +1,6 @@
 //! Tests that the checkers of clusters detect planted bugs.
 
-use sim::{Checker, ClusterBug, ClusterPlan, Ending, Healing, Scenario, run_cluster};
+use pintle_sim::{Checker, ClusterBug, ClusterPlan, Ending, Healing, Scenario, run_cluster};
 
 /// Checks that one of these checkers detects the bug.
 #[track_caller]

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use sim::{
+use pintle_sim::{
     BackupReport, Case, ClusterPlan, ClusterReport, Scenario, measure_failover, run_cluster,
 };
 

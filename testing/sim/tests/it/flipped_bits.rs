@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sim::{Bug, Checker, ClusterPlan, Plan, run, run_cluster};
+use pintle_sim::{Bug, Checker, ClusterPlan, Plan, run, run_cluster};
 
 fn seeds(default_count: u64) -> Range<u64> {
     let number = |variable| std::env::var(variable).ok()?.parse().ok();

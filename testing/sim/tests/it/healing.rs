@@ -1,6 +1,6 @@
 //! Recorded seeds of the cluster simulation in which members join and heal by themselves.
 
-use sim::{Case, ClusterPlan};
+use pintle_sim::{Case, ClusterPlan};
 
 use crate::recorded::reach_cluster_case;
 

@@ -1,7 +1,7 @@
 //! Recorded seeds. A change of a member or of the simulation can give a seed another course, in
 //! which it passes without testing anything.
 
-use sim::{Case, ClusterPlan, Violation, run_cluster};
+use pintle_sim::{Case, ClusterPlan, Violation, run_cluster};
 
 /// The number of seeds that are tried for a case, beginning with the recorded one.
 const MAX_SEEDS: u64 = 400;

@@ -4,7 +4,7 @@
 //! PINTLE_SEEDS=5000 cargo test --release -p pintle-sim --test it rollbacks
 //! ```
 
-use sim::{Checker, Rollback, run_rollback};
+use pintle_sim::{Checker, Rollback, run_rollback};
 
 fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("PINTLE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap())

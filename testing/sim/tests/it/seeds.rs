@@ -7,7 +7,7 @@
 //! `PINTLE_FIRST_SEED` sets the first seed. Odd seeds also use the v2 API. Add a separate test
 //! below for each seed that fails.
 
-use sim::{Plan, Report, run};
+use pintle_sim::{Plan, Report, run};
 
 use crate::recorded::reach_case;
 

@@ -4,7 +4,7 @@
 //! PINTLE_SEEDS=5000 cargo test --release -p pintle-sim --test it shared_target
 //! ```
 
-use sim::{TargetBug, TargetReport, run_shared_target};
+use pintle_sim::{TargetBug, TargetReport, run_shared_target};
 
 #[test]
 fn clusters_that_share_a_target_keep_the_three_guarantees() {

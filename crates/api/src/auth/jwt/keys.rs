@@ -50,12 +50,12 @@ impl Keys {
         let unfit = |name| invalid(name, &format!("{method} needs {}", key_type(method)));
         let mut private = None;
         if !private_key.is_empty() {
-            let key = net::read_private_key(private_key)
+            let key = pintle_net::read_private_key(private_key)
                 .map_err(|it| invalid("priv-key", &it.to_string()))?;
             private = Some(signing.parse(key.secret_der()).ok_or_else(|| unfit("priv-key"))?);
         }
         let public = match &private {
-            _ if !public_key.is_empty() => net::read_public_key(public_key)
+            _ if !public_key.is_empty() => pintle_net::read_public_key(public_key)
                 .map_err(|it| invalid("pub-key", &it.to_string()))?,
             Some(private) => private.public_key().to_vec(),
             None => return Err(AuthError::MissingKey),
@@ -94,7 +94,7 @@ impl Keys {
 }
 
 impl Signing {
-    /// Parses a key from [`net::read_private_key`].
+    /// Parses a key from [`pintle_net::read_private_key`].
     fn parse(self, der: &[u8]) -> Option<PrivateKey> {
         Some(match self {
             Self::Rsa(encoding) => PrivateKey::Rsa(RsaKeyPair::from_der(der).ok()?, encoding),

@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
 
-use env::Random;
+use pintle_env::Random;
 
 use super::*;
 

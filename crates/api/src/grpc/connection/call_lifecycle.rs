@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use http2::StreamKey;
 use hyper::body::Body as _;
+use pintle_http2::StreamKey;
 use tokio::time::Instant;
 
 use super::ConnectionLoop;
@@ -411,7 +411,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
 }
 
 fn send_stream_reply(
-    http2: &mut http2::Connection,
+    http2: &mut pintle_http2::Connection,
     key: StreamKey,
     reply: StreamReply,
     gzip: bool,
@@ -428,7 +428,7 @@ fn send_stream_reply(
 }
 
 /// Opens the window for as much of a body as its handler has read.
-fn release_upload(http2: &mut http2::Connection, key: StreamKey, upload: &mut UploadWindow) {
+fn release_upload(http2: &mut pintle_http2::Connection, key: StreamKey, upload: &mut UploadWindow) {
     let bytes = upload.take_consumed_bytes();
     if bytes > 0 {
         http2.widen_window(key);

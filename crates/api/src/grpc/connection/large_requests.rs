@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use http2::StreamKey;
+use pintle_http2::StreamKey;
 use tokio::time::Instant;
 
 use super::ConnectionLoop;

@@ -52,8 +52,9 @@ pub(crate) async fn hold_back(
 
 /// Returns whether the first bytes of a connection have a request, or the setting of `pintle ctl`.
 fn insists(received: &[u8]) -> bool {
-    let wanted = [&HEADER_LIST_SIZE[..], &net::INSISTING_HEADER_LIST_SIZE.to_be_bytes()].concat();
-    let mut at = http2::PREFACE.len();
+    let wanted =
+        [&HEADER_LIST_SIZE[..], &pintle_net::INSISTING_HEADER_LIST_SIZE.to_be_bytes()].concat();
+    let mut at = pintle_http2::PREFACE.len();
     while let Some(&[high, middle, low, kind, ..]) = received.get(at..) {
         let start = at + FRAME_HEADER_BYTES;
         at = start + u32::from_be_bytes([0, high, middle, low]) as usize;
@@ -86,7 +87,7 @@ impl<IO, H: Host> ConnectionLoop<IO, H> {
             // A stream that requires a leader ends with the error that its client waits for.
             self.poll_call(key);
             let rpc = self.calls.get(key).and_then(|(call, _)| call.rpc.as_ref());
-            if rpc.is_some_and(|rpc| rpc.service != proto::rpc::STATUS.service) {
+            if rpc.is_some_and(|rpc| rpc.service != pintle_proto::rpc::STATUS.service) {
                 self.end_call(key, error::TIMEOUT);
             }
         }
@@ -100,15 +101,16 @@ mod tests {
     #[test]
     fn a_request_is_found_behind_other_frames() {
         let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 1, 0, 1, 1, 1];
-        let bytes = [http2::PREFACE, &settings, &[0, 0, 9, HEADERS_FRAME]].concat();
+        let bytes = [pintle_http2::PREFACE, &settings, &[0, 0, 9, HEADERS_FRAME]].concat();
         assert!(insists(&bytes));
         assert!((0..bytes.len()).all(|len| !insists(&bytes[..len])));
     }
 
     #[tokio::test]
     async fn the_client_of_pintle_insists_in_its_settings() {
-        let mut bytes = [http2::PREFACE, &[0, 0, 6, SETTINGS_FRAME, 0, 0, 0, 0, 0, 0, 6]].concat();
-        bytes.extend(net::INSISTING_HEADER_LIST_SIZE.to_be_bytes());
+        let mut bytes =
+            [pintle_http2::PREFACE, &[0, 0, 6, SETTINGS_FRAME, 0, 0, 0, 0, 0, 0, 6]].concat();
+        bytes.extend(pintle_net::INSISTING_HEADER_LIST_SIZE.to_be_bytes());
         let (_sender, moving) = watch::channel(true);
         // A read would fail.
         let (mut io, mut received) = (tokio::io::empty(), BytesMut::from(&bytes[..]));

@@ -1,7 +1,7 @@
 //! Ranges whose replies are encoded while the client receives them.
 
-use proto::Message as _;
-use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, RangeResponse};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, RangeResponse};
 
 use super::*;
 use crate::auth::TestMember;
@@ -10,7 +10,11 @@ use crate::unary_reply::UnaryReply;
 const ROWS: usize = 40;
 const VALUE_BYTES: usize = 100_000;
 
-async fn call(services: &Arc<Services>, method: &str, request: &impl proto::Message) -> UnaryReply {
+async fn call(
+    services: &Arc<Services>,
+    method: &str,
+    request: &impl pintle_proto::Message,
+) -> UnaryReply {
     let path = format!("/etcdserverpb.KV/{method}");
     let rpc = services.table.find(&path).expect("the call exists");
     let Kind::Unary(handler) = rpc.kind else { panic!("{method} is unary") };

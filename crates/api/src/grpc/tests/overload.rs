@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use http_body_util::BodyExt as _;
-use proto::Message as _;
-use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
 use tokio::task::{JoinHandle, JoinSet};
@@ -345,7 +345,7 @@ async fn compressed_replies_that_are_not_read_delay_nobody() {
     let mut server = Server::new().await;
     let client = server.connect(1).await;
     let mut value = vec![0; 200_000];
-    env::Random::new(1).fill(&mut value);
+    pintle_env::Random::new(1).fill(&mut value);
     call(&client, "Put", PutRequest { value: value.into(), ..put("r", 0) }.encode_to_vec()).await;
     let request = RangeRequest { key: "r".into(), ..Default::default() }.encode_to_vec();
     let mut unread = Vec::new();
@@ -462,10 +462,11 @@ async fn a_reply_in_parts_equals_the_whole_one_in_protobuf_and_json() {
     assert!(decoded.encode_to_vec() == reply, "the fields are in the order of protobuf");
     assert_eq!(reply.len() / VALUE_BYTES, 25 + 1 + 10 + 19);
 
-    let method = proto::json::method(proto::rpc::TXN.path).expect("Txn is a method");
+    let method = pintle_proto::json::method(pintle_proto::rpc::TXN.path).expect("Txn is a method");
     let to_json = |schema, wire: &[u8]| {
-        let (mut text, escaping) = (Vec::new(), proto::json::Escaping::Minimal);
-        proto::json::wire_to_json(schema, wire, escaping, &mut text).expect("a valid message");
+        let (mut text, escaping) = (Vec::new(), pintle_proto::json::Escaping::Minimal);
+        pintle_proto::json::wire_to_json(schema, wire, escaping, &mut text)
+            .expect("a valid message");
         Bytes::from(text)
     };
     let body = http_body_util::Full::new(to_json(method.request, &request.encode_to_vec()));

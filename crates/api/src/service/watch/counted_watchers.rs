@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use mvcc::{WatchCreate, WatchCreateError, WatchCreated, WatchStream};
+use pintle_mvcc::{WatchCreate, WatchCreateError, WatchCreated, WatchStream};
 
 use crate::watch_limits::{CountedStream, WatchWeight};
 

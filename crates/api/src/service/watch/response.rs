@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use mvcc::{EventKind, WatchEvent};
-use proto::etcdserverpb::ResponseHeader;
+use pintle_mvcc::{EventKind, WatchEvent};
+use pintle_proto::etcdserverpb::ResponseHeader;
 
 use crate::encode::{Encoder, field_len, header_len, number_len};
 use crate::stream_reply::StreamReply;
@@ -163,10 +163,10 @@ fn event_len(event: &WatchEvent<'_>) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use mvcc::{Event, EventKind, EventPrevKv, Revision};
-    use proto::Message as _;
-    use proto::etcdserverpb::WatchResponse;
-    use proto::mvccpb::KeyValue;
+    use pintle_mvcc::{Event, EventKind, EventPrevKv, Revision};
+    use pintle_proto::Message as _;
+    use pintle_proto::etcdserverpb::WatchResponse;
+    use pintle_proto::mvccpb::KeyValue;
 
     use super::*;
 

@@ -1,7 +1,7 @@
-use cli::{FlagKind, flag};
-use client::{HttpClient, HttpOptions};
-use diagnose::Metrics;
 use http::Method;
+use pintle_cli::{FlagKind, flag};
+use pintle_client::{HttpClient, HttpOptions};
+use pintle_diagnose::Metrics;
 
 use super::load::Amount;
 use super::test_keys::{Puts, TestKeys};

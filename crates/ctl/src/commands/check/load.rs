@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::Error as CallError;
-use print::progress::{Progress, Unit};
+use pintle_client::Error as CallError;
+use pintle_print::progress::{Progress, Unit};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 

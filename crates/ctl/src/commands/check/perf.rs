@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use cli::{FlagKind, flag};
+use pintle_cli::{FlagKind, flag};
 
 use super::load::{Amount, Report};
 use super::test_keys::{Puts, TestKeys};

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{ClusterClient, Error as CallError};
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
-use proto::prefix_end;
+use pintle_client::{ClusterClient, Error as CallError};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use pintle_proto::prefix_end;
 use tokio::time::Instant;
 
 use super::CLEANUP_TIMEOUT;

@@ -1,9 +1,9 @@
 //! Imports some keys by the rules of the flags.
 
 use bytes::Bytes;
-use client::{ConditionalPut, Error as CallError, KeyWriter, PutOutcome};
-use print::text::quote;
-use proto::etcdserverpb::PutRequest;
+use pintle_client::{ConditionalPut, Error as CallError, KeyWriter, PutOutcome};
+use pintle_print::text::quote;
+use pintle_proto::etcdserverpb::PutRequest;
 
 use crate::Error;
 

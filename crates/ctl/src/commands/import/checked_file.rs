@@ -8,10 +8,10 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Seek as _, Write a
 use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
-use print::progress::{Progress, Unit};
-use print::text::quote;
-use proto::Message as _;
-use proto::etcdserverpb::PutRequest;
+use pintle_print::progress::{Progress, Unit};
+use pintle_print::text::quote;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::batch::LeaseRule;
 use crate::Error;
@@ -71,7 +71,7 @@ impl CheckedFile {
             _ => File::open(OsStr::from_bytes(path)).map(|file| Box::new(file) as _),
         };
         let checked = input
-            .map_err(|it| goformat::os_error_text(&it))
+            .map_err(|it| pintle_goformat::os_error_text(&it))
             .and_then(|it| Self::check(it, &selection));
         checked.map_err(|text| Error::invalid_input(format!("{name}: {text}. Nothing was written")))
     }
@@ -161,6 +161,6 @@ impl CheckedFile {
 fn temporary_file_error(error: io::Error) -> String {
     format!(
         "cannot write a temporary copy: {}; set TMPDIR to a directory with space for it",
-        goformat::os_error_text(&error)
+        pintle_goformat::os_error_text(&error)
     )
 }

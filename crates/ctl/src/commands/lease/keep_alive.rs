@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use client::{ClusterClient, Error as CallError, Stream};
-use proto::Code;
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use proto::rpc;
+use pintle_client::{ClusterClient, Error as CallError, Stream};
+use pintle_proto::Code;
+use pintle_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use pintle_proto::rpc;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::Context;

@@ -1,6 +1,6 @@
-use cli::{FlagKind, flag};
-use goformat::GoDuration;
-use proto::etcdserverpb::DefragmentRequest;
+use pintle_cli::{FlagKind, flag};
+use pintle_goformat::GoDuration;
+use pintle_proto::etcdserverpb::DefragmentRequest;
 use tokio::time::Instant;
 
 use super::{Command, MAINTENANCE, files};

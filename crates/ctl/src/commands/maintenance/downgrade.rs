@@ -1,6 +1,6 @@
-use print::cluster::Downgrade;
-use proto::etcdserverpb::DowngradeRequest;
-use proto::etcdserverpb::downgrade_request::DowngradeAction;
+use pintle_print::cluster::Downgrade;
+use pintle_proto::etcdserverpb::DowngradeRequest;
+use pintle_proto::etcdserverpb::downgrade_request::DowngradeAction;
 
 use super::{Command, MAINTENANCE};
 use crate::{Context, Error};

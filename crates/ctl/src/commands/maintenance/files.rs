@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use print::json::Object;
+use pintle_print::json::Object;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -17,7 +17,7 @@ pub(super) const RESTORE: Command = Command {
     usage: "restore <filename> [options]",
     long: "Deprecated name of `etcdutl snapshot restore`, which makes a data directory from a \
            backup.",
-    flags: utl::RESTORE_FLAGS,
+    flags: pintle_utl::RESTORE_FLAGS,
     run: Some(|context| Box::pin(async move { run(context, "snapshot restore") })),
     ..Command::EMPTY
 };
@@ -39,7 +39,7 @@ pub(super) fn run(context: &mut Context, name: &str) -> Result<(), Error> {
     }
     let (log, mut output) = (LogLines::default(), Vec::new());
     let result = tracing::subscriber::with_default(log.clone(), || {
-        utl::run_parsed(name, arguments, &mut output)
+        pintle_utl::run_parsed(name, arguments, &mut output)
     });
     for line in log.lines().drain(..) {
         context.write_error_line(line)?;

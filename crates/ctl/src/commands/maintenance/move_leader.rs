@@ -1,5 +1,5 @@
-use print::cluster::MoveLeader;
-use proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
+use pintle_print::cluster::MoveLeader;
+use pintle_proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
 use super::{Command, MAINTENANCE};
 use crate::commands::words::exactly;

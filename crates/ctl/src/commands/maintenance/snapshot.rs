@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Stream;
-use diagnose::v2_keys;
-use env::BulkWriter;
-use goformat::{GoDuration, human_bytes, os_error_text};
-use print::json::Object;
-use print::progress::{Progress, Unit};
-use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use proto::rpc;
+use pintle_client::Stream;
+use pintle_diagnose::v2_keys;
+use pintle_env::BulkWriter;
+use pintle_goformat::{GoDuration, human_bytes, os_error_text};
+use pintle_print::json::Object;
+use pintle_print::progress::{Progress, Unit};
+use pintle_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use pintle_proto::rpc;
+use pintle_utl::ChecksumVerifier;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
-use utl::ChecksumVerifier;
 
 use super::{Command, MAINTENANCE, files};
 use crate::commands::signals::Signals;
@@ -127,7 +127,7 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
         }
     };
     let start = Instant::now();
-    let failed = |error: client::Error| Error::interrupted(error.to_string());
+    let failed = |error: pintle_client::Error| Error::interrupted(error.to_string());
     let mut stream = client.stream(rpc::SNAPSHOT).await.map_err(failed)?;
     stream.send_last(&SnapshotRequest {}).map_err(failed)?;
     let first = stream.next().await.map_err(failed)?.unwrap_or_default();
@@ -144,7 +144,7 @@ async fn download(context: &mut Context, endpoint: &str, path: &Path) -> Result<
         };
         Error::interrupted(format!("could not write snapshot: {reason}"))
     })?;
-    if !utl::has_checksum(size) {
+    if !pintle_utl::has_checksum(size) {
         return Err(Error::interrupted(format!("sha256 checksum not found [bytes: {size}]")));
     }
     if !verifier.matches() {
@@ -203,7 +203,7 @@ impl Output {
 /// The reason why a snapshot could not be copied to a file.
 #[derive(Debug)]
 enum CopyError {
-    Call(client::Error),
+    Call(pintle_client::Error),
     File(io::Error),
 }
 
@@ -254,7 +254,9 @@ async fn copy(
 /// Writes a log line to standard error.
 fn log(context: &mut Context, message: &str, fields: &[(&str, &str)]) -> Result<(), Error> {
     // A person needs only the progress bar and the result.
-    if cli::program_name() == "pintle" && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+    if pintle_cli::program_name() == "pintle"
+        && std::io::IsTerminal::is_terminal(&std::io::stderr())
+    {
         return Ok(());
     }
     let line = Object::new().string("level", "info").string("msg", message);

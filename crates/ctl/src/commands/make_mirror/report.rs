@@ -3,8 +3,8 @@
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use mirror::v3::{Failure, Report};
-use print::progress::{Progress, Unit};
+use pintle_mirror::v3::{Failure, Report};
+use pintle_print::progress::{Progress, Unit};
 use tokio::time::Instant;
 
 use crate::{Error, Streams};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use diagnose::Cluster;
 use futures_util::future::join_all;
-use net::{Scheme, Url, presented_certificate_problems};
-use print::finding::Finding;
+use pintle_diagnose::Cluster;
+use pintle_net::{Scheme, Url, presented_certificate_problems};
+use pintle_print::finding::Finding;
 use tokio::time::timeout;
 
 use crate::Context;

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use print::finding::Finding;
+use pintle_print::finding::Finding;
 
 use crate::Error;
 
@@ -22,7 +22,7 @@ enum Options {
 /// Lets the server check the options in a file, without starting it.
 pub(super) fn check(path: &Path) -> Result<Vec<Finding>, Error> {
     let failed = |error: std::io::Error| {
-        let (path, error) = (path.display(), goformat::os_error_text(&error));
+        let (path, error) = (path.display(), pintle_goformat::os_error_text(&error));
         Error::failed(format!("cannot check the options in {path}: {error}"))
     };
     let text = std::fs::read(path).map_err(failed)?;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use print::Printable as _;
-use print::top::{FIXED_LINES, Order, Top};
+use pintle_print::Printable as _;
+use pintle_print::top::{FIXED_LINES, Order, Top};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -83,8 +83,8 @@ fn screen(top: Top<'_>, hex: bool, (width, height): (usize, usize)) -> String {
 
 #[cfg(test)]
 mod tests {
-    use print::top::ClusterLoad;
-    use proto::pintlepb::{Load, LoadRow, LoadTable, TopResponse};
+    use pintle_print::top::ClusterLoad;
+    use pintle_proto::pintlepb::{Load, LoadRow, LoadTable, TopResponse};
 
     use super::*;
 

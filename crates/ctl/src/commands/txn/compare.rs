@@ -1,7 +1,7 @@
 //! Conditions such as `mod("key") > "0"`.
 
-use proto::etcdserverpb::Compare;
-use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use pintle_proto::etcdserverpb::Compare;
+use pintle_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 
 use super::invalid_line;
 use crate::Error;
@@ -20,7 +20,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Compare, Error> {
     let rest = rest.get(1..).unwrap_or_default();
     let Parts { key, operator, value } = Parts::split(rest);
     let Some((value, rest)) = value else {
-        let (key, operator) = (print::text::quote(&key), String::from_utf8_lossy(operator));
+        let (key, operator) = (pintle_print::text::quote(&key), String::from_utf8_lossy(operator));
         return Err(malformed(&format!("; got {target}({key}) {operator} \"\"")));
     };
     if !is_line_end(rest) {
@@ -81,7 +81,7 @@ impl Parts<'_> {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::compare::TargetUnion;
+    use pintle_proto::etcdserverpb::compare::TargetUnion;
 
     use super::parse;
 

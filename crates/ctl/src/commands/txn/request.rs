@@ -1,8 +1,8 @@
 //! Requests such as `put key "value" --prev-kv`.
 
-use cli::program::{Command, Program, Request};
-use proto::etcdserverpb::RequestOp;
-use proto::etcdserverpb::request_op::Request as Operation;
+use pintle_cli::program::{Command, Program, Request};
+use pintle_proto::etcdserverpb::RequestOp;
+use pintle_proto::etcdserverpb::request_op::Request as Operation;
 
 use super::invalid_line;
 use crate::commands::{del, get, put};

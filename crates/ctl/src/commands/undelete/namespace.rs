@@ -15,15 +15,15 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::ClusterClient;
-use env::{Clock as _, RealClock};
-use print::key_history::Undeleted;
-use print::kubernetes::is_marked_for_deletion;
-use print::undeleted_namespace::UndeletedNamespace;
-use proto::etcdserverpb::RangeRequest;
-use proto::key_range;
-use proto::mvccpb::KeyValue;
-use utl::OldState;
+use pintle_client::ClusterClient;
+use pintle_env::{Clock as _, RealClock};
+use pintle_print::key_history::Undeleted;
+use pintle_print::kubernetes::is_marked_for_deletion;
+use pintle_print::undeleted_namespace::UndeletedNamespace;
+use pintle_proto::etcdserverpb::RangeRequest;
+use pintle_proto::key_range;
+use pintle_proto::mvccpb::KeyValue;
+use pintle_utl::OldState;
 
 use super::{explain_compaction, read_keys, restore_all};
 use crate::commands::history::{read_history, with_backup};

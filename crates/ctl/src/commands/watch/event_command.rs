@@ -6,9 +6,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
-use print::text::quote;
-use proto::mvccpb::Event;
-use proto::mvccpb::event::EventType;
+use pintle_print::text::quote;
+use pintle_proto::mvccpb::Event;
+use pintle_proto::mvccpb::event::EventType;
 use tokio::task::spawn_blocking;
 
 use crate::event_process::{self, KEY, VALUE};

@@ -2,9 +2,9 @@
 
 use std::ffi::OsString;
 
-use cli::program::{Program, Request};
-use client::{ClusterClient, Watcher};
-use proto::etcdserverpb::WatchResponse;
+use pintle_cli::program::{Program, Request};
+use pintle_client::{ClusterClient, Watcher};
+use pintle_proto::etcdserverpb::WatchResponse;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::target::{Environment, Target};

@@ -2,10 +2,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use bytes::Bytes;
-use cli::program::Arguments;
-use print::text::quote;
-use proto::etcdserverpb::WatchCreateRequest;
-use proto::key_range;
+use pintle_cli::program::Arguments;
+use pintle_print::text::quote;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::key_range;
 
 use crate::{Context, Error};
 
@@ -90,7 +90,7 @@ impl Target {
 mod tests {
     use std::ffi::OsString;
 
-    use cli::program::Request;
+    use pintle_cli::program::Request;
 
     use super::{Environment, Target};
     use crate::commands::PROGRAM;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::V2Error;
+use pintle_client::V2Error;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Change, Comparison, Copier};

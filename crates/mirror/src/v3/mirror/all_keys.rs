@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use client::PageReader;
-use proto::etcdserverpb::{RequestOp, ResponseHeader};
+use pintle_client::PageReader;
+use pintle_proto::etcdserverpb::{RequestOp, ResponseHeader};
 
 use super::super::comparison::{Comparison, Pair};
 use super::super::failure::Failure;

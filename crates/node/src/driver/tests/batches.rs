@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use env::{Clock as _, RealClock};
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
-use raft::NodeId;
+use pintle_env::{Clock as _, RealClock};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_raft::NodeId;
 
 use super::cluster::Cluster;
 use crate::raft_loop::batch::{BUSY_TIME, MAX_DELAY, SLOW_COMMIT};

@@ -1,6 +1,6 @@
 //! Checks the guarantee of `raft_loop/catch_up.rs`, and that a stalled member takes no snapshot.
 
-use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use pintle_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{ManualClock, SimDisk};
-use mvcc::{HashKv, Reader};
-use proto::etcdserverpb::{self, InternalRaftRequest, PutRequest};
-use proto::raftpb;
-use raft::NodeId;
+use pintle_env::{ManualClock, SimDisk};
+use pintle_mvcc::{HashKv, Reader};
+use pintle_proto::etcdserverpb::{self, InternalRaftRequest, PutRequest};
+use pintle_proto::raftpb;
+use pintle_raft::NodeId;
 
 use crate::bootstrap::{Bootstrapped, bootstrap_with_segments};
 use crate::driver::Driver;
@@ -88,7 +88,8 @@ impl Member {
         let mut options = Options {
             bootstrap: Some(Bootstrap::with_new(members, "")),
             raft: RaftOptions {
-                // A step makes up for ten ticks at most, so no jump of the clock starts an election.
+                // A step makes up for ten ticks at most, so no jump of the clock starts an
+                // election.
                 election_ticks: 30,
                 snapshot_count: 5,
                 catchup_entries: 2,

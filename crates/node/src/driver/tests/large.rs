@@ -1,6 +1,6 @@
 //! Members that are behind the entries in memory, and requests that take long.
 
-use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, PutRequest};
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, PutRequest};
 
 use super::cluster::{Cluster, TESTED};
 use crate::Options;

@@ -2,7 +2,7 @@
 //!
 //! The tested member commits its db file, and applies long requests, only in `Cluster::settle`.
 
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseRevokeRequest, PutRequest,
 };
 use tokio::sync::oneshot;

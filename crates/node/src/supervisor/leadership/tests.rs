@@ -1,6 +1,6 @@
 //! A model of a cluster in steps of one second, in which each member has the real supervisor.
 
-use env::Random;
+use pintle_env::Random;
 
 use super::*;
 use crate::PeerReport;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use state::{Member, MemberId};
+use pintle_state::{Member, MemberId};
 
 use crate::quorum::quorum;
 use crate::storage::founding::Founding;

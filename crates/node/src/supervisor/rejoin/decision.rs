@@ -3,7 +3,7 @@
 mod no_quorum;
 mod removal;
 
-use state::{Member, MemberId};
+use pintle_state::{Member, MemberId};
 
 use super::answers::{Answer, Answers, MemberList, NoQuorum, Quorum, count_unlisted_voters};
 use super::marker::{Loss, Marker, Role, Stage};
@@ -52,7 +52,7 @@ impl Policy {
     /// Returns the id of the cluster that this member may form.
     pub fn initial_cluster_id(&self) -> Option<u64> {
         let members = self.initial_members.as_ref()?;
-        Some(state::cluster_id(members.iter().map(|member| member.id)))
+        Some(pintle_state::cluster_id(members.iter().map(|member| member.id)))
     }
 }
 

@@ -8,11 +8,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datadir::{MemberDir, OLD_PREFIX, OwnFile};
-use env::{Access, Disk};
-use proto::Message as _;
-use proto::etcdserverpb::Metadata;
-use wal::{Decoder, RecordType, Wal};
+use pintle_datadir::{MemberDir, OLD_PREFIX, OwnFile};
+use pintle_env::{Access, Disk};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::Metadata;
+use pintle_wal::{Decoder, RecordType, Wal};
 
 use super::marker::Marker;
 use crate::storage::founding::Founding;
@@ -128,12 +128,12 @@ impl Files {
 
     pub(super) fn delete_marker(&self) -> Result<(), Fatal> {
         let path = self.marker_path();
-        env::remove_file(&*self.disk, &path).map_err(Fatal::io("remove", &path))
+        pintle_env::remove_file(&*self.disk, &path).map_err(Fatal::io("remove", &path))
     }
 
     fn old_wal_dirs(&self, time: u64) -> Option<[PathBuf; 2]> {
         let name = format!("{OLD_PREFIX}{time}");
-        Some(datadir::old_wal_dirs(self.separate_wal_dir.as_ref()?, &name))
+        Some(pintle_datadir::old_wal_dirs(self.separate_wal_dir.as_ref()?, &name))
     }
 
     /// Returns the names in a directory, which need not exist.
@@ -148,7 +148,7 @@ impl Files {
     fn log_moves(&self, time: u64) -> Result<Vec<(PathBuf, PathBuf)>, Fatal> {
         let Some([old_dir, _]) = self.old_wal_dirs(time) else { return Ok(Vec::new()) };
         let dir = self.wal_dir();
-        let names = self.list(&dir)?.into_iter().filter(|name| wal::is_log_file(name));
+        let names = self.list(&dir)?.into_iter().filter(|name| pintle_wal::is_log_file(name));
         Ok(names.map(|name| (dir.join(&name), old_dir.join(&name))).collect())
     }
 
@@ -165,7 +165,7 @@ impl Files {
             if !self.has_content(&from)? {
                 continue;
             }
-            for dir in [old_dir, datadir::parent(&to)] {
+            for dir in [old_dir, pintle_datadir::parent(&to)] {
                 disk.create_dir_all(dir).map_err(Fatal::io("create", dir))?;
                 self.sync_parent(dir)?;
             }
@@ -185,7 +185,7 @@ impl Files {
     }
 
     fn sync_parent(&self, path: &Path) -> Result<(), Fatal> {
-        let parent = datadir::parent(path);
+        let parent = pintle_datadir::parent(path);
         match self.disk.sync_dir(parent) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             synced => synced.map_err(Fatal::io("sync", parent)),
@@ -213,7 +213,10 @@ impl Files {
                 let path = dir.join(&name);
                 let is_known =
                     dirs.contains(&path) || own_files.contains(&path) || path == old.db();
-                if !is_known && !wal::is_log_file(&name) && !wal::snap::is_snapshot_file(&name) {
+                if !is_known
+                    && !pintle_wal::is_log_file(&name)
+                    && !pintle_wal::snap::is_snapshot_file(&name)
+                {
                     return Ok(Some(path));
                 }
             }

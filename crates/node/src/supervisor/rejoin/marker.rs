@@ -12,8 +12,8 @@
 //! it was a voter
 //! ```
 
-use datadir::{MemberDir, OwnFile};
-use env::Disk;
+use pintle_datadir::{MemberDir, OwnFile};
+use pintle_env::Disk;
 
 use crate::Fatal;
 use crate::storage::marker_file;

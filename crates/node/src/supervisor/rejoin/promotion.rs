@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use state::{Member, MemberId};
+use pintle_state::{Member, MemberId};
 
 use super::answers::{Answer, MemberList, PeerStatus, count_unlisted_voters};
 
@@ -108,7 +108,7 @@ impl Promotion {
 
 #[cfg(test)]
 mod tests {
-    use env::Random;
+    use pintle_env::Random;
 
     use super::*;
 

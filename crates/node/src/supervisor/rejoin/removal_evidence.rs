@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use state::MemberId;
+use pintle_state::MemberId;
 
 use super::answers::{Answer, DataState};
 

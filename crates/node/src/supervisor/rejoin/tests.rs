@@ -5,8 +5,8 @@ mod rules;
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Access, Clock as _, Disk as _, ManualClock, SimDisk};
-use state::Member;
+use pintle_env::{Access, Clock as _, Disk as _, ManualClock, SimDisk};
+use pintle_state::Member;
 
 use super::*;
 use crate::{Bootstrap, RejoinOptions, Stepped};
@@ -153,14 +153,15 @@ impl Case {
 
     fn write_marker(&self, text: &str) {
         let marker = Marker::decode(&format!("pintle rejoin 1\n{text}\n")).unwrap();
-        marker.write(&self.disk, &datadir::MemberDir::of(Path::new("/data"))).unwrap();
+        marker.write(&self.disk, &pintle_datadir::MemberDir::of(Path::new("/data"))).unwrap();
     }
 
     /// Replaces the members in the db file.
     fn store_members(&self, members: &[Member]) {
         let state = open_db(&self.environment(), &Self::options()).unwrap().unwrap();
         let (backend, voters) = (&state.views().backend, Default::default());
-        state::replace_members(backend, members, &voters, state::EntryId::default()).unwrap();
+        pintle_state::replace_members(backend, members, &voters, pintle_state::EntryId::default())
+            .unwrap();
         backend.seal();
         backend.commit_sealed().unwrap();
     }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use net::SrvResolver;
-use node::Bootstrap;
+use pintle_net::SrvResolver;
+use pintle_node::Bootstrap;
 use tokio::net::UdpSocket;
 
 use super::{FakeDns, bootstrap_with};

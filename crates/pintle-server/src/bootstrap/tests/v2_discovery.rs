@@ -3,8 +3,8 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
-use config::V2DiscoveryConfig;
-use net::InitialCluster;
+use pintle_config::V2DiscoveryConfig;
+use pintle_net::InitialCluster;
 
 use crate::bootstrap::v2_discovery::V2DiscoveryClient;
 

@@ -1,7 +1,7 @@
 //! Simulated nodes with storage and state machines, and the messages between them.
 
 use super::trace;
-use raft::{
+use pintle_raft::{
     AppendTicket, ApplyTicket, Body, ConfState, Config, Entry, EntryBody, EntryId, HardState,
     LogIndex, MemStorage, Message, NodeId, OutOfOrder, PendingAppend, RawNode, ReadState, Ready,
     Snapshot, SnapshotMeta, Storage, StorageAppend, StorageApply, StorageError, Term,

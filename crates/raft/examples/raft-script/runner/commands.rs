@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Node, Payload, QueuedMessage, node_id};
 use super::script::{Command, number};
-use raft::{
+use pintle_raft::{
     Body, ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, Config, LogIndex,
     Message, NodeId, ReadOnlyOption, Snapshot, SnapshotMeta, SnapshotStatus, StepError, Storage,
 };
@@ -161,7 +161,7 @@ fn add_nodes(cluster: &mut Cluster, command: &Command) -> Result<(), String> {
         if start.meta.id.index.0 <= 1 {
             return Err("index must be specified as > 1 due to bootstrap".into());
         }
-        start.meta.id.term = raft::Term(1);
+        start.meta.id.term = pintle_raft::Term(1);
         config.applied = start.meta.id.index;
     }
     for _ in 0..command.number(0)? {
@@ -352,7 +352,7 @@ fn raft_log(cluster: &mut Cluster, id: u64) -> Result<(), String> {
 
 fn status(cluster: &mut Cluster, id: u64) -> Result<(), String> {
     let status = cluster.node(id)?.raft.status();
-    let leads = status.soft_state.role == raft::StateRole::Leader;
+    let leads = status.soft_state.role == pintle_raft::StateRole::Leader;
     let lines: String = (status.progress.iter().filter(|_| leads))
         .map(|(id, progress)| format!("{}: {progress}\n", id.get()))
         .collect();

@@ -2,7 +2,7 @@
 //! (`tla/Traceetcdraft.tla`), with the fields of its `state_trace.go`.
 
 use super::cluster::Payload;
-use raft::{
+use pintle_raft::{
     Body, ConfChangeKind, ConfChangeSingle, EntryId, HardState, LogIndex, Message, NodeId, NodeSet,
     TraceEvent, TraceKind,
 };

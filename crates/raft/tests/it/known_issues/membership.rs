@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, ids, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfState, Config,
     EntryBody, EntryId, HardState, LogIndex, MemStorage, NodeId, Snapshot, SnapshotMeta, StateRole,
     Storage, Term,
@@ -208,7 +208,7 @@ fn etcd_12582_a_joint_configuration_is_left_only_once() {
     for n in 1..=3 {
         let member = cluster.get(n);
         assert_eq!(member.node.status().config.to_string(), "voters=(1 2) learners=(3)");
-        let left = |entry: &&raft::Entry<Vec<u8>>| match &entry.body {
+        let left = |entry: &&pintle_raft::Entry<Vec<u8>>| match &entry.body {
             EntryBody::ConfChange(change) => **change == ConfChange::AutoLeave,
             _ => false,
         };

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, Payload, id, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, Config, EntryBody, EntryId, HardState, LogIndex, MemStorage, Message, Snapshot,
     SnapshotMeta, StateRole, Term,
 };
@@ -360,8 +360,10 @@ fn raft_rs_489_size_limits_do_not_block_a_new_leader() {
         ..basic_config(1)
     };
     let mut disk = log_with_terms(&[]);
-    let large =
-        |index| raft::Entry { id: EntryId::new(1, index), body: EntryBody::Normal(vec![7; 1000]) };
+    let large = |index| pintle_raft::Entry {
+        id: EntryId::new(1, index),
+        body: EntryBody::Normal(vec![7; 1000]),
+    };
     disk.append((1..=20).map(large)).unwrap();
     let small = |n| Config { id: id(n), ..config.clone() };
     let mut cluster = Cluster::from_members(vec![
@@ -395,5 +397,5 @@ fn etcd_10219_a_snapshot_is_stored_with_its_commit_index() {
     // The reverse: a commit index without the snapshot that it belongs to.
     let mut disk = storage(voters(&[1, 2, 3]));
     disk.set_hard_state(stored);
-    assert!(raft::RawNode::<Payload, _>::new(basic_config(3), disk).is_err());
+    assert!(pintle_raft::RawNode::<Payload, _>::new(basic_config(3), disk).is_err());
 }

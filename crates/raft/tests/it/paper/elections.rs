@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, id, storage, voters};
-use raft::{Body, Config, EntryId, LogIndex, StateRole, Term};
+use pintle_raft::{Body, Config, EntryId, LogIndex, StateRole, Term};
 use std::collections::BTreeSet;
 
 fn follower() -> Member {

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, basic_config, etcd_config};
 use crate::harness::{Member, id, ids, storage, voters};
-use raft::{
+use pintle_raft::{
     ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition, ConfState, Config,
     DropReason, EntryBody, LogIndex, NodeId, StateRole, StepError,
 };
@@ -273,7 +273,7 @@ fn conf_change_contexts_are_returned_when_applied() {
     propose(&mut cluster, 1, v2.clone());
     for n in [1, 2] {
         let applied = &cluster.get(n).applied;
-        let change = |entry: &raft::Entry<_>| match &entry.body {
+        let change = |entry: &pintle_raft::Entry<_>| match &entry.body {
             EntryBody::ConfChange(change) => Some((**change).clone()),
             _ => None,
         };

@@ -2,12 +2,13 @@
 
 use crate::cluster::{Cluster, basic_config, etcd_config, log_with_terms, message};
 use crate::harness::{Member, id};
-use raft::{Body, Config, DropReason, LogIndex, ReadOnlyOption, StateRole, StepError};
+use pintle_raft::{Body, Config, DropReason, LogIndex, ReadOnlyOption, StateRole, StepError};
 
 fn answers(member: &mut Member) -> Vec<(u64, String)> {
     member.stabilize();
-    let answer =
-        |read: raft::ReadState<Vec<u8>>| (read.index.0, String::from_utf8(read.context).unwrap());
+    let answer = |read: pintle_raft::ReadState<Vec<u8>>| {
+        (read.index.0, String::from_utf8(read.context).unwrap())
+    };
     member.read_states.drain(..).map(answer).collect()
 }
 
@@ -70,7 +71,7 @@ fn etcd_7331_a_read_waits_for_the_first_commit_of_the_term() {
     }
     assert_eq!(cluster.role(2), StateRole::Leader);
     read(&mut cluster, 2, "early");
-    let heartbeat = |m: &raft::Message<_>| matches!(m.body, Body::Heartbeat { .. });
+    let heartbeat = |m: &pintle_raft::Message<_>| matches!(m.body, Body::Heartbeat { .. });
     let messages = cluster.collect();
     assert!(!messages.iter().any(heartbeat), "{messages:?}");
     cluster.send(messages);
@@ -170,11 +171,11 @@ fn openraft_1747_a_transfer_ends_the_read_lease() {
 /// In a joint configuration both majorities must confirm a read.
 #[test]
 fn a_read_in_a_joint_configuration_needs_both_halves() {
-    use raft::{ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition};
+    use pintle_raft::{ConfChange, ConfChangeKind, ConfChangeSingle, ConfChangeTransition};
     let mut cluster = Cluster::new(3, basic_config);
     cluster.elect(1);
     for n in [4, 5] {
-        let nobody = raft::ConfState::default();
+        let nobody = pintle_raft::ConfState::default();
         cluster.add(Member::new(basic_config(n), crate::harness::storage(nobody)));
     }
     // Leader 1 has a snapshot for the new members.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, basic_config, entries, etcd_config, log_with_terms, message};
 use crate::harness::{Member, id, storage, voters};
-use raft::{
+use pintle_raft::{
     Body, Config, EntryId, HardState, LogIndex, ProgressState, SnapshotStatus, StepError, Term,
 };
 use std::num::NonZeroU64;
@@ -76,7 +76,7 @@ fn earlier_entries_are_committed_with_the_first_entry_of_the_term() {
         let applied: Vec<u64> = member.applied.iter().map(|entry| entry.id.term.0).collect();
         assert_eq!(applied[..terms.len()], *terms);
         // The others are informed at once.
-        let commit = |m: &raft::Message<_>| match m.body {
+        let commit = |m: &pintle_raft::Message<_>| match m.body {
             Body::Append { commit, .. } => commit,
             _ => panic!("{m:?}"),
         };
@@ -201,7 +201,7 @@ fn a_leader_overwrites_diverging_logs() {
             if messages.is_empty() {
                 break;
             }
-            let rejected = |m: &&raft::Message<_>| {
+            let rejected = |m: &&pintle_raft::Message<_>| {
                 m.from == id(2) && matches!(m.body, Body::AppendResp { reject: Some(_), .. })
             };
             rejections += messages.iter().filter(rejected).count();
@@ -296,7 +296,7 @@ fn replication_is_pipelined_within_the_inflight_limits() {
         member.stabilize();
     }
     let sizes = |member: &mut Member| -> Vec<usize> {
-        let entries = |m: raft::Message<_>| match m.body {
+        let entries = |m: pintle_raft::Message<_>| match m.body {
             Body::Append { entries, .. } => entries.len(),
             _ => 0,
         };
@@ -351,7 +351,7 @@ fn a_follower_forwards_proposals_to_the_leader() {
     let no_forwarding = |n| Config { disable_proposal_forwarding: true, ..etcd_config(n) };
     let mut cluster = Cluster::new(3, no_forwarding);
     cluster.elect(1);
-    let dropped = Err(StepError::Dropped(raft::DropReason::ForwardingDisabled));
+    let dropped = Err(StepError::Dropped(pintle_raft::DropReason::ForwardingDisabled));
     assert_eq!(cluster.get(3).node.propose(b"a".to_vec()), dropped);
 }
 
@@ -441,7 +441,7 @@ fn a_snapshot_that_failed_is_sent_again_after_a_heartbeat() {
     cluster.get(1).node.tick();
     loop {
         let messages = cluster.collect();
-        let is_snapshot = |m: &raft::Message<_>| matches!(m.body, Body::Snapshot { .. });
+        let is_snapshot = |m: &pintle_raft::Message<_>| matches!(m.body, Body::Snapshot { .. });
         if messages.iter().any(is_snapshot) {
             break;
         }

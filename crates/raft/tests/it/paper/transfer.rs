@@ -2,10 +2,10 @@
 
 use crate::cluster::{Cluster, basic_config, etcd_config};
 use crate::harness::{id, ids};
-use raft::{Body, ConfState, Config, DropReason, StateRole, StepError};
+use pintle_raft::{Body, ConfState, Config, DropReason, StateRole, StepError};
 
 fn transferee(cluster: &mut Cluster, n: u64) -> Option<u64> {
-    cluster.get(n).node.status().transferee.map(raft::NodeId::get)
+    cluster.get(n).node.status().transferee.map(pintle_raft::NodeId::get)
 }
 
 #[test]

@@ -2,14 +2,14 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use datadir::MemberDir;
-use env::{Access, Disk, DiskCall, SimDisk};
-use mvcc::{Backend, Bucket};
-use net::InitialCluster;
-use proto::Message as _;
-use restore::{Error, RestoreError, RestoreOptions, Steps};
-use state::State;
-use wal::{SnapshotId, Wal};
+use pintle_datadir::MemberDir;
+use pintle_env::{Access, Disk, DiskCall, SimDisk};
+use pintle_mvcc::{Backend, Bucket};
+use pintle_net::InitialCluster;
+use pintle_proto::Message as _;
+use pintle_restore::{Error, RestoreError, RestoreOptions, Steps};
+use pintle_state::State;
+use pintle_wal::{SnapshotId, Wal};
 
 use crate::fixture::{Fixture, write_db};
 use crate::hash_kv;
@@ -48,20 +48,24 @@ fn cluster(text: &str) -> InitialCluster {
     InitialCluster::parse(text).expect("the URLs are valid")
 }
 
-fn urls(text: &str) -> Vec<net::Url> {
-    net::parse_urls(text).expect("the URLs are valid")
+fn urls(text: &str) -> Vec<pintle_net::Url> {
+    pintle_net::parse_urls(text).expect("the URLs are valid")
 }
 
 fn restore(disk: &SimDisk, options: &RestoreOptions) -> Result<Vec<String>, Error> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    restore::restore(&disk, options, Steps { segment_bytes: SEGMENT_BYTES, ..Steps::default() })
+    pintle_restore::restore(
+        &disk,
+        options,
+        Steps { segment_bytes: SEGMENT_BYTES, ..Steps::default() },
+    )
 }
 
 fn open_state(disk: &SimDisk, data_dir: &Path) -> State {
     let db_path = MemberDir::of(data_dir).db();
-    let options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+    let options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
     let backend = Backend::open(Arc::new(disk.clone()), &db_path, options);
-    State::open(backend.expect("the db file is valid"), state::Options::default())
+    State::open(backend.expect("the db file is valid"), pintle_state::Options::default())
         .expect("the state is valid")
 }
 
@@ -82,7 +86,7 @@ fn the_files_equal_those_of_etcdutl() {
 
     let name = "0000000000000001-0000000000000001.snap";
     let snap_dir = options.data_dir.join("member/snap");
-    let mut snapshot = wal::snap::read(disk, &snap_dir.join(name)).expect("a snapshot file");
+    let mut snapshot = pintle_wal::snap::read(disk, &snap_dir.join(name)).expect("a snapshot file");
     // etcd looks for members in the new tree, and counts that as a failed read.
     let data = String::from_utf8(snapshot.data().to_vec()).expect("JSON");
     snapshot.data = Some(data.replace("\"getsFail\":0", "\"getsFail\":1").into_bytes().into());
@@ -126,7 +130,8 @@ fn the_restored_member_has_the_keys_and_the_new_members() {
     let (_, log) = Wal::open(disk, &wal_dir, newest).expect("the log is valid");
     let log = log.load().expect("the entries are valid");
     assert!(log.entries.is_empty());
-    let metadata = proto::etcdserverpb::Metadata::decode(log.metadata).expect("valid metadata");
+    let metadata =
+        pintle_proto::etcdserverpb::Metadata::decode(log.metadata).expect("valid metadata");
     assert_eq!(metadata.node_id(), ids[0]);
     assert_eq!(metadata.cluster_id(), 0xbcfd_c832_aacd_1cb3);
 }
@@ -229,7 +234,7 @@ fn a_second_restore_leaves_the_files_of_a_running_one_alone() {
         assert!(matches!(error, Error::Restore(RestoreError::DataDirNotEmpty(_))), "{error}");
     };
     let steps = Steps { segment_bytes: SEGMENT_BYTES, on_copied: &second, ..Steps::default() };
-    restore::restore(&disk, &options, steps).expect("the disk works");
+    pintle_restore::restore(&disk, &options, steps).expect("the disk works");
     assert_eq!(open_state(&fixture.disk, &options.data_dir).views().reader.live_keys(), 5);
 }
 
@@ -242,10 +247,10 @@ fn a_member_restores_beside_other_files_but_not_beside_a_log() {
     let options = RestoreOptions { wal_dir: Some("/log".into()), ..options(&fixture.snapshot) };
     let steps =
         Steps { segment_bytes: SEGMENT_BYTES, allows_other_files: true, ..Steps::default() };
-    restore::restore(&disk, &options, steps).unwrap();
+    pintle_restore::restore(&disk, &options, steps).unwrap();
     assert!(disk.exists(&old_log).unwrap());
     let options = RestoreOptions { data_dir: "/second".into(), ..options };
-    let error = restore::restore(&disk, &options, steps).unwrap_err();
+    let error = pintle_restore::restore(&disk, &options, steps).unwrap_err();
     assert!(matches!(error, Error::Restore(RestoreError::WalDirExists(_))), "{error}");
 }
 
@@ -329,7 +334,7 @@ fn fresh_volumes_are_accepted_also_after_a_crash() {
 fn warns_of_the_state_that_the_new_cluster_inherits() {
     let warnings = |path: &str, records: &[(Bucket, &'static str, &'static str)]| {
         let (fixture, path) = (Fixture::new(), Path::new(path));
-        let db_options = bolt::Options { grow_bytes: 0, ..bolt::Options::default() };
+        let db_options = pintle_bolt::Options { grow_bytes: 0, ..pintle_bolt::Options::default() };
         let backend = Backend::open(Arc::new(fixture.disk.clone()), path, db_options).unwrap();
         for &(bucket, key, value) in records {
             backend.put(bucket, key.into(), value.into());
@@ -363,7 +368,8 @@ fn restore_safely(fixture: &Fixture, options: &RestoreOptions, seconds: u64) -> 
     let options = RestoreOptions { data_dir: format!("/at-{seconds}").into(), ..options.clone() };
     let safe_at = Some(std::time::Duration::from_secs(1_800_000_000 + seconds));
     let steps = Steps { segment_bytes: SEGMENT_BYTES, safe_at, ..Steps::default() };
-    let warnings = restore::restore(&fixture.opener().disk, &options, steps).unwrap().concat();
+    let warnings =
+        pintle_restore::restore(&fixture.opener().disk, &options, steps).unwrap().concat();
     let state = open_state(&fixture.disk, &options.data_dir);
     (state.views().reader.current_revision(), state.views().members.list()[0].id.0, warnings)
 }
@@ -388,7 +394,9 @@ fn members_that_are_restored_safely_on_different_days_get_the_same_new_ids() {
     let options = RestoreOptions { initial_cluster, ..options(&fixture.snapshot) };
     let [first, second] = [0, 100_000].map(|at| restore_safely(&fixture, &options, at));
     assert_eq!((first.0, first.1), (second.0, second.1));
-    assert!(urls.iter().all(|url| state::member_id(&[url], "etcd-cluster", None).0 != first.1));
+    assert!(
+        urls.iter().all(|url| pintle_state::member_id(&[url], "etcd-cluster", None).0 != first.1)
+    );
     assert!(first.2.contains("--bump-revision 3277439999991"), "{}", first.2);
     let again = RestoreOptions { bump_revision: 3_277_439_999_991, ..options };
     assert_ne!(restore_safely(&fixture, &again, 1).1, first.1);

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock as _, ManualClock, SimDisk};
-use node::{
+use pintle_env::{Clock as _, ManualClock, SimDisk};
+use pintle_node::{
     Bootstrap, DbSnapshot, Environment, LeaseTimeToLive, Options, Peer, PeerError, PeerHash,
     PeerResponse, PeerTransport, PeerVersion, RaftOptions, SnapshotMessage, Stepped,
 };
-use proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
-use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use proto::raftpb::Message;
+use pintle_proto::etcdserverpb::{InternalRaftRequest, Member, PutRequest};
+use pintle_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use pintle_proto::raftpb::Message;
 
 pub(super) const SEGMENT_BYTES: u64 = 4 << 10;
 
@@ -179,7 +179,7 @@ impl Cluster {
                     self.acknowledged.extend(key.zip(outcome.ok().map(|(_, revision)| revision)));
                 }
                 match stepped {
-                    Err(node::Fatal::Removed) => *slot = None,
+                    Err(pintle_node::Fatal::Removed) => *slot = None,
                     other => other.and_then(|()| member.commit_sealed().map(drop)).unwrap(),
                 }
             }

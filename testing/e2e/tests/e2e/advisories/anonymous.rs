@@ -1,19 +1,19 @@
 //! CVE-2026-33413 (GHSA-q8m4-xhhv-38mg): members, alarms, leases and compaction were open to
 //! callers without a user, or without the permission.
 
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, HashKvRequest, HashRequest,
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, MemberAddRequest, MemberListRequest, MemberRemoveRequest,
     MoveLeaderRequest, PutRequest, StatusRequest,
 };
-use proto::v3electionpb::{
+use pintle_proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use proto::v3lockpb::{LockRequest, UnlockRequest};
-use proto::{Message as _, Rpc, rpc};
+use pintle_proto::v3lockpb::{LockRequest, UnlockRequest};
+use pintle_proto::{Message as _, Rpc, rpc};
 
 use super::{
     ANONYMOUS, AuthMember, DENIED, ENTRY_POINTS, EntryPoint, INVALID_TOKEN, NO_USER, get, put,

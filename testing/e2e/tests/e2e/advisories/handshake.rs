@@ -31,12 +31,12 @@ fn unfinished_handshakes_do_not_block_other_clients() {
         }
     }
     for listener in &servers.listeners {
-        let begun = e2e::now();
+        let begun = pintle_e2e::now();
         // The server may still be busy with the unfinished connections. Those that it handles after
         // a client's connection can evict it, so clients try again.
         let is_served = || client.is_served(listener).then_some(());
-        assert!(e2e::wait_until(LIMIT, is_served).is_some(), "{}", listener.name);
-        let took = e2e::now() - begun;
+        assert!(pintle_e2e::wait_until(LIMIT, is_served).is_some(), "{}", listener.name);
+        let took = pintle_e2e::now() - begun;
         assert!(took < LIMIT, "{}: {took:?}", listener.name);
     }
 }

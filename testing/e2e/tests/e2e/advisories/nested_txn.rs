@@ -1,8 +1,8 @@
 //! CVE-2026-33343 (GHSA-rfx7-8w68-q57q): the permissions of nested transactions were not checked.
 
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{Compare, TxnRequest};
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{Compare, TxnRequest};
 
 use super::{AuthMember, DENIED, ENTRY_POINTS, delete, get, nested_txns, put};
 

@@ -1,9 +1,9 @@
 //! CVE-2026-44283 (GHSA-x35m-3gp4-4fh5): in a transaction, a put returned the previous value
 //! without a permission to read it, and could attach keys to any lease.
 
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
 
 use super::{AuthMember, DENIED, ENTRY_POINTS, delete, nested_txns, put};
 

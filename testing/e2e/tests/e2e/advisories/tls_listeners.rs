@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Arc;
 
-use e2e::{
+use pintle_e2e::{
     CertificateAuthority, GrpcClient, RunningCommand, Server, TempDir, free_port, wait_until,
 };
-use net::{ClientTls, TlsInfo, Url};
-use proto::etcdserverpb::RangeRequest;
+use pintle_net::{ClientTls, TlsInfo, Url};
+use pintle_proto::etcdserverpb::RangeRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Runtime;
 

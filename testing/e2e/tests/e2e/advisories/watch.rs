@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-use e2e::Client;
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_e2e::Client;
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     AuthRoleDeleteRequest, AuthRoleRevokePermissionRequest, AuthUserDeleteRequest,
     AuthUserRevokeRoleRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use proto::json;
-use proto::v3electionpb::{LeaderRequest, LeaderResponse};
-use proto::{Message as _, rpc};
+use pintle_proto::json;
+use pintle_proto::v3electionpb::{LeaderRequest, LeaderResponse};
+use pintle_proto::{Message as _, rpc};
 
 use super::{ANONYMOUS, AuthMember, DENIED, ENTRY_POINTS, EntryPoint, INVALID_TOKEN, NO_USER, put};
 use crate::gateway::generator;
@@ -25,7 +25,7 @@ const UNAVAILABLE: u32 = 14;
 
 /// Responses of a streaming call.
 enum ResponseStream<'a> {
-    Grpc(&'a Client, e2e::Call),
+    Grpc(&'a Client, pintle_e2e::Call),
     Json(&'static str, Stream),
 }
 
@@ -62,7 +62,7 @@ impl<'a> ResponseStream<'a> {
     }
 
     /// Returns the next message, or `None` at the end or after an error.
-    fn next<M: proto::Message + Default>(&mut self) -> Option<M> {
+    fn next<M: pintle_proto::Message + Default>(&mut self) -> Option<M> {
         match self {
             Self::Grpc(client, call) => client.block_on(async |_| call.next().await).ok()?,
             Self::Json(path, stream) => {
@@ -202,7 +202,7 @@ fn an_expired_token_starts_no_watch_and_cancels_none() {
     for (client, stream) in &mut watches {
         assert_eq!(client.block_on(async |_| stream.next().await).events.len(), 1);
     }
-    e2e::sleep(TTL + Duration::from_millis(100));
+    pintle_e2e::sleep(TTL + Duration::from_millis(100));
     let revision = server.call_as_root(&put("a", "1")).header.unwrap().revision;
     for (client, stream) in &mut watches {
         client.block_on(async |grpc| {

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::Write as _;
 use std::process::Command;
 
-use e2e::{RunningCommand, Server, TempDir};
-use proto::authpb::permission::Type;
-use proto::etcdserverpb::{
+use pintle_e2e::{RunningCommand, Server, TempDir};
+use pintle_proto::authpb::permission::Type;
+use pintle_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthUserChangePasswordRequest,
     CompactionRequest, PutRequest,
 };
@@ -64,12 +64,12 @@ impl<'a> GoClient<'a> {
             let output = self.running.stdout();
             output.lines().filter(|line| line.starts_with("value-")).eq(&self.expected)
         };
-        let done = e2e::wait_until(TIMEOUT, || has_all().then_some(()));
+        let done = pintle_e2e::wait_until(TIMEOUT, || has_all().then_some(()));
         assert!(done.is_some(), "{}{}", self.running.stdout(), self.running.stderr());
     }
 
     /// Makes a call with a new token if auth is enabled.
-    fn as_root<R: proto::Rpc>(&self, request: &R) -> R::Reply {
+    fn as_root<R: pintle_proto::Rpc>(&self, request: &R) -> R::Reply {
         self.server.client.call(request).unwrap_or_else(|_| {
             self.server.login(ROOT);
             self.server.call_as_root(request)
@@ -144,7 +144,7 @@ fn watches_with_a_simple_token_survive_changes_of_auth() {
 #[test]
 #[ignore = "needs etcd"]
 fn watches_with_a_jwt_survive_changes_of_auth() {
-    let key = e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures/ec.pem");
+    let key = pintle_e2e::workspace_root().join("crates/api/src/auth/jwt/fixtures/ec.pem");
     survives_changes(&[&format!("--auth-token=jwt,sign-method=ES256,priv-key={}", key.display())]);
 }
 

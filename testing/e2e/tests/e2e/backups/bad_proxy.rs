@@ -59,7 +59,7 @@ fn forward(mut client: TcpStream, port: u16, faults: &Mutex<Vec<Fault>>) -> std:
         }
         match fault {
             Fault::None => {}
-            Fault::Delay => e2e::sleep(Duration::from_millis(100)),
+            Fault::Delay => pintle_e2e::sleep(Duration::from_millis(100)),
             Fault::Unavailable => client.write_all(UNAVAILABLE)?,
             Fault::CutRequest => store.write_all(&bytes[..len - 1])?,
             Fault::CutReply => client.shutdown(Shutdown::Write)?,

@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use e2e::{CertificateAuthority, Client, Cluster, RunningCommand, Server, TempDir, in_path};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{CertificateAuthority, Client, Cluster, RunningCommand, Server, TempDir, in_path};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::bad_proxy::{BadProxy, Fault};
 use super::{
@@ -35,15 +35,17 @@ struct Store {
 impl Store {
     /// Returns `None` in the outer run of the test.
     fn start(test: &str, command: impl FnOnce(&TempDir, u16) -> Command) -> Option<Self> {
-        let (dir, port) = (TempDir::new("store"), e2e::free_port());
+        let (dir, port) = (TempDir::new("store"), pintle_e2e::free_port());
         let mut command = command(&dir, port);
-        if !e2e::rerun_in_namespaces(&format!("backups::buckets::{test}"), &Server::pintle()) {
+        if !pintle_e2e::rerun_in_namespaces(&format!("backups::buckets::{test}"), &Server::pintle())
+        {
             return None;
         }
         assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
         command.env("HOME", dir.path()).env("PATH", std::env::var_os("PATH").unwrap());
         let process = RunningCommand::start(&mut command, "", dir.path()).unwrap();
-        let listens = e2e::wait_until(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).ok());
+        let listens =
+            pintle_e2e::wait_until(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).ok());
         assert!(listens.is_some(), "{}", process.stderr());
         Some(Self { port, _process: process, dir })
     }
@@ -76,7 +78,7 @@ impl Store {
         })?;
         let mut create = Command::new("bash");
         create.args(["-c", CREATE_CONTAINER, "create", &store.port.to_string(), SECRET]);
-        let output = e2e::run(&mut create, "", store.dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut create, "", store.dir.path()).unwrap();
         assert_eq!(output.code, 0, "{output:?}");
         Some(store)
     }
@@ -218,14 +220,14 @@ fn a_restore_outlasts_an_outage_and_lists_several_pages() {
         "-d",
         "x",
     ]);
-    assert_eq!(e2e::run(&mut upload, "", store.dir.path()).unwrap().code, 0);
+    assert_eq!(pintle_e2e::run(&mut upload, "", store.dir.path()).unwrap().code, 0);
 
     proxy.set_faults(&[Fault::Unavailable]);
     let mut restore = Command::new(&backup.pintle.path);
     restore.args(["backup", "restore", &backup.url, "--data-dir"]).arg(backup.dir.join("new"));
     let running = RunningCommand::start(&mut restore, "", backup.dir.path()).unwrap();
     let repeats = || running.stderr().contains("trying again").then_some(());
-    e2e::wait_until(TIMEOUT, repeats).expect("the request is repeated");
+    pintle_e2e::wait_until(TIMEOUT, repeats).expect("the request is repeated");
     proxy.set_faults(&[Fault::None]);
     let output = running.wait(TIMEOUT).unwrap();
     assert!(output.stdout.contains(&format!("restored revision {revision} ")), "{output:?}");
@@ -244,7 +246,7 @@ fn another_member_continues_without_a_gap_after_a_kill() {
         let ships = |at: &usize| metric(cluster.member(*at), "shipping") == 1.0;
         let only =
             || <[usize; 1]>::try_from(Vec::from_iter(cluster.running().into_iter().filter(ships)));
-        e2e::wait_until(TIMEOUT, || only().ok()).expect("one member uploads")[0]
+        pintle_e2e::wait_until(TIMEOUT, || only().ok()).expect("one member uploads")[0]
     };
     let first = find_shipper(&cluster);
     wait_for(cluster.member(first), "last_revision", 1);
@@ -267,7 +269,8 @@ fn another_member_continues_if_uploads_fail() {
     let flags = [&right.flag(), QUICK_UPLOADS];
     let mut cluster = Cluster::start("backups", &[&wrong.pintle; 3], &flags).unwrap();
     let failing = || (0..3).find(|at| metric(cluster.member(*at), "failing") == 1.0);
-    let other = (e2e::wait_until(TIMEOUT, failing).expect("a member tries to upload") + 1) % 3;
+    let other =
+        (pintle_e2e::wait_until(TIMEOUT, failing).expect("a member tries to upload") + 1) % 3;
     cluster.stop(other).unwrap();
     cluster.restart_as(other, &right.pintle).unwrap();
     let state = write_keys(cluster.member(other), "a");
@@ -292,7 +295,8 @@ fn members_that_lack_the_key_of_the_uploader_say_so() {
     }
     cluster.restart_all_as(&[0, 1, 2], &backup.pintle).unwrap();
     let count = || (0..3).map(|at| metric(cluster.member(at), "unreadable")).sum::<f64>();
-    e2e::wait_until(TIMEOUT, || (count() == 2.0).then_some(())).expect("two members lack the key");
+    pintle_e2e::wait_until(TIMEOUT, || (count() == 2.0).then_some(()))
+        .expect("two members lack the key");
 }
 
 #[test]

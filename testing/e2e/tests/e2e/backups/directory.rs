@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use e2e::{
+use pintle_e2e::{
     Client, Cluster, Files, Member, RunningCommand, Server, TempDir, all_keys, member_flags,
 };
 
@@ -53,9 +53,10 @@ fn etcd_restores_and_serves_a_snapshot_of_a_revision() {
     wait_for(&member, "last_revision", write_keys(&member, "b").0);
     backup.json("restore", &["--output-snapshot=a.db", &format!("--to-revision={revision}")]);
     let dir = TempDir::new("restored");
-    let mut restore = Command::new(e2e::etcd_binary("etcdutl"));
+    let mut restore = Command::new(pintle_e2e::etcd_binary("etcdutl"));
     restore.args(["snapshot", "restore"]).arg(backup.dir.join("a.db")).args(member_flags());
-    let output = e2e::run(restore.arg("--data-dir").arg(dir.join("data")), "", dir.path()).unwrap();
+    let output =
+        pintle_e2e::run(restore.arg("--data-dir").arg(dir.join("data")), "", dir.path()).unwrap();
     assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(read_keys(&Member::start(&Server::etcd(), dir.path(), &[]).unwrap()).1, keys);
 }
@@ -79,7 +80,7 @@ fn a_rehearsal_finds_damage_and_begins_a_new_run_and_verify_names_it() {
     wait_for(&member, "verify_failures_total", 1);
     assert!(diagnose().contains("has failed a rehearsal"), "{}", diagnose());
     let has_new_base = || member.log().matches("uploaded a full backup").nth(1).map(drop);
-    e2e::wait_until(TIMEOUT, has_new_base).expect("a new run begins");
+    pintle_e2e::wait_until(TIMEOUT, has_new_base).expect("a new run begins");
     member.stop().unwrap();
     assert_eq!(read_keys(&backup.restore(&[], &[]).0).1, after.1);
 
@@ -141,7 +142,7 @@ fn a_new_run_begins_if_the_directory_vanishes() {
         write_keys(&member, "b");
         member.log().matches("uploaded a full backup").nth(1).map(drop)
     };
-    e2e::wait_until(TIMEOUT, has_new_base).expect("a new run begins");
+    pintle_e2e::wait_until(TIMEOUT, has_new_base).expect("a new run begins");
     let last = write_keys(&member, "c");
     member.stop().unwrap();
     backup.assert_restores(&last, &[]);
@@ -183,7 +184,7 @@ fn a_killed_restore_leaves_no_member_and_can_be_repeated() {
         let find = Command::new("find").arg(dir.path()).args(["-name", "db"]).output().unwrap();
         (!find.stdout.is_empty()).then_some(())
     };
-    e2e::wait_until(TIMEOUT, has_db).expect("the base is written");
+    pintle_e2e::wait_until(TIMEOUT, has_db).expect("the base is written");
     drop(running);
     let Err(refused) = Member::start(&backup.pintle, dir.path(), &[]) else {
         panic!("a member serves an empty cluster");
@@ -201,7 +202,8 @@ fn a_target_on_the_file_system_of_the_data_gets_a_warning() {
     let backup = Backup::in_directory();
     let member = backup.start_member(&[]);
     let is_warning = |line: &str| line.contains("mount missing?") && line.contains(&backup.url);
-    let warned = e2e::wait_until(TIMEOUT, || member.log().lines().any(is_warning).then_some(()));
+    let warned =
+        pintle_e2e::wait_until(TIMEOUT, || member.log().lines().any(is_warning).then_some(()));
     assert!(warned.is_some(), "{}", member.log_tail());
 }
 
@@ -213,7 +215,7 @@ fn a_refused_url_is_not_logged() {
     for output in [
         backup.run(&["--backup-url", url]),
         backup.run(&[&format!("-backup-url={url}")]),
-        e2e::run(&mut by_variable, "", backup.dir.path()).unwrap(),
+        pintle_e2e::run(&mut by_variable, "", backup.dir.path()).unwrap(),
     ] {
         assert_fails(&output, "URL 1 of --backup-url");
         assert!(!format!("{output:?}").contains("s3cr3t"), "{output:?}");
@@ -224,8 +226,8 @@ fn a_refused_url_is_not_logged() {
 fn bad_options_are_refused_at_the_start_and_by_check_config() {
     let backup = Backup::in_directory();
     fs::write(backup.dir.join("short.key"), "abcd\n").unwrap();
-    let port = format!("--listen-peer-urls=http://127.0.0.1:{}", e2e::free_port());
-    let clients = format!("http://127.0.0.1:{}", e2e::free_port());
+    let port = format!("--listen-peer-urls=http://127.0.0.1:{}", pintle_e2e::free_port());
+    let clients = format!("http://127.0.0.1:{}", pintle_e2e::free_port());
     let urls = [&port, "--listen-client-urls", &clients, "--advertise-client-urls", &clients];
     for (flags, words) in [
         (["--backup-url=backups", "--name=a"], "URL 1 of --backup-url"),
@@ -243,7 +245,7 @@ fn bad_options_are_refused_at_the_start_and_by_check_config() {
 /// `testing/testkit/fixtures/README.md` describes the archive.
 #[test]
 fn a_backup_of_the_first_format_is_restored() {
-    let dir = testkit::unpack_fixture("backup-v1.tar.gz", &[]);
+    let dir = pintle_testkit::unpack_fixture("backup-v1.tar.gz", &[]);
     let url = text(&dir.join("target")).to_owned();
     let (backup, key) = (Backup { url, pintle: Server::pintle(), dir }, "--backup-key-file=key");
     assert_fails(&backup.utl("restore", &["--data-dir=new", "--dry-run"]), "encrypted");
@@ -262,7 +264,7 @@ fn a_backup_of_the_first_format_is_restored() {
 
 #[test]
 fn a_target_with_both_formats_is_restored() {
-    let dir = testkit::unpack_fixture("backup-v2.tar.gz", &[]);
+    let dir = pintle_testkit::unpack_fixture("backup-v2.tar.gz", &[]);
     let url = text(&dir.join("target")).to_owned();
     let (backup, key) = (Backup { url, pintle: Server::pintle(), dir }, "--backup-key-file=key");
     backup.json("verify", &[key]);

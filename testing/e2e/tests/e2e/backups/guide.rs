@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use e2e::{Client, Member, Server};
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
-use proto::mvccpb::KeyValue;
+use pintle_e2e::{Client, Member, Server};
+use pintle_proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
+use pintle_proto::mvccpb::KeyValue;
 
 use super::{Backup, read_keys, wait_for, write_keys};
 use crate::guides::Guide;
@@ -15,7 +15,8 @@ fn run(backup: &Backup, (member, revision): (&str, i64), commands: &str) -> Stri
     let mut shell = Command::new("bash");
     shell.args(["-euc", &script]).current_dir(backup.dir.path()).env("PINTLE", &backup.pintle.path);
     shell.env("URL", &backup.url).env("REVISION", revision.to_string());
-    let output = e2e::run(shell.env("ETCDCTL_ENDPOINTS", member), "", backup.dir.path()).unwrap();
+    let output =
+        pintle_e2e::run(shell.env("ETCDCTL_ENDPOINTS", member), "", backup.dir.path()).unwrap();
     assert_eq!(output.code, 0, "{commands}\n{output:?}");
     output.stdout
 }
@@ -62,7 +63,7 @@ fn the_commands_of_the_page_work() {
     assert!(block("claim").contains("this cluster owns"));
     let mut drill = guide.block("drill").to_owned();
     for port in [2379, 2380] {
-        drill = drill.replace(&format!(".9:{port}"), &format!(".1:{}", e2e::free_port()));
+        drill = drill.replace(&format!(".9:{port}"), &format!(".1:{}", pintle_e2e::free_port()));
     }
     assert!(run(&backup, (&endpoint, revision), &drill).contains("services/web\n"));
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use e2e::Cluster;
+use pintle_e2e::Cluster;
 
 use super::{Backup, QUICK_UPLOADS, read_keys, wait_for, write_keys};
 

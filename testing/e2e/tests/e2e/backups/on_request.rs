@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use e2e::{Cluster, Member, Server, TempDir};
+use pintle_e2e::{Cluster, Member, Server, TempDir};
 
 use super::{Backup, QUICK_UPLOADS, assert_fails, read_keys, wait_for, write_keys};
 
@@ -31,7 +31,8 @@ fn a_named_backup_outlasts_the_retention_and_is_restored_by_its_name() {
         write_keys(&member, "b");
         member.log().matches("pruned the backup").nth(1).map(drop)
     };
-    e2e::wait_until(crate::timing::TIMEOUT, has_pruned_twice).expect("old bases are deleted");
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, has_pruned_twice)
+        .expect("old bases are deleted");
     member.stop().unwrap();
     let named = &backup.json("list", &[])["names"][0];
     assert_eq!((&named["name"], &named["point"]["revision"]), (&"v1.2".into(), &revision.into()));

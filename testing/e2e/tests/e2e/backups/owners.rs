@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use e2e::{Cluster, Member, TempDir};
+use pintle_e2e::{Cluster, Member, TempDir};
 
 use super::{Backup, QUICK_UPLOADS, assert_fails, metric, read_keys, text, wait_for, write_keys};
 use crate::timing::TIMEOUT;
@@ -14,7 +14,7 @@ const QUICK_CHECKS: &str = "--backup-verify-interval=500ms";
 /// Waits until `diagnose` has, or lacks, the warning of a dispute.
 fn wait_for_diagnosis(backup: &Backup, member: &Member, is_disputed: bool) {
     let has_warning = || backup.ctl(member, &["diagnose"]).stdout.contains("pintle backup claim");
-    let reached = e2e::wait_until(TIMEOUT, || (has_warning() == is_disputed).then_some(()));
+    let reached = pintle_e2e::wait_until(TIMEOUT, || (has_warning() == is_disputed).then_some(()));
     assert!(reached.is_some(), "{}", member.log_tail());
 }
 
@@ -56,7 +56,7 @@ fn a_clone_with_a_short_retention_deletes_nothing_of_its_original() {
     write_keys(&original, "copied");
     let wait_for_bases = |member: &Member| {
         let has_bases = || member.log().matches("uploaded a full backup").nth(3).map(drop);
-        e2e::wait_until(TIMEOUT, has_bases).expect("an idle member makes bases too");
+        pintle_e2e::wait_until(TIMEOUT, has_bases).expect("an idle member makes bases too");
     };
     wait_for_bases(&original);
     original.stop().unwrap();
@@ -160,7 +160,7 @@ fn an_initial_backup_waits_for_a_second_target_and_takes_its_last_writes() {
     cluster.add_flag(0, &both);
     cluster.restart(0).unwrap();
     let has_bases = || cluster.member(0).log().matches("uploaded a full backup").nth(1).map(drop);
-    e2e::wait_until(TIMEOUT, has_bases).expect("each target gets a base");
+    pintle_e2e::wait_until(TIMEOUT, has_bases).expect("each target gets a base");
     let (_, keys) = write_keys(cluster.member(0), "a");
     cluster.stop(0).unwrap();
     // The first target misses the last upload.

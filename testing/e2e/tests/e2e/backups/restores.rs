@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use e2e::Cluster;
+use pintle_e2e::Cluster;
 
 use super::{Backup, QUICK_UPLOADS, assert_fails, read_keys, text, wait_for, write_keys};
 

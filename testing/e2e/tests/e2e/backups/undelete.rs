@@ -1,6 +1,6 @@
 //! `ctl undelete`, from a cluster and from a backup.
 
-use e2e::{CommandOutput, Member};
+use pintle_e2e::{CommandOutput, Member};
 
 use super::{Backup, assert_fails, read_keys, wait_for};
 

@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use crate::takeover::documented_commands::code_blocks;
 use crate::timing::{STABLE_LEADER, TIMEOUT};
@@ -87,7 +87,7 @@ fn run(cluster: &Cluster, block: &str, on: usize, endpoint_of: usize) -> String 
     shell.env("PEER_URL", cluster.peer_url(on));
     shell.env("ETCDCTL_ENDPOINTS", cluster.member(endpoint_of).endpoint());
     shell.envs([("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")]);
-    let output = e2e::run(&mut shell, "", cluster.temp_dir().path()).unwrap();
+    let output = pintle_e2e::run(&mut shell, "", cluster.temp_dir().path()).unwrap();
     assert_eq!(output.code, 0, "{commands}{output:?}");
     output.stdout
 }
@@ -146,7 +146,7 @@ fn a_leader_warns_of_a_member_without_the_check_and_sends_it_no_snapshot() {
     cluster.add_flag(0, "--history-check=false");
     cluster.restart_without_waiting(0).unwrap();
     let logs = || [1, 2].map(|at| cluster.member(at).log()).concat();
-    let warned = e2e::wait_until(TIMEOUT, || {
+    let warned = pintle_e2e::wait_until(TIMEOUT, || {
         put(&cluster, 1, LATER);
         logs().contains("a member has committed an entry that this leader does not").then_some(())
     });

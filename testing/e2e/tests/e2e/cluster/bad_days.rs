@@ -6,8 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{ClientOptions, ClientReport, Cluster, Files, Server, ServiceUser};
-use proto::etcdserverpb::{LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
+use pintle_e2e::{ClientOptions, ClientReport, Cluster, Files, Server, ServiceUser};
+use pintle_proto::etcdserverpb::{
+    LeaseLeasesRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+};
 
 use super::FLAGS;
 use crate::verdicts::assert_can_start;
@@ -20,13 +22,13 @@ macro_rules! test_both_servers {
         mod $name {
             #[test]
             fn with_pintle() {
-                super::$name(&e2e::Server::pintle());
+                super::$name(&pintle_e2e::Server::pintle());
             }
 
             #[test]
             #[ignore = "needs etcd"]
             fn with_etcd() {
-                super::$name(&e2e::Server::etcd());
+                super::$name(&pintle_e2e::Server::etcd());
             }
         }
     )*};
@@ -47,9 +49,9 @@ fn put(cluster: &Cluster, at: usize, value: &'static str) {
 }
 
 fn timed_put(cluster: &Cluster, at: usize) -> Duration {
-    let called = e2e::now();
+    let called = pintle_e2e::now();
     put(cluster, at, "timed");
-    e2e::now() - called
+    pintle_e2e::now() - called
 }
 
 fn get(cluster: &Cluster) -> Option<Bytes> {
@@ -82,7 +84,7 @@ fn a_write_waits_for_a_slow_or_stalled_log(server: &Server) {
     // The signal interrupts the sync, which must be held again.
     cluster.pause(0).unwrap();
     cluster.resume(0).unwrap();
-    e2e::sleep(DELAY * 3);
+    pintle_e2e::sleep(DELAY * 3);
     assert_eq!(client.report().acknowledged_writes, 0);
     cluster.heal_syncs(0);
     client.wait_for_writes(1).unwrap();
@@ -117,7 +119,7 @@ fn child_processes() -> usize {
 fn a_flipped_bit_damages_the_chosen_file(server: &Server) {
     let flags = [&FLAGS[..], &["--snapshot-count=5"]].concat();
     let mut cluster = Cluster::start("flipped-bit", &[server], &flags).unwrap();
-    let snapshot = e2e::wait_until(Duration::from_secs(90), || {
+    let snapshot = pintle_e2e::wait_until(Duration::from_secs(90), || {
         put(&cluster, 0, "balance 1000");
         let files = std::fs::read_dir(cluster.member(0).data_dir().join("member/snap")).unwrap();
         let mut paths = files.map(|file| file.unwrap().path());
@@ -229,7 +231,7 @@ fn a_service_user_runs_etcd_and_tools() {
 
 fn check_service_user(server: &Server) {
     // Like the home of root, this directory hides the program from other users.
-    let private = e2e::TempDir::new("private");
+    let private = pintle_e2e::TempDir::new("private");
     std::fs::set_permissions(private.path(), PermissionsExt::from_mode(0o700)).unwrap();
     let hidden = Server { path: private.join(server.name), ..server.clone() };
     std::os::unix::fs::symlink(server.path.canonicalize().unwrap(), &hidden.path).unwrap();
@@ -242,7 +244,7 @@ fn check_service_user(server: &Server) {
 
     let mut shell = cluster.service_user().command(Path::new("/bin/sh")).unwrap();
     shell.args(["-c", r#"test ! -e "$HOME" && test -w "$0" && id -u && id -G"#]).arg(&db);
-    let output = e2e::run(&mut shell, "", cluster.temp_dir().path()).unwrap();
+    let output = pintle_e2e::run(&mut shell, "", cluster.temp_dir().path()).unwrap();
     assert_eq!(output.stdout, format!("{0}\n{0}\n", ServiceUser::ID), "{output:?}");
 
     // A restart does not repair what a tool of root has left.

@@ -1,7 +1,7 @@
 //! Tests of the checker that the load uses: it must detect lost writes and stale reads.
 
-use e2e::{Cluster, Server};
-use sim::Rule;
+use pintle_e2e::{Cluster, Server};
+use pintle_sim::Rule;
 
 use super::FLAGS;
 use super::load::Load;
@@ -10,7 +10,7 @@ use super::load::Load;
 fn the_checker_detects_lost_writes() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("lost", &[&pintle; 3], &FLAGS).unwrap();
-    let load = Load::start(&cluster, e2e::seed("cluster lost"));
+    let load = Load::start(&cluster, pintle_e2e::seed("cluster lost"));
     load.wait_for_writes(30);
     kill_all(&mut cluster);
     let kept = load.acknowledged();
@@ -36,7 +36,7 @@ fn the_checker_detects_lost_writes() {
 fn the_checker_detects_a_stale_read() {
     let pintle = Server::pintle();
     let cluster = Cluster::start("stale", &[&pintle; 3], &FLAGS).unwrap();
-    let load = Load::start(&cluster, e2e::seed("cluster stale"));
+    let load = Load::start(&cluster, pintle_e2e::seed("cluster stale"));
     load.wait_for_writes(30);
     let leader = cluster.wait_for_leader().unwrap();
     let lagging = (leader + 1) % cluster.size();

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use e2e::{Cluster, Files, Server};
-use env::RealDisk;
-use proto::Message as _;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, PutRequest, StatusRequest};
-use proto::mvccpb::KeyValue;
+use pintle_e2e::{Cluster, Files, Server};
+use pintle_env::RealDisk;
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
+    AlarmRequest, AlarmType, CompactionRequest, PutRequest, StatusRequest,
+};
+use pintle_proto::mvccpb::KeyValue;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: i64 = 20;
@@ -25,7 +27,8 @@ enum Corruption {
 /// Adds a revision that was never written to the db file of a stopped member.
 fn add_revision(cluster: &Cluster, at: usize) {
     let path = cluster.member(at).data_dir().join("member/snap/db");
-    let db = bolt::Db::open(Arc::new(RealDisk), &path, bolt::Options::default()).unwrap();
+    let db =
+        pintle_bolt::Db::open(Arc::new(RealDisk), &path, pintle_bolt::Options::default()).unwrap();
     let name = |main: i64| [&main.to_be_bytes()[..], b"_", &0_i64.to_be_bytes()].concat();
     let newest = db.read().bucket(b"key").unwrap().unwrap().get(&name(KEYS + 1)).unwrap();
     let mut record = KeyValue::decode(newest.expect("the newest revision exists")).unwrap();
@@ -66,7 +69,7 @@ fn cluster_with_corrupt_member(
 /// Waits for CORRUPT alarms, and returns the IDs of their members.
 fn corrupt_members(cluster: &Cluster) -> Vec<u64> {
     let get = AlarmRequest { action: AlarmAction::Get as i32, ..AlarmRequest::default() };
-    let corrupt_members = e2e::wait_until(TIMEOUT, || {
+    let corrupt_members = pintle_e2e::wait_until(TIMEOUT, || {
         let alarms = cluster.call(0, &get).ok()?.alarms;
         let corrupt = alarms.iter().filter(|alarm| alarm.alarm == AlarmType::Corrupt as i32);
         Some(corrupt.map(|alarm| alarm.member_id).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use e2e::{Cluster, CommandOutput, Files, GrpcClient, Server};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_e2e::{Cluster, CommandOutput, Files, GrpcClient, Server};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, HashRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
@@ -43,7 +43,7 @@ fn get() -> RangeRequest {
 
 fn pintle(cluster: &Cluster, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
-    e2e::run(command.args(arguments), "", cluster.temp_dir().path()).unwrap()
+    pintle_e2e::run(command.args(arguments), "", cluster.temp_dir().path()).unwrap()
 }
 
 #[track_caller]

@@ -1,7 +1,7 @@
 //! `diagnose` on busy, partitioned and stalled clusters of pintle and of etcd.
 
-use e2e::{Cluster, Files, Server};
-use proto::etcdserverpb::{CompactionRequest, PutRequest};
+use pintle_e2e::{Cluster, Files, Server};
+use pintle_proto::etcdserverpb::{CompactionRequest, PutRequest};
 
 use super::bad_days::test_both_servers;
 use crate::verdicts::{assert_error, assert_recovers, diagnose};
@@ -28,7 +28,7 @@ fn writes_and_compactions_are_no_error_but_a_changed_value_is(server: &Server) {
     std::thread::scope(|scope| {
         let member = cluster.member(0);
         let runs = scope.spawn(|| {
-            for _ in 0..e2e::rounds(3) {
+            for _ in 0..pintle_e2e::rounds(3) {
                 let output = diagnose(member, &[]);
                 assert_eq!(output.code, 0, "{output:?}");
             }
@@ -89,7 +89,7 @@ fn a_stalled_log_of_an_idle_follower_is_an_error(server: &Server) {
 fn a_stalled_db_file_is_an_error(server: &Server) {
     let cluster = Cluster::start_with_sync_faults("stalled-db", &[server], &[]).unwrap();
     cluster.stall_syncs(0, Files::Db);
-    let options = e2e::ClientOptions { leases: 0, ..Default::default() };
+    let options = pintle_e2e::ClientOptions { leases: 0, ..Default::default() };
     let _client = cluster.start_client(options).unwrap();
     cluster.wait_for_held_sync(0).unwrap();
     assert_error(cluster.member(0), &["disk"]);

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{CertificateAuthority, Cluster, CommandOutput, RunningCommand, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{CertificateAuthority, Cluster, CommandOutput, RunningCommand, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, DeleteRangeRequest,
     PutRequest, RangeRequest,
 };
@@ -133,7 +133,7 @@ fn pintle_and_etcd_bootstrap_from_a_discovery_service() {
 fn members_bootstrap_from_dns_srv_records() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let test = "cluster::discovery::members_bootstrap_from_dns_srv_records";
-    if !e2e::rerun_in_namespaces(test, &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
         return;
     }
     let domain = "members.example";
@@ -329,7 +329,7 @@ fn members_bootstrap_from_a_discovery_service_over_mutual_tls() {
                 let has_reason = |log: &str| {
                     joining.name == "etcd" || reasons.iter().any(|reason| log.contains(reason))
                 };
-                let refused = e2e::wait_until(TIMEOUT, || {
+                let refused = pintle_e2e::wait_until(TIMEOUT, || {
                     let log = running.stderr();
                     let retries = log.contains("retry connecting to discovery service");
                     (retries && has_reason(&log) || running.has_ended()).then_some(())

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Client, Cluster, CommandOutput, Server};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Client, Cluster, CommandOutput, Server};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use crate::transcripts::mask::{logs, mask, mask_cells};
 use crate::transcripts::runner::{ScriptRunner, ScriptTarget};
@@ -36,7 +36,7 @@ fn member_and_endpoint_commands_print_the_same() {
 #[ignore = "needs etcd"]
 fn pintle_ctl_prints_the_same_about_members() {
     let server = Server::pintle();
-    let etcdctl = e2e::etcd_binary("etcdctl");
+    let etcdctl = pintle_e2e::etcd_binary("etcdctl");
     let programs =
         ClientPrograms { etcd: vec![etcdctl], pintle: vec![server.path, PathBuf::from("ctl")] };
     compare_programs(Transport::Plain, &[MEMBERS], &["simple", "json"], &[("pintle", programs)]);
@@ -155,7 +155,7 @@ impl<'a> ClusterTarget<'a> {
             if let Step::Command { args, .. } = step
                 && args.starts_with(&["member".to_owned(), "add".to_owned()])
             {
-                let outcome = e2e::run(&mut self.command(args), "", self.folder()).unwrap();
+                let outcome = pintle_e2e::run(&mut self.command(args), "", self.folder()).unwrap();
                 // Before the output is masked, since it contains the new ID.
                 self.find_added_member();
                 outputs.push(self.show(args, &outcome));
@@ -197,8 +197,8 @@ impl<'a> ClusterTarget<'a> {
             ids.retain(|id| *id != 0);
             Some(ids)
         };
-        let ids =
-            e2e::wait_until(Duration::from_secs(60), || known(&self.cluster)).unwrap_or_default();
+        let ids = pintle_e2e::wait_until(Duration::from_secs(60), || known(&self.cluster))
+            .unwrap_or_default();
         for id in ids {
             if self.ids.get(&id).is_none_or(|name| name == "ADDED") {
                 self.ids.insert(id, "ADDED".to_owned());

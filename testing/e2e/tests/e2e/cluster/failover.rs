@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server, Status};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
-use proto::rpc;
+use pintle_e2e::{Cluster, GrpcClient, Server, Status};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use pintle_proto::rpc;
 
 use super::MAX_GAP;
 
@@ -35,7 +35,7 @@ fn members_that_restart_serve_without_waiting_for_one_that_hangs() {
     for at in 0..2 {
         let is_ready =
             || Some(cluster.member(at).log()).filter(|log| log.contains("ready to serve"));
-        let log = e2e::wait_until(TIMEOUT, is_ready).expect("the member serves");
+        let log = pintle_e2e::wait_until(TIMEOUT, is_ready).expect("the member serves");
         let (start, _) = log.split_once("ready to serve").unwrap();
         assert!(!start.contains("failed to get version"), "{start}");
     }
@@ -49,10 +49,10 @@ fn a_leader_that_steps_down_and_campaigns_is_replaced_before_the_election_timeou
     cluster.stop(0).unwrap();
     cluster.restart(0).unwrap();
     cluster.move_leader(0).unwrap();
-    let begun = e2e::now();
+    let begun = pintle_e2e::now();
     (1..3).for_each(|other| cluster.block(other, 0));
     cluster.wait_for_leader_among(&[1, 2]).unwrap();
-    assert!(e2e::now() - begun < MAX_GAP * 2, "the others have waited for their timeout");
+    assert!(pintle_e2e::now() - begun < MAX_GAP * 2, "the others have waited for their timeout");
 }
 
 fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)) {
@@ -60,11 +60,11 @@ fn assert_writes_resume(flags: &[&str], end_leader: impl Fn(&mut Cluster, usize)
     let flags = [flags, &["--unsafe-no-fsync"]].concat();
     let mut cluster = Cluster::start_with_stable_leader("failover", &[&pintle; 3], &flags).unwrap();
     let old = cluster.wait_for_leader().unwrap();
-    let begun = e2e::now();
+    let begun = pintle_e2e::now();
     end_leader(&mut cluster, old);
     let new = cluster.wait_for_leader().unwrap();
     cluster.call_until_ok(new, &PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
-    let gap = e2e::now() - begun;
+    let gap = pintle_e2e::now() - begun;
     assert!(gap < MAX_GAP, "no writes for {gap:?}");
 }
 
@@ -80,7 +80,7 @@ fn the_leader_stays_if_all_members_are_suspended() {
     let before = [0, 1, 2].map(|at| losses(&cluster, at));
     (0..3).for_each(|at| cluster.pause(at).unwrap());
     // This is longer than all election timeouts, and than the read timeout of the connections.
-    e2e::sleep(Duration::from_secs(6));
+    pintle_e2e::sleep(Duration::from_secs(6));
     (1..=3).for_each(|offset| cluster.resume((leader + offset) % 3).unwrap());
     (0..3).for_each(|at| drop(cluster.call(at, &put).unwrap()));
     assert_eq!([0, 1, 2].map(|at| losses(&cluster, at)), before);
@@ -101,14 +101,14 @@ fn a_member_that_stops_while_it_is_behind_still_delivers_the_missed_events() {
     cluster.isolate(2);
     cluster.call_until_ok(0, &PutRequest { key: "k".into(), ..PutRequest::default() }).unwrap();
     let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
-    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+    pintle_e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
     // Raft counts whole ticks of 100 ms, so it can miss its leader one tick before the election
     // timeout is over. The member only counts as cut off from the tick after that.
-    e2e::sleep(Duration::from_millis(300));
+    pintle_e2e::sleep(Duration::from_millis(300));
 
     cluster.member(2).stop_without_waiting().unwrap();
     let is_closed = || std::net::TcpStream::connect(address).err();
-    e2e::wait_until(TIMEOUT, is_closed).expect("new clients are refused");
+    pintle_e2e::wait_until(TIMEOUT, is_closed).expect("new clients are refused");
     cluster.heal();
     let watch = watch.as_mut().unwrap();
     let mut next = || cluster.runtime().block_on(watch.next::<WatchResponse>());
@@ -126,7 +126,7 @@ fn watches_that_require_a_leader_are_accepted_during_an_election() {
     cluster.kill(1).unwrap();
     cluster.kill(0).unwrap();
     let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
-    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+    pintle_e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
     watch_requiring_leader(&cluster, 2).unwrap();
 }
 
@@ -136,15 +136,18 @@ fn watches_that_require_a_leader_are_refused_after_an_election_timeout() {
     let mut cluster =
         Cluster::start("refused", &[&pintle; 3], &["--election-timeout=2000"]).unwrap();
     cluster.move_leader(0).unwrap();
-    let begun = e2e::now();
+    let begun = pintle_e2e::now();
     // The read shows that the member has a leader after `begun`.
-    cluster.call_until_ok(2, &e2e::all_keys(0)).unwrap();
+    cluster.call_until_ok(2, &pintle_e2e::all_keys(0)).unwrap();
     cluster.kill(1).unwrap();
     cluster.kill(0).unwrap();
-    let refused = e2e::wait_until(TIMEOUT, || watch_requiring_leader(&cluster, 2).err());
+    let refused = pintle_e2e::wait_until(TIMEOUT, || watch_requiring_leader(&cluster, 2).err());
     assert_eq!(refused.unwrap().message, "etcdserver: no leader");
     // Members round the time.
-    assert!(e2e::now() >= begun + Duration::from_millis(1990), "watches were refused too early");
+    assert!(
+        pintle_e2e::now() >= begun + Duration::from_millis(1990),
+        "watches were refused too early"
+    );
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn a_leader_that_has_lost_its_quorum_refuses_calls_that_require_a_leader_at_once
     cluster.move_leader(0).unwrap();
     cluster.isolate(0);
     let has_no_leader = || cluster.status(0).filter(|status| status.leader == 0);
-    e2e::wait_until(TIMEOUT, has_no_leader).expect("the leader steps down");
+    pintle_e2e::wait_until(TIMEOUT, has_no_leader).expect("the leader steps down");
     assert_eq!(watch_requiring_leader(&cluster, 0).unwrap_err().message, "etcdserver: no leader");
 }
 
@@ -166,7 +169,7 @@ fn a_put_that_requires_a_leader_is_refused_when_the_election_has_failed() {
     cluster.kill(1).unwrap();
     cluster.kill(0).unwrap();
     let has_no_leader = || cluster.status(2).filter(|status| status.leader == 0);
-    e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
+    pintle_e2e::wait_until(TIMEOUT, has_no_leader).expect("the member misses the leader");
     let refused = cluster.runtime().block_on(async {
         let grpc = GrpcClient::connect(cluster.member(2).address()).await.unwrap();
         let mut call = grpc.open_with(rpc::PUT.path, &[("hasleader", "true")]).await?;

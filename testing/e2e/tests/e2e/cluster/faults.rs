@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, Server};
+use pintle_e2e::{Cluster, Server};
 
 use super::load::Load;
 use super::{FLAGS, MAX_GAP};
@@ -12,7 +12,7 @@ use super::{FLAGS, MAX_GAP};
 fn three_members_survive_kill_9_of_each_in_turn() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("kill-each", &[&pintle; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster kill", 1) {
+    for seed in pintle_e2e::round_seeds("cluster kill", 1) {
         let load = Load::start(&cluster, seed);
         for member in 0..cluster.size() {
             load.wait_for_writes(30);
@@ -30,7 +30,7 @@ fn three_members_survive_kill_9_of_each_in_turn() {
 fn five_members_survive_the_loss_of_two() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("five", &[&pintle; 5], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster five", 1) {
+    for seed in pintle_e2e::round_seeds("cluster five", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         let leader = cluster.wait_for_leader().unwrap();
@@ -50,7 +50,7 @@ fn five_members_survive_the_loss_of_two() {
 fn a_leader_that_is_cut_off_serves_no_requests_and_rejoins() {
     let pintle = Server::pintle();
     let cluster = Cluster::start("cut-off", &[&pintle; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster cut off", 1) {
+    for seed in pintle_e2e::round_seeds("cluster cut off", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         let old = cluster.wait_for_leader().unwrap();
@@ -77,12 +77,12 @@ fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
     let other = (leader + 2) % cluster.size();
     cluster.add_flag(lagging, "--election-timeout=500");
     cluster.restart(lagging).unwrap();
-    let load = Load::start(&cluster, e2e::seed("cluster inbound cut"));
+    let load = Load::start(&cluster, pintle_e2e::seed("cluster inbound cut"));
     cluster.block(leader, lagging);
     cluster.block(other, lagging);
     // When it misses the leader, it asks the others for votes.
     let misses_leader = || cluster.status(lagging).filter(|status| status.leader == 0);
-    e2e::wait_until(Duration::from_secs(60), misses_leader).expect("it misses the leader");
+    pintle_e2e::wait_until(Duration::from_secs(60), misses_leader).expect("it misses the leader");
     crate::verdicts::assert_error(cluster.member(leader), &["is cut off from the leader"]);
     load.wait_for_writes(60);
     let during = cluster.status(leader).unwrap();
@@ -99,7 +99,7 @@ fn a_member_that_receives_nothing_does_not_disrupt_the_leader() {
 fn a_paused_leader_is_replaced_and_serves_no_stale_reads_later() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("paused-leader", &[&pintle; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster paused leader", 1) {
+    for seed in pintle_e2e::round_seeds("cluster paused leader", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         let old = cluster.wait_for_leader().unwrap();
@@ -118,7 +118,7 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_reads_later() {
 fn a_rolling_restart_needs_at_most_one_retry() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start_with_stable_leader("rolling", &[&pintle; 3], &[]).unwrap();
-    for seed in e2e::round_seeds("cluster rolling", 1) {
+    for seed in pintle_e2e::round_seeds("cluster rolling", 1) {
         let load = Load::start_with_timeout(&cluster, seed, MAX_GAP);
         for at in 0..cluster.size() {
             load.wait_for_writes(30);

@@ -3,10 +3,10 @@
 //! The long run has etcd's checks of changes, and prints the times until each member votes again:
 //! `PINTLE_MEGABYTES=100 cargo test --release -p pintle-e2e healing::all_members -- --nocapture`.
 
-use e2e::{ClientOptions, Cluster, Files, Server};
-use env::{Clock as _, RealClock};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest};
+use pintle_e2e::{ClientOptions, Cluster, Files, Server};
+use pintle_env::{Clock as _, RealClock};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType, HashRequest, PutRequest};
 
 use super::FLAGS;
 use super::sick_disks::{metric, wait_for_metric};
@@ -32,7 +32,8 @@ pub(super) fn put(cluster: &Cluster, key: &str, value: Vec<u8>) {
 
 #[track_caller]
 pub(super) fn wait_for_log(cluster: &Cluster, at: usize, text: &str) {
-    let found = e2e::wait_until(TIMEOUT, || cluster.member(at).log().contains(text).then_some(()));
+    let found =
+        pintle_e2e::wait_until(TIMEOUT, || cluster.member(at).log().contains(text).then_some(()));
     assert!(found.is_some(), "{}", cluster.member(at).log_tail());
 }
 
@@ -236,7 +237,7 @@ fn a_member_is_not_ready_to_rejoin_if_it_reaches_only_itself_at_the_urls_of_the_
     }
     // By now, the member has also seen that the others are back.
     wait_for_metric(&cluster, 2, CAN_REJOIN, 1);
-    e2e::sleep(std::time::Duration::from_secs(2));
+    pintle_e2e::sleep(std::time::Duration::from_secs(2));
     assert_eq!(metric(&cluster, 0, CAN_REJOIN), 0);
 }
 
@@ -335,7 +336,8 @@ fn a_replacement_goes_on_after_a_kill_at_each_step_with_a_separate_log() {
             cluster.restart_without_waiting(0).unwrap();
             // The reply to a change may have been lost with the last process.
             let has_passed = |log: String| log.contains(step) || log.contains("now serving peer");
-            e2e::wait_until(TIMEOUT, || has_passed(cluster.member(0).log()).then_some(())).unwrap();
+            pintle_e2e::wait_until(TIMEOUT, || has_passed(cluster.member(0).log()).then_some(()))
+                .unwrap();
             cluster.kill(0).unwrap();
             logs += &cluster.member(0).log();
         }
@@ -344,7 +346,8 @@ fn a_replacement_goes_on_after_a_kill_at_each_step_with_a_separate_log() {
     // On a slow machine, an earlier process may have finished before it was killed.
     let marker = cluster.member(0).data_dir().join("member/pintle/rejoin");
     assert_ne!(cluster.wait_until_voter(0).unwrap(), old_id);
-    e2e::wait_until(TIMEOUT, || (!marker.exists()).then_some(())).expect("the marker is deleted");
+    pintle_e2e::wait_until(TIMEOUT, || (!marker.exists()).then_some(()))
+        .expect("the marker is deleted");
     assert_whole(&cluster);
     assert!(wal_dir.exists());
 }

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::MemberAddRequest;
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::MemberAddRequest;
 
 use super::healing::{AT_ONCE, assert_exits, assert_whole, put, start, wait_for_log};
 
@@ -194,7 +194,7 @@ fn a_member_is_not_added_at_an_advertised_url_that_leads_to_a_copy() {
 #[test]
 fn a_strict_member_with_another_peer_url_exits_only_if_the_listed_one_does_not_reach_it() {
     let mut cluster = start("strict", 3, &["--strict-membership"]);
-    let url = format!("http://127.0.0.1:{}", testkit::free_port());
+    let url = format!("http://127.0.0.1:{}", pintle_testkit::free_port());
     cluster.check_equal_hashes().unwrap();
     cluster.stop(2).unwrap();
     cluster.add_flag(2, &format!("--initial-advertise-peer-urls={url}"));

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Cluster, Server, TempDir};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Cluster, Server, TempDir};
+use pintle_proto::etcdserverpb::PutRequest;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 use super::FLAGS;
@@ -23,14 +23,14 @@ use crate::verdicts::diagnose;
 #[ignore = "needs network namespaces"]
 fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
     let pintle = Server::pintle();
-    if !e2e::rerun_in_namespaces(
+    if !pintle_e2e::rerun_in_namespaces(
         "cluster::hosts::a_leader_cut_off_in_one_or_both_directions_is_replaced",
         &pintle,
     ) {
         return;
     }
     let cluster = Cluster::start_on_hosts("hosts-cut", &[&pintle; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster hosts cut", 1) {
+    for seed in pintle_e2e::round_seeds("cluster hosts cut", 1) {
         let load = Load::start(&cluster, seed);
         for (cut_outbound, cut_inbound) in [(true, true), (true, false), (false, true)] {
             load.wait_for_writes(20);
@@ -60,7 +60,7 @@ fn a_leader_cut_off_in_one_or_both_directions_is_replaced() {
 #[ignore = "needs network namespaces"]
 fn writes_continue_with_packet_loss_and_low_bandwidth() {
     let pintle = Server::pintle();
-    if !e2e::rerun_in_namespaces(
+    if !pintle_e2e::rerun_in_namespaces(
         "cluster::hosts::writes_continue_with_packet_loss_and_low_bandwidth",
         &pintle,
     ) {
@@ -68,7 +68,7 @@ fn writes_continue_with_packet_loss_and_low_bandwidth() {
     }
     let cluster = Cluster::start_on_hosts("hosts-links", &[&pintle; 3], &FLAGS).unwrap();
     let hosts = cluster.hosts().expect("the cluster was started on hosts");
-    for seed in e2e::round_seeds("cluster hosts links", 1) {
+    for seed in pintle_e2e::round_seeds("cluster hosts links", 1) {
         let load = Load::start(&cluster, seed);
         for from in 0..cluster.size() {
             for to in (0..cluster.size()).filter(|to| *to != from) {
@@ -92,13 +92,16 @@ fn writes_continue_with_packet_loss_and_low_bandwidth() {
 #[ignore = "needs netem"]
 fn writes_continue_with_delayed_packets() {
     let pintle = Server::pintle();
-    if !e2e::rerun_in_namespaces("cluster::hosts::writes_continue_with_delayed_packets", &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(
+        "cluster::hosts::writes_continue_with_delayed_packets",
+        &pintle,
+    ) {
         return;
     }
-    testkit::require("netem", has_netem());
+    pintle_testkit::require("netem", has_netem());
     let cluster = Cluster::start_on_hosts("hosts-delay", &[&pintle; 3], &FLAGS).unwrap();
     let hosts = cluster.hosts().expect("the cluster was started on hosts");
-    for seed in e2e::round_seeds("cluster hosts delay", 1) {
+    for seed in pintle_e2e::round_seeds("cluster hosts delay", 1) {
         let load = Load::start(&cluster, seed);
         for at in 0..cluster.size() {
             hosts.delay_packets(at, Duration::from_millis(20)).unwrap();
@@ -122,7 +125,7 @@ fn has_netem() -> bool {
 #[ignore = "needs network namespaces"]
 fn five_members_survive_random_network_faults() {
     let pintle = Server::pintle();
-    if !e2e::rerun_in_namespaces(
+    if !pintle_e2e::rerun_in_namespaces(
         "cluster::hosts::five_members_survive_random_network_faults",
         &pintle,
     ) {
@@ -130,7 +133,7 @@ fn five_members_survive_random_network_faults() {
     }
     let mut cluster =
         Cluster::start_on_hosts("hosts-faults", &[&pintle; 5], &SNAPSHOT_FLAGS).unwrap();
-    for seed in e2e::round_seeds("random network faults", 1) {
+    for seed in pintle_e2e::round_seeds("random network faults", 1) {
         FaultInjector::new(&mut cluster, seed, &HOST_FAULTS).run(5);
         cluster.check_equal_hashes().unwrap();
     }
@@ -141,7 +144,7 @@ fn five_members_survive_random_network_faults() {
 fn a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room() {
     let pintle = Server::pintle();
     let name = "a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room";
-    if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
         return;
     }
     let mut cluster = Cluster::start_on_hosts("hosts-full", &[&pintle; 3], &FLAGS).unwrap();
@@ -149,7 +152,7 @@ fn a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room() {
     cluster.stop(full).unwrap();
     cluster.move_to_small_disk(full, 400).unwrap();
     cluster.restart(full).unwrap();
-    for seed in e2e::round_seeds("cluster hosts full", 1) {
+    for seed in pintle_e2e::round_seeds("cluster hosts full", 1) {
         cluster.move_leader(full).unwrap();
         let filler = cluster.member(full).data_dir().join("filler");
         fill_up(&filler);
@@ -174,8 +177,10 @@ fn a_leader_with_a_full_disk_exits_and_restarts_when_there_is_room() {
 fn a_member_warns_before_its_disk_is_full() {
     const LOW: &str = "pintle_disk_space_low";
     let pintle = Server::pintle();
-    if !e2e::rerun_in_namespaces("cluster::hosts::a_member_warns_before_its_disk_is_full", &pintle)
-    {
+    if !pintle_e2e::rerun_in_namespaces(
+        "cluster::hosts::a_member_warns_before_its_disk_is_full",
+        &pintle,
+    ) {
         return;
     }
     let mut cluster = Cluster::start_on_hosts("hosts-space", &[&pintle], &FLAGS).unwrap();
@@ -197,7 +202,7 @@ fn a_member_warns_before_its_disk_is_full() {
     cluster.add_flag(0, "--disk-space-warning=false");
     cluster.restart(0).unwrap();
     let available = || metric(&cluster, 0, "pintle_disk_available_bytes");
-    e2e::wait_until(crate::timing::TIMEOUT, || (available() > 0).then_some(())).unwrap();
+    pintle_e2e::wait_until(crate::timing::TIMEOUT, || (available() > 0).then_some(())).unwrap();
     assert_eq!(metric(&cluster, 0, LOW), 0);
 }
 
@@ -218,7 +223,7 @@ fn write_until_exit(cluster: &mut Cluster, full: usize) -> usize {
     let value = vec![b'x'; 1 << 20];
     let put = PutRequest { key: "big".into(), value: value.into(), ..PutRequest::default() };
     let mut acknowledged = 0;
-    let ended = e2e::wait_until(Duration::from_secs(120), || {
+    let ended = pintle_e2e::wait_until(Duration::from_secs(120), || {
         for at in (0..cluster.size()).filter(|at| *at != full) {
             acknowledged += usize::from(cluster.call(at, &put).is_ok());
         }
@@ -273,7 +278,7 @@ fn peer_connections(cluster: &Cluster, at: usize) -> (BTreeSet<Ipv4Addr>, usize)
 fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let test = "cluster::hosts::a_member_dials_from_its_advertised_address_with_the_feature_gate";
-    if !e2e::rerun_in_namespaces(test, &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
         return;
     }
     let servers = [&pintle, &etcd, &pintle];
@@ -289,7 +294,7 @@ fn a_member_dials_from_its_advertised_address_with_the_feature_gate() {
         cluster.restart(at).unwrap();
     }
     for (at, expected) in expected.into_iter().enumerate() {
-        let reached = e2e::wait_until(Duration::from_secs(90), || {
+        let reached = pintle_e2e::wait_until(Duration::from_secs(90), || {
             let (sources, reached) = peer_connections(&cluster, at);
             (reached == 2).then_some(sources)
         });
@@ -332,12 +337,13 @@ fn issue_peer_certificate(dir: &TempDir, names: &[&str]) {
 #[ignore = "needs network namespaces"]
 fn names_in_the_hosts_file_work_while_ipv6_and_the_name_server_are_silent() {
     let name = "names_in_the_hosts_file_work_while_ipv6_and_the_name_server_are_silent";
-    if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &Server::pintle()) {
+    if !pintle_e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &Server::pintle()) {
         return;
     }
     let mut processes = Processes::new("silent", &[]);
     let dir = processes.dir.path();
-    let output = e2e::run(Command::new("sh").args(["-c", SILENT_IPV6]).current_dir(dir), "", dir);
+    let output =
+        pintle_e2e::run(Command::new("sh").args(["-c", SILENT_IPV6]).current_dir(dir), "", dir);
     assert_eq!(output.as_ref().unwrap().code, 0, "{output:?}");
     let _name_server = UdpSocket::bind("127.0.0.1:53").unwrap();
     issue_peer_certificate(&processes.dir, &["public.test", "node.test"]);
@@ -358,13 +364,13 @@ const SHARED_NAMES: &str = "set -e
 fn a_member_joins_by_a_name_that_has_its_own_address_too() {
     let (pintle, name) =
         (Server::pintle(), "a_member_joins_by_a_name_that_has_its_own_address_too");
-    if !e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(&format!("cluster::hosts::{name}"), &pintle) {
         return;
     }
     let dir = TempDir::new("one-name");
     let mut script = Command::new("sh");
     let output =
-        e2e::run(script.args(["-c", SHARED_NAMES]).current_dir(dir.path()), "", dir.path());
+        pintle_e2e::run(script.args(["-c", SHARED_NAMES]).current_dir(dir.path()), "", dir.path());
     assert_eq!(output.as_ref().unwrap().code, 0, "{output:?}");
     let joins = ["", "--join=http://peers.test:2380", "--join=http://clients.test:2379"];
     let mut members = Vec::new();
@@ -377,9 +383,13 @@ fn a_member_joins_by_a_name_that_has_its_own_address_too() {
         );
         let mut command = Command::new(&pintle.path);
         command.env_clear().current_dir(dir.path()).args(flags.split_whitespace());
-        let member = e2e::RunningCommand::start(&mut command, "", dir.path()).unwrap();
+        let member = pintle_e2e::RunningCommand::start(&mut command, "", dir.path()).unwrap();
         let is_ready = || member.stderr().contains("successfully notified").then_some(());
-        assert!(e2e::wait_until(crate::timing::TIMEOUT, is_ready).is_some(), "{}", member.stderr());
+        assert!(
+            pintle_e2e::wait_until(crate::timing::TIMEOUT, is_ready).is_some(),
+            "{}",
+            member.stderr()
+        );
         members.push(member);
     }
 }

@@ -3,8 +3,8 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use e2e::{Cluster, CommandOutput, Server};
-use proto::etcdserverpb::RangeRequest;
+use pintle_e2e::{Cluster, CommandOutput, Server};
+use pintle_proto::etcdserverpb::RangeRequest;
 
 use super::FLAGS;
 use super::healing::{AT_ONCE, CAN_REJOIN, assert_exits, assert_whole, put, start, wait_for_log};
@@ -17,7 +17,7 @@ const QUICK_PASSWORDS: &str = "--bcrypt-cost=4";
 fn ctl(cluster: &Cluster, at: usize, arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     command.args(["ctl", "--command-timeout=60s", "--endpoints", &cluster.member(at).endpoint()]);
-    let output = e2e::run(command.args(arguments), "", cluster.temp_dir().path()).unwrap();
+    let output = pintle_e2e::run(command.args(arguments), "", cluster.temp_dir().path()).unwrap();
     assert_eq!(output.code, 0, "{output:?}");
     output
 }
@@ -99,7 +99,7 @@ fn machines_beyond_max_voters_stay_ready_learners_also_during_a_replacement() {
     let url = cluster.peer_url(0).to_owned();
     (0..3).for_each(|_| _ = cluster.join_member(&url, &[]).unwrap());
     let is_ready = |at| cluster.member(at).get("/readyz").is_ok_and(|(code, _)| code == 200);
-    e2e::wait_until(TIMEOUT, || (3..6).all(is_ready).then_some(())).expect("all are ready");
+    pintle_e2e::wait_until(TIMEOUT, || (3..6).all(is_ready).then_some(())).expect("all are ready");
     let learners = |cluster: &Cluster| -> Vec<_> {
         (0..6).filter(|at| cluster.status(*at).unwrap().is_learner).collect()
     };
@@ -141,7 +141,7 @@ fn a_learner_whose_disk_does_not_sync_is_not_promoted_in_an_idle_cluster() {
     let url = cluster.peer_url(0).to_owned();
     let learner = cluster.join_member(&url, &[]).unwrap();
     wait_for_log(&cluster, learner, "ready to serve client requests");
-    cluster.stall_syncs(learner, e2e::Files::Log);
+    cluster.stall_syncs(learner, pintle_e2e::Files::Log);
     wait_for_log(&cluster, learner, "does not sync new entries");
     put(&cluster, "key", vec![]);
     cluster.heal_syncs(learner);
@@ -162,7 +162,7 @@ fn a_twin_is_refused_and_one_of_two_waits_with_more_time_from_systemd() {
     for option in ["--listen-peer-urls", "--listen-client-urls", "--advertise-client-urls"] {
         twin.args([option, "http://127.0.0.1:0"]);
     }
-    let refused = e2e::run(&mut twin, "", &dir).unwrap();
+    let refused = pintle_e2e::run(&mut twin, "", &dir).unwrap();
     assert!(refused.code == 1 && refused.stderr.contains("another process"), "{refused:?}");
     assert_eq!(cluster.list_members().unwrap(), members);
 
@@ -255,7 +255,8 @@ fn a_url_of_join_gets_the_password_only_if_it_leads_to_the_own_cluster() {
     cluster.stop(0).unwrap();
     cluster.restart_without_waiting(0).unwrap();
     wait_for_log(&cluster, 0, "ready to serve client requests");
-    e2e::wait_until(TIMEOUT, || (calls("AuthStatus") >= 3).then_some(())).expect("it asks again");
+    pintle_e2e::wait_until(TIMEOUT, || (calls("AuthStatus") >= 3).then_some(()))
+        .expect("it asks again");
     wait_for_metric(&cluster, 0, CAN_REJOIN, 0);
     assert_eq!(calls("Authenticate"), 0);
     drop(other);

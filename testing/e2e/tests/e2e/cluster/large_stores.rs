@@ -1,7 +1,7 @@
 //! The mechanisms for large stores, turned on for small ones, in a cluster with etcd.
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::{AlarmRequest, CompactionRequest, DeleteRangeRequest};
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::{AlarmRequest, CompactionRequest, DeleteRangeRequest};
 
 use super::healing::{put, wait_for_log};
 use super::sick_disks::metric;
@@ -22,7 +22,7 @@ fn wait_for_hash_check(cluster: &Cluster) {
     let checks_of = |at| cluster.member(at).log().matches("finished peer corruption check").count();
     let checks = || (0..3).map(checks_of).sum::<usize>();
     let before = checks();
-    assert!(e2e::wait_until(TIMEOUT, || (checks() >= before + 2).then_some(())).is_some());
+    assert!(pintle_e2e::wait_until(TIMEOUT, || (checks() >= before + 2).then_some(())).is_some());
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn members_return_without_a_snapshot_and_compactions_raise_no_alarm() {
     assert_eq!(cluster.call_until_ok(0, &AlarmRequest::default()).unwrap().alarms, []);
     let hashes = [0, 2].map(|at| {
         cluster.stop(at).unwrap();
-        let mut command = std::process::Command::new(e2e::etcd_binary("etcdutl"));
+        let mut command = std::process::Command::new(pintle_e2e::etcd_binary("etcdutl"));
         command.arg("hashkv").arg(cluster.member(at).data_dir().join("member/snap/db"));
-        e2e::run(&mut command, "", cluster.temp_dir().path()).unwrap().stdout
+        pintle_e2e::run(&mut command, "", cluster.temp_dir().path()).unwrap().stdout
     });
     assert!(!hashes[0].is_empty() && hashes[0] == hashes[1], "{hashes:?}");
     check_with_etcd_tools(&cluster.member(0).data_dir(), cluster.temp_dir().path(), "compacted");

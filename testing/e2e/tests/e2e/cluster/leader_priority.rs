@@ -4,9 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use e2e::{ClientOptions, Cluster, Files, Server};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RangeRequest, StatusRequest};
+use pintle_e2e::{ClientOptions, Cluster, Files, Server};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::{
+    AlarmRequest, AlarmType, PutRequest, RangeRequest, StatusRequest,
+};
 
 use super::FLAGS;
 use super::sick_disks::{cut, metric};
@@ -26,7 +28,7 @@ fn start_with_low_first(name: &str, others: &Server) -> Cluster {
 
 /// Waits until the first member has handed over for a priority. Returns the next leader.
 fn wait_for_transfer(cluster: &Cluster) -> usize {
-    let leader = e2e::wait_until(TIMEOUT * 2, || {
+    let leader = pintle_e2e::wait_until(TIMEOUT * 2, || {
         let leader = cluster.wait_for_leader().unwrap();
         if leader != 0 && metric(cluster, 0, TRANSFERS) == 0 {
             // A busy machine has caused an election.
@@ -83,7 +85,7 @@ fn a_preferred_member_that_reaches_only_the_leader_is_passed_over() {
     cut(&cluster, 1, 2);
     cluster.restart(2).unwrap();
     let has_warned = || cluster.member(0).log().contains("it does not reach the member");
-    let warned = e2e::wait_until(TIMEOUT, || has_warned().then_some(()));
+    let warned = pintle_e2e::wait_until(TIMEOUT, || has_warned().then_some(()));
     assert!(warned.is_some(), "{}", cluster.member(0).log_tail());
     assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
 }
@@ -104,7 +106,7 @@ fn a_member_that_has_handed_over_for_its_disk_declines_the_leadership() {
     cluster.move_leader(0).unwrap();
     let _writes = cluster.start_client(ClientOptions::default()).unwrap();
     cluster.slow_syncs(0, Files::Log, Duration::from_millis(600));
-    let declines = e2e::wait_until(TIMEOUT, || {
+    let declines = pintle_e2e::wait_until(TIMEOUT, || {
         // In this order, a transfer between the two questions is not taken for an election.
         let leader = cluster.wait_for_leader().unwrap();
         if peer_status(&cluster, 0).contains(r#""declines-leadership":true"#) {

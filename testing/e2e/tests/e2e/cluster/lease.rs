@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server, reply_within};
-use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
+use pintle_e2e::{Cluster, GrpcClient, Server, reply_within};
+use pintle_proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 
 use super::FLAGS;
 
@@ -49,11 +49,12 @@ fn outlive_leader(fail: MemberAction, repair: MemberAction) {
     let successor = cluster.wait_for_leader().unwrap();
     abandoned.iter().for_each(tokio::task::JoinHandle::abort);
     let has_expired = || (!exists(&cluster, successor, "abandoned")).then_some(());
-    e2e::wait_until(Duration::from_secs(120), has_expired).expect("an abandoned lease expires");
+    pintle_e2e::wait_until(Duration::from_secs(120), has_expired)
+        .expect("an abandoned lease expires");
 
     repair(&mut cluster, leader).unwrap();
     cluster.wait_for_leader().unwrap();
-    e2e::sleep(EXPIRY_CHECKS);
+    pintle_e2e::sleep(EXPIRY_CHECKS);
     assert!(exists(&cluster, leader, "renewed"), "a renewed lease has expired");
     cluster.check_equal_hashes().unwrap();
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use e2e::{GrpcClient, Status, now, reply_within};
-use env::Random;
-use proto::Rpc;
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
-use sim::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request};
+use pintle_e2e::{GrpcClient, Status, now, reply_within};
+use pintle_env::Random;
+use pintle_proto::Rpc;
+use pintle_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+use pintle_sim::{Answer, LeaseRecord, LeaseResponse, Operation, Outcome, Request};
 
 use super::load::{SharedState, TIMEOUT, now_nanos};
 

@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Cluster, GrpcClient, Status};
-use env::Random;
-use proto::Rpc;
-use proto::etcdserverpb::{
+use pintle_e2e::{Cluster, GrpcClient, Status};
+use pintle_env::Random;
+use pintle_proto::Rpc;
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, compare,
     request_op,
 };
-use sim::{
+use pintle_sim::{
     Answer, History, LeaseRecord, LeaseTolerance, Operation, Outcome, Replay, Request,
     RuleViolation, Watcher,
 };
@@ -116,9 +116,10 @@ impl Load {
     /// Like [`Load::start`], with another time limit of reads and writes. A test that counts failed
     /// requests needs one that a busy machine does not reach.
     pub(crate) fn start_with_timeout(cluster: &Cluster, seed: u64, timeout: Duration) -> Self {
-        let read = |at| cluster.call(at, &e2e::all_keys(0)).ok();
-        let reply =
-            e2e::wait_until(RECOVERY_TIMEOUT, || cluster.running().into_iter().find_map(read));
+        let read = |at| cluster.call(at, &pintle_e2e::all_keys(0)).ok();
+        let reply = pintle_e2e::wait_until(RECOVERY_TIMEOUT, || {
+            cluster.running().into_iter().find_map(read)
+        });
         let reply = reply.expect("a member answers before the load");
         let shared = Arc::new(SharedState {
             is_stopped: AtomicBool::new(false),
@@ -175,13 +176,13 @@ impl Load {
     pub(crate) fn wait_for_writes(&self, writes: usize) {
         let wanted = self.acknowledged() + writes;
         let enough = || (self.acknowledged() >= wanted).then_some(());
-        let done = e2e::wait_until(Duration::from_secs(180), enough);
+        let done = pintle_e2e::wait_until(Duration::from_secs(180), enough);
         assert!(done.is_some(), "no {writes} writes were acknowledged within three minutes");
     }
 
     /// Makes a serializable read at a member, and returns it as if it had been a linearizable one.
     pub(crate) fn read_locally_as_linearizable(&self, cluster: &Cluster, at: usize) -> Operation {
-        let all = e2e::all_keys(0);
+        let all = pintle_e2e::all_keys(0);
         let called = now_nanos();
         let reply = cluster.call(at, &RangeRequest { serializable: true, ..all.clone() }).unwrap();
         let outcome = Outcome::Answered { returned: now_nanos(), answer: reply.into() };
@@ -226,7 +227,7 @@ impl Load {
 /// Reads all keys from a member. A read fails if the member loses its leader meanwhile, and is then
 /// repeated.
 fn read_all(cluster: &Cluster, at: usize) -> Operation {
-    let all = e2e::all_keys(0);
+    let all = pintle_e2e::all_keys(0);
     let read = || {
         let called = now_nanos();
         let answer = cluster.call(at, &all).ok()?.into();
@@ -234,7 +235,7 @@ fn read_all(cluster: &Cluster, at: usize) -> Operation {
         let (client, request) = (CLIENTS + at as u64, Request::Range(all.clone()));
         Some(Operation { client, called, request, outcome })
     };
-    let done = e2e::wait_until(RECOVERY_TIMEOUT, read);
+    let done = pintle_e2e::wait_until(RECOVERY_TIMEOUT, read);
     done.unwrap_or_else(|| panic!("m{at} does not answer: {:?}", cluster.call(at, &all)))
 }
 
@@ -284,11 +285,11 @@ impl LoadResult {
 
     /// Returns the first violation in the history.
     pub(crate) fn verify(&self) -> Result<Replay, RuleViolation> {
-        let replay = sim::check_linearizable(&self.history)?;
+        let replay = pintle_sim::check_linearizable(&self.history)?;
         for watcher in &self.watchers {
-            sim::check_watch(watcher, &replay, Some(replay.revision))?;
+            pintle_sim::check_watch(watcher, &replay, Some(replay.revision))?;
         }
-        sim::check_leases(&self.leases, LEASE_TOLERANCE)?;
+        pintle_sim::check_leases(&self.leases, LEASE_TOLERANCE)?;
         Ok(replay)
     }
 
@@ -405,7 +406,7 @@ impl Client {
             25..35 => {
                 Request::Range(RangeRequest { key, serializable: true, ..RangeRequest::default() })
             }
-            35..40 => Request::Range(e2e::all_keys(0)),
+            35..40 => Request::Range(pintle_e2e::all_keys(0)),
             40..70 => Request::Put(self.next_put(key)),
             70..95 => Request::Txn(self.next_txn(key)),
             _ => Request::DeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() }),
@@ -485,5 +486,5 @@ fn addresses(cluster: &Cluster) -> Vec<SocketAddr> {
 
 /// Returns the current time in the unit of the history.
 pub(crate) fn now_nanos() -> u64 {
-    u64::try_from(e2e::now().as_nanos()).expect("the time fits into 64 bits")
+    u64::try_from(pintle_e2e::now().as_nanos()).expect("the time fits into 64 bits")
 }

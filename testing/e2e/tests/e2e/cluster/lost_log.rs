@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use crate::verdicts::{assert_can_start, assert_error};
 
@@ -27,7 +27,7 @@ fn a_member_on_an_old_copy_of_its_data_reports_its_lost_log() {
     cluster.restart(restored).unwrap();
 
     let get = |at: usize, path| cluster.member(at).get(path).unwrap();
-    let reported = e2e::wait_until(Duration::from_secs(60), || {
+    let reported = pintle_e2e::wait_until(Duration::from_secs(60), || {
         let (code, checks) = get(restored, "/readyz");
         (code == 503).then_some(checks)
     });

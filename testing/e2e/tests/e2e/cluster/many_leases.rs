@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use e2e::{Call, Cluster, GrpcClient, Server, Status, reply_within};
-use proto::etcdserverpb::{
+use pintle_e2e::{Call, Cluster, GrpcClient, Server, Status, reply_within};
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The indexes of the members. The client uses the first one.
@@ -34,7 +34,8 @@ fn renewals_run_concurrently_and_follow_the_leader_whether_pintle_or_etcd_leads(
     cluster.delay(FAR, NEAR, Duration::from_secs(3600));
     let before = renewals_metric(&cluster);
     let call = leases.send_renewals(&cluster);
-    let arrived = e2e::wait_until(TIMEOUT, || (renewals_metric(&cluster) != before).then_some(()));
+    let arrived =
+        pintle_e2e::wait_until(TIMEOUT, || (renewals_metric(&cluster) != before).then_some(()));
     arrived.expect("the renewals reach the leader");
     cluster.move_leader(ETCD).unwrap();
     assert_eq!(leases.count_lost(&cluster, call), Ok(0));
@@ -61,7 +62,8 @@ fn a_leader_that_stops_half_way_through_the_ttl_does_not_shorten_the_renewals_of
     cluster.move_leader(ETCD).unwrap();
     let renewed = leases.keep(&cluster, renewed + TTL);
     leases.assert_all_exist_until(&cluster, renewed + TTL);
-    e2e::wait_until(TTL * 10, || (count(&cluster) == 0).then_some(())).expect("the leases expire");
+    pintle_e2e::wait_until(TTL * 10, || (count(&cluster) == 0).then_some(()))
+        .expect("the leases expire");
 }
 
 struct Leases {
@@ -109,13 +111,16 @@ impl Leases {
     /// Renews all leases, and returns the time before the first request. After `promised`, the end
     /// of the previous renewal, leases may be missing, and are granted.
     fn keep(&self, cluster: &Cluster, promised: Duration) -> Duration {
-        let renewed = e2e::wait_until(TIMEOUT, || {
-            if e2e::now() >= promised {
+        let renewed = pintle_e2e::wait_until(TIMEOUT, || {
+            if pintle_e2e::now() >= promised {
                 self.grant_missing(cluster).ok()?;
             }
-            let sent = e2e::now();
+            let sent = pintle_e2e::now();
             let lost = self.count_lost(cluster, self.send_renewals(cluster)).ok()?;
-            assert!(lost == 0 || e2e::now() >= promised, "{lost} leases have ended too early");
+            assert!(
+                lost == 0 || pintle_e2e::now() >= promised,
+                "{lost} leases have ended too early"
+            );
             (lost == 0).then_some(sent)
         });
         renewed.expect("all leases are renewed")
@@ -124,9 +129,9 @@ impl Leases {
     fn assert_all_exist_until(&self, cluster: &Cluster, end: Duration) {
         loop {
             let found = count(cluster);
-            let Some(left) = end.checked_sub(e2e::now()) else { return };
+            let Some(left) = end.checked_sub(pintle_e2e::now()) else { return };
             assert_eq!(found, self.ids.clone().count(), "leases have ended {left:?} too early");
-            e2e::sleep(Duration::from_millis(100));
+            pintle_e2e::sleep(Duration::from_millis(100));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Members join, catch up, are promoted and are removed under load.
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::{MemberRemoveRequest, MoveLeaderRequest, PutRequest};
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::{MemberRemoveRequest, MoveLeaderRequest, PutRequest};
 
 use super::load::Load;
 use super::{FLAGS, MAX_GAP};
@@ -16,7 +16,7 @@ fn a_learner_joins_is_promoted_and_replaces_the_leader() {
     let pintle = Server::pintle();
     let mut cluster =
         Cluster::start_with_stable_leader("replace", &[&pintle; 3], &TIMED_FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster replace", 1) {
+    for seed in pintle_e2e::round_seeds("cluster replace", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         let new = cluster.add_member(&pintle, true).unwrap();
@@ -65,7 +65,7 @@ fn a_member_that_removes_itself_gets_a_reply() {
 fn a_cluster_starts_without_its_last_member() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start_with_last_delayed("late", &[&pintle; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster late", 1) {
+    for seed in pintle_e2e::round_seeds("cluster late", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(60);
         load.finish(&cluster).check("a member starts late");
@@ -85,7 +85,7 @@ fn a_member_far_behind_catches_up_from_a_snapshot() {
     let lagging = cluster.size() - 1;
     // This member writes no snapshots itself, so any that it has was received.
     cluster.add_flag(lagging, "--snapshot-count=1000000");
-    for seed in e2e::round_seeds("cluster lagging member", 1) {
+    for seed in pintle_e2e::round_seeds("cluster lagging member", 1) {
         let load = Load::start(&cluster, seed);
         cluster.kill(lagging).unwrap();
         super::wait_until_the_leader_drops_entries(&cluster);
@@ -126,7 +126,7 @@ fn a_wiped_member_does_not_start_until_it_is_added_again() {
     let wiped = 1;
     // After a linearizable read, the others know that this member has started.
     for at in [0, 2] {
-        cluster.call(at, &e2e::all_keys(0)).unwrap();
+        cluster.call(at, &pintle_e2e::all_keys(0)).unwrap();
     }
     cluster.kill(wiped).unwrap();
     cluster.wipe(wiped).unwrap();
@@ -155,7 +155,7 @@ pub(crate) fn newest_snapshot(cluster: &Cluster, at: usize) -> Option<String> {
 fn leadership_moves_under_load() {
     let pintle = Server::pintle();
     let cluster = Cluster::start_with_stable_leader("move", &[&pintle; 3], &TIMED_FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster move", 1) {
+    for seed in pintle_e2e::round_seeds("cluster move", 1) {
         let load = Load::start_with_timeout(&cluster, seed, MAX_GAP);
         for to in [0, 1, 2, 0] {
             cluster.move_leader(to).unwrap();

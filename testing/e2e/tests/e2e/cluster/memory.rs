@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Client, Cluster, Server};
-use env::Random;
-use proto::etcdserverpb::{CompactionRequest, PutRequest};
+use pintle_e2e::{Client, Cluster, Server};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::{CompactionRequest, PutRequest};
 
 const VALUE_BYTES: usize = 32 << 10;
 const WRITES_PER_ROUND: usize = 400;
@@ -29,11 +29,11 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
         Cluster::start_with_stable_leader("log-bounds", &[&pintle; 3], &flags).unwrap();
     let down = 2;
     cluster.kill(down).unwrap();
-    let mut random = Random::new(e2e::seed("cluster memory"));
+    let mut random = Random::new(pintle_e2e::seed("cluster memory"));
     // The first round allocates memory that members need once.
     write_and_compact(&cluster, &mut random);
     let before = resident_bytes(&cluster);
-    let rounds = e2e::rounds(5) as usize;
+    let rounds = pintle_e2e::rounds(5) as usize;
     for _ in 0..rounds {
         write_and_compact(&cluster, &mut random);
     }
@@ -46,7 +46,7 @@ fn memory_and_log_stay_bounded_while_a_member_is_down() {
     }
     for at in cluster.running() {
         // Old segments are removed every 30 seconds.
-        let is_bounded = e2e::wait_until(Duration::from_secs(120), || {
+        let is_bounded = pintle_e2e::wait_until(Duration::from_secs(120), || {
             (segments(&cluster, at) <= SEGMENTS).then_some(())
         });
         assert!(is_bounded.is_some(), "m{at} keeps {} segments of the log", segments(&cluster, at));

@@ -1,7 +1,7 @@
 //! Clusters with members of both etcd and pintle.
 
-use e2e::{Cluster, Server};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Cluster, Server};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::FLAGS;
 use super::load::Load;
@@ -14,7 +14,7 @@ const RECONFIG_FLAGS: [&str; 3] = [FLAGS[0], FLAGS[1], "--strict-reconfig-check=
 fn etcd_members_are_replaced_by_pintle_and_back() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let mut cluster = Cluster::start("replace-etcd", &[&etcd; 3], &RECONFIG_FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster replaced by pintle", 1) {
+    for seed in pintle_e2e::round_seeds("cluster replaced by pintle", 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         for server in [&pintle, &etcd] {
@@ -47,7 +47,7 @@ fn pintle_joins_and_leaves_a_cluster_of_etcd_3_5() {
 fn join_and_leave(what: &'static str, etcd: &Server) {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start(etcd.name, &[etcd; 3], &RECONFIG_FLAGS).unwrap();
-    for seed in e2e::round_seeds(what, 1) {
+    for seed in pintle_e2e::round_seeds(what, 1) {
         let load = Load::start(&cluster, seed);
         load.wait_for_writes(30);
         for server in [&pintle, etcd] {
@@ -89,7 +89,7 @@ fn replace_one(cluster: &mut Cluster, server: &Server, load: &Load) {
 fn members_switch_programs_on_the_same_data_directory() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let mut cluster = Cluster::start("in-place", &[&etcd; 3], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster in place", 1) {
+    for seed in pintle_e2e::round_seeds("cluster in place", 1) {
         let load = Load::start(&cluster, seed);
         for server in [&pintle, &etcd] {
             for at in 0..cluster.size() {
@@ -142,7 +142,7 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
     cluster.stop(leader).unwrap();
     cluster.restart(leader).unwrap();
     cluster.move_leader(leader).unwrap();
-    for seed in e2e::round_seeds(what, 1) {
+    for seed in pintle_e2e::round_seeds(what, 1) {
         let load = Load::start(&cluster, seed);
         cluster.remove(wiped).unwrap();
         cluster.wait_for_exit(wiped).unwrap();
@@ -170,7 +170,7 @@ fn snapshot_to_wiped_member(what: &'static str, etcd: &Server) {
 fn pintle_and_etcd_alternate_as_leader() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let cluster = Cluster::start("alternate", &[&pintle, &etcd, &pintle], &FLAGS).unwrap();
-    for seed in e2e::round_seeds("cluster with alternating leaders", 1) {
+    for seed in pintle_e2e::round_seeds("cluster with alternating leaders", 1) {
         let load = Load::start(&cluster, seed);
         for to in [1, 0, 1, 2] {
             cluster.move_leader(to).unwrap();

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Cluster, GrpcClient, Server, Status};
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::downgrade_request::DowngradeAction;
-use proto::etcdserverpb::{
+use pintle_e2e::{Cluster, GrpcClient, Server, Status};
+use pintle_proto::etcdserverpb::alarm_request::AlarmAction;
+use pintle_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use pintle_proto::etcdserverpb::{
     AlarmRequest, AuthDisableRequest, AuthEnableRequest, AuthRoleListRequest, AuthStatusRequest,
     AuthUserAddRequest, AuthUserListRequest, AuthenticateRequest, CompactionRequest,
     DefragmentRequest, DeleteRangeRequest, DowngradeRequest, HashKvRequest, HashRequest,
@@ -17,11 +17,11 @@ use proto::etcdserverpb::{
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     SnapshotRequest, StatusRequest, TxnRequest,
 };
-use proto::v3electionpb::{
+use pintle_proto::v3electionpb::{
     CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest,
 };
-use proto::v3lockpb::{LockRequest, UnlockRequest};
-use proto::{Message, Rpc, rpc};
+use pintle_proto::v3lockpb::{LockRequest, UnlockRequest};
+use pintle_proto::{Message, Rpc, rpc};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -105,18 +105,20 @@ fn answers_without_quorum(server: &Server) -> Vec<String> {
     cluster.call(leader, &grant).unwrap();
     let survivor = (leader + 1) % 3;
     // The survivor has the lease after this read.
-    cluster.call_until_ok(survivor, &e2e::all_keys(0)).unwrap();
+    cluster.call_until_ok(survivor, &pintle_e2e::all_keys(0)).unwrap();
     cluster.check_equal_hashes().unwrap();
     // etcd raises it some seconds after the start.
     let has_current_storage =
         || cluster.status(survivor).filter(|status| status.storage_version == "3.7.0");
-    e2e::wait_until(Duration::from_secs(60), has_current_storage).expect("the storage is current");
+    pintle_e2e::wait_until(Duration::from_secs(60), has_current_storage)
+        .expect("the storage is current");
     let ids = [cluster.id(survivor).unwrap(), cluster.id(leader).unwrap()];
     for at in (0..3).filter(|at| *at != survivor) {
         cluster.kill(at).unwrap();
     }
     let has_no_leader = || cluster.status(survivor).filter(|status| status.leader == 0);
-    e2e::wait_until(Duration::from_secs(60), has_no_leader).expect("the member has no leader");
+    pintle_e2e::wait_until(Duration::from_secs(60), has_no_leader)
+        .expect("the member has no leader");
     let address = cluster.member(survivor).address();
     cluster.runtime().block_on(async {
         let grpc = GrpcClient::connect(address).await.unwrap();
@@ -142,7 +144,7 @@ async fn describe_answer(
     test_call: &TestCall,
     deadline: Option<Duration>,
 ) -> String {
-    let start = e2e::now();
+    let start = pintle_e2e::now();
     let pending = async {
         match &test_call.kind {
             Kind::Grpc(path, message) => match call(grpc, path, message, deadline).await {
@@ -153,7 +155,8 @@ async fn describe_answer(
         }
     };
     let answer = tokio::time::timeout(NO_ANSWER_LIMIT, pending).await;
-    let time = answer.as_ref().map_or(AnswerTime::Never, |_| AnswerTime::of(e2e::now() - start));
+    let time =
+        answer.as_ref().map_or(AnswerTime::Never, |_| AnswerTime::of(pintle_e2e::now() - start));
     // At the deadline, the message comes from the client.
     let answer = answer.ok().filter(|_| time != AnswerTime::AtDeadline).unwrap_or_default();
     let with = if deadline.is_some() { " with a deadline" } else { "" };

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use e2e::{RunningCommand, Server, TempDir, free_port};
+use pintle_e2e::{RunningCommand, Server, TempDir, free_port};
 
 use crate::timing::TIMEOUT;
 
@@ -116,9 +116,9 @@ impl Processes {
     /// Repeats a put until it succeeds.
     pub(super) fn wait_for_put(&self, endpoints: &str) {
         let mut last = None;
-        let succeeded = e2e::wait_until(TIMEOUT, || {
+        let succeeded = pintle_e2e::wait_until(TIMEOUT, || {
             let mut command = self.command(&format!("ctl --endpoints={endpoints} put k v"));
-            let output = last.insert(e2e::run(&mut command, "", self.dir.path()).unwrap());
+            let output = last.insert(pintle_e2e::run(&mut command, "", self.dir.path()).unwrap());
             (output.code == 0).then_some(())
         });
         assert!(succeeded.is_some(), "{last:?}\n{}", self.logs());
@@ -181,7 +181,7 @@ fn backups_and_discovery_use_the_proxy_and_its_password_is_not_logged() {
         let has_asked = |path| asks(path).iter().any(|start| proxy.has_seen(start));
         has_asked("backups") && has_asked("v2/") && proxy.has_seen(&format!("CONNECT {server} "))
     };
-    let has_seen = e2e::wait_until(TIMEOUT, || has_seen_all().then_some(()));
+    let has_seen = pintle_e2e::wait_until(TIMEOUT, || has_seen_all().then_some(()));
     assert!(has_seen.is_some(), "{:?}\n{}", proxy.requests, processes.logs());
     assert!(!processes.logs().contains(PASSWORD), "{}", processes.logs());
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use e2e::{Cluster, Server};
-use env::Random;
+use pintle_e2e::{Cluster, Server};
+use pintle_env::Random;
 
 use super::FLAGS;
 use super::load::Load;
@@ -44,7 +44,7 @@ pub(crate) const HOST_FAULTS: [Fault; 8] =
 fn five_members_survive_random_faults() {
     let pintle = Server::pintle();
     let mut cluster = Cluster::start("random-faults", &[&pintle; 5], &SNAPSHOT_FLAGS).unwrap();
-    for seed in e2e::round_seeds("random faults", 1) {
+    for seed in pintle_e2e::round_seeds("random faults", 1) {
         FaultInjector::new(&mut cluster, seed, &LINK_FAULTS).run(5);
         crate::verdicts::assert_recovers(cluster.member(0));
         cluster.check_equal_hashes().unwrap();
@@ -57,7 +57,7 @@ fn a_mixed_cluster_survives_random_faults() {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let servers = [&pintle, &etcd, &pintle, &etcd, &pintle];
     let mut cluster = Cluster::start("mixed-faults", &servers, &SNAPSHOT_FLAGS).unwrap();
-    for seed in e2e::round_seeds("random faults, mixed cluster", 1) {
+    for seed in pintle_e2e::round_seeds("random faults, mixed cluster", 1) {
         FaultInjector::new(&mut cluster, seed, &LINK_FAULTS).run(5);
         cluster.check_equal_hashes().unwrap();
     }
@@ -86,9 +86,9 @@ impl<'a> FaultInjector<'a> {
                 self.repair_one();
             }
             self.inject_fault();
-            let start = e2e::now();
+            let start = pintle_e2e::now();
             load.wait_for_writes(15 + self.random.index(30));
-            eprintln!("writes continued after {:?}", e2e::now() - start);
+            eprintln!("writes continued after {:?}", pintle_e2e::now() - start);
         }
         while !self.faulty.is_empty() {
             self.repair_one();
@@ -109,7 +109,7 @@ impl<'a> FaultInjector<'a> {
         let leader = leader.filter(|_| self.random.chance(1, 2));
         let member = leader.unwrap_or_else(|| healthy[self.random.index(healthy.len())]);
         let fault = self.faults[self.random.index(self.faults.len())];
-        let start = e2e::now();
+        let start = pintle_e2e::now();
         match fault {
             Killed => self.cluster.kill(member).unwrap(),
             Stopped => _ = self.cluster.stop(member).unwrap(),
@@ -118,7 +118,7 @@ impl<'a> FaultInjector<'a> {
                 self.break_links(member, fault)
             }
         }
-        eprintln!("m{member}: {fault:?} ({:?})", e2e::now() - start);
+        eprintln!("m{member}: {fault:?} ({:?})", pintle_e2e::now() - start);
         self.faulty.insert(member, fault);
     }
 

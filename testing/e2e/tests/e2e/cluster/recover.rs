@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, Cluster, CommandOutput, Member, RunningCommand, Server, all_keys};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, CommandOutput, Member, RunningCommand, Server, all_keys};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     LeaseGrantRequest, PutRequest,
 };
@@ -47,7 +47,7 @@ fn shell(script: &str, dir: &Path) -> Command {
 
 #[track_caller]
 fn run(script: &str, dir: &Path) -> CommandOutput {
-    let output = e2e::run(&mut shell(script, dir), "", dir).unwrap();
+    let output = pintle_e2e::run(&mut shell(script, dir), "", dir).unwrap();
     assert_eq!(output.code, 0, "{output:?}");
     output
 }
@@ -80,8 +80,9 @@ fn the_documented_commands_bring_all_keys_back() {
          --listen-client-urls http://{client} --advertise-client-urls http://{client}"
     );
     let member = RunningCommand::start(&mut shell(&start, dir), "", dir).unwrap();
-    let keys =
-        e2e::wait_until(TIMEOUT, || Client::connect_to(client).ok()?.call(&all_keys(0)).ok());
+    let keys = pintle_e2e::wait_until(TIMEOUT, || {
+        Client::connect_to(client).ok()?.call(&all_keys(0)).ok()
+    });
     let keys = keys.unwrap_or_else(|| panic!("{}", member.stderr()));
     assert!(keys.count == KEYS && keys.header.unwrap().revision > BUMP);
 }
@@ -127,7 +128,8 @@ fn recover_for_etcd(etcd: &Server) {
         let mut get = Command::new(Server::pintle().path);
         get.args(["ctl", "--user=root:root", "--endpoints", &member.endpoint()])
             .args(ETCDCTL_TIMEOUTS);
-        let keys = e2e::run(get.args(["get", "--prefix", "key", "-w", "fields"]), "", dir).unwrap();
+        let keys =
+            pintle_e2e::run(get.args(["get", "--prefix", "key", "-w", "fields"]), "", dir).unwrap();
         assert!(keys.stdout.contains(&format!("\"Count\" : {KEYS}")), "{}: {keys:?}", etcd.name);
     }
 }

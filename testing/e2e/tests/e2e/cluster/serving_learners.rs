@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use e2e::{Cluster, RunningCommand, Server};
-use proto::etcdserverpb::{
+use pintle_e2e::{Cluster, RunningCommand, Server};
+use pintle_proto::etcdserverpb::{
     AlarmRequest, LeaseTimeToLiveRequest, MemberAddRequest, PutRequest, RangeRequest,
 };
 
@@ -18,7 +18,7 @@ const PERMANENT: [&str; 2] = [SERVES, "--auto-promote=false"];
 
 fn wait_for_probe(cluster: &Cluster, at: usize, path: &str) {
     let passes = || cluster.member(at).get(path).ok().filter(|(code, _)| *code == 200);
-    assert!(e2e::wait_until(TIMEOUT, passes).is_some(), "{}", cluster.member(at).log_tail());
+    assert!(pintle_e2e::wait_until(TIMEOUT, passes).is_some(), "{}", cluster.member(at).log_tail());
 }
 
 fn join(cluster: &mut Cluster, flags: &[&str]) -> usize {
@@ -42,12 +42,13 @@ fn a_learner_answers_all_apis_like_a_voter() {
     let (endpoint, dir) = (cluster.member(learner).endpoint(), cluster.temp_dir().path());
     let expect = |command: &mut Command, text: &str| {
         let running = RunningCommand::start(command, "", dir).unwrap();
-        let printed = e2e::wait_until(TIMEOUT, || running.stdout().contains(text).then_some(()));
+        let printed =
+            pintle_e2e::wait_until(TIMEOUT, || running.stdout().contains(text).then_some(()));
         assert!(printed.is_some(), "{command:?}: {}{}", running.stdout(), running.stderr());
         running.stdout()
     };
     let ctl = |words: &str, text: &str| {
-        let mut command = Command::new(e2e::etcd_binary("etcdctl"));
+        let mut command = Command::new(pintle_e2e::etcd_binary("etcdctl"));
         command.env_clear().args(["--endpoints", &endpoint]).args(ETCDCTL_TIMEOUTS);
         expect(command.args(words.split(' ')), text)
     };
@@ -90,7 +91,8 @@ fn a_learner_that_is_cut_off_serves_its_data_also_after_a_restart() {
     put(&cluster, "key", b"old".to_vec());
     let get = RangeRequest { key: "key".into(), ..Default::default() };
     cluster.call_until_ok(learner, &get).unwrap();
-    e2e::wait_until(TIMEOUT, || data_age(&cluster, learner).filter(|age| age.is_finite())).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, || data_age(&cluster, learner).filter(|age| age.is_finite()))
+        .unwrap();
     cluster.isolate(learner);
     put(&cluster, "key", b"new".to_vec());
     for has_restarted in [false, true] {
@@ -130,7 +132,7 @@ fn learners_leave_a_place_for_a_voter_that_replaces_itself() {
     cluster.wait_for_reason(first, "the voters have 2").unwrap();
     cluster.kill(first).unwrap();
     let rivals = [(); 3].map(|()| join(&mut cluster, &flags));
-    let winner = e2e::wait_until(TIMEOUT, || {
+    let winner = pintle_e2e::wait_until(TIMEOUT, || {
         rivals
             .into_iter()
             .find(|at| cluster.member(*at).get("/readyz").is_ok_and(|(code, _)| code == 200))
@@ -152,12 +154,13 @@ fn a_learner_that_only_some_members_would_accept_is_refused() {
     cluster.stop(0).unwrap();
     cluster.add_flag(0, "--max-learners=1");
     cluster.restart(0).unwrap();
-    let peer_urls = vec![format!("http://127.0.0.1:{}", e2e::free_port())];
+    let peer_urls = vec![format!("http://127.0.0.1:{}", pintle_e2e::free_port())];
     let request = MemberAddRequest { peer_urls, is_learner: true };
     for at in [0, learner] {
-        let names_cause = |status: &e2e::Status| status.message.contains("has --max-learners=1");
+        let names_cause =
+            |status: &pintle_e2e::Status| status.message.contains("has --max-learners=1");
         let refusal = || Some(cluster.call(at, &request).unwrap_err()).filter(names_cause);
-        e2e::wait_until(TIMEOUT, refusal).unwrap();
+        pintle_e2e::wait_until(TIMEOUT, refusal).unwrap();
         assert_eq!(cluster.list_members_of(at).unwrap().len(), 2);
     }
 }
@@ -167,7 +170,7 @@ fn a_voter_heals_beside_a_learner_while_another_voter_is_down() {
     let mut cluster = start("five-voters", 5, &[AT_ONCE, "--max-learners=2"]);
     cluster.add_serving_learner().unwrap();
     let knows_all = || peer_status(&cluster, 2).contains("voters-max-learners").then_some(());
-    e2e::wait_until(TIMEOUT, knows_all).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, knows_all).unwrap();
     cluster.kill(4).unwrap();
     // These two forget the limit of the voter that is down.
     for at in [0, 1] {

@@ -5,10 +5,12 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{BackgroundClient, ClientOptions, Cluster, Files, GrpcClient, RunningCommand, Server};
-use env::{Clock as _, RealClock};
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{
+use pintle_e2e::{
+    BackgroundClient, ClientOptions, Cluster, Files, GrpcClient, RunningCommand, Server,
+};
+use pintle_env::{Clock as _, RealClock};
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
@@ -44,7 +46,8 @@ pub(super) fn metric(cluster: &Cluster, at: usize, name: &str) -> u64 {
 
 #[track_caller]
 pub(super) fn wait_for_metric(cluster: &Cluster, at: usize, name: &str, value: u64) {
-    let found = e2e::wait_until(TIMEOUT, || (metric(cluster, at, name) == value).then_some(()));
+    let found =
+        pintle_e2e::wait_until(TIMEOUT, || (metric(cluster, at, name) == value).then_some(()));
     assert!(found.is_some(), "{name} is not {value}: {}", cluster.member(at).log_tail());
 }
 
@@ -109,7 +112,7 @@ fn check_handover(cluster: &Cluster) {
     for (files, delay) in [(Files::Log, SLOW * 2), (Files::Db, Duration::MAX)] {
         let before = metric(cluster, 0, TRANSFERS);
         cluster.slow_syncs(0, files, delay);
-        let handed_over = e2e::wait_until(TIMEOUT, || {
+        let handed_over = pintle_e2e::wait_until(TIMEOUT, || {
             let leader = cluster.wait_for_leader().unwrap();
             let has_transferred = metric(cluster, 0, TRANSFERS) > before;
             if leader != 0 && !has_transferred {
@@ -139,7 +142,7 @@ fn the_leader_and_the_clients_stay_if_all_disks_are_sick() {
     // This member serves no more reads. The others do, but clients would be no better off there.
     cluster.stall_syncs(2, Files::All);
     cluster.call_until_ok(0, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     for at in 0..3 {
         assert_eq!(metric(&cluster, at, TRANSFERS) + metric(&cluster, at, MOVING), 0, "m{at}");
     }
@@ -167,7 +170,7 @@ fn leases_are_renewed_while_all_disks_stall() {
     for at in 0..3 {
         let renewed = cluster.runtime().block_on(async {
             let client = GrpcClient::connect(cluster.member(at).address()).await.unwrap();
-            let mut renewals = client.open(proto::rpc::LEASE_KEEP_ALIVE.path).await.unwrap();
+            let mut renewals = client.open(pintle_proto::rpc::LEASE_KEEP_ALIVE.path).await.unwrap();
             renewals.send(&LeaseKeepAliveRequest { id: lease }).unwrap();
             renewals.next::<LeaseKeepAliveResponse>().await
         });
@@ -183,7 +186,7 @@ fn a_stalled_leader_stays_if_the_idle_disks_of_the_others_have_stalled_too() {
     cluster.call_until_ok(0, &PutRequest { key: "key".into(), ..PutRequest::default() }).unwrap();
     (1..3).for_each(|at| cluster.stall_syncs(at, Files::Log));
     wait_for_metric(&cluster, 0, STALLED, 1);
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     assert_eq!(metric(&cluster, 0, TRANSFERS), 0);
 }
 
@@ -197,10 +200,11 @@ fn by_default_a_client_is_served_through_a_stall_and_a_slow_disk() {
     cluster.stall_syncs(0, Files::Log);
     cluster.call_until_ok(1, &put).unwrap();
     wait_for_metric(&cluster, 0, STALLED, 1);
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     connect_and_wait(&cluster, 0).read_exact(&mut [0; 9]).unwrap();
     cluster.slow_syncs(0, Files::Log, SLOW * 4);
-    let served = e2e::wait_until(TIMEOUT, || cluster.runtime().block_on(client.call(&put)).ok());
+    let served =
+        pintle_e2e::wait_until(TIMEOUT, || cluster.runtime().block_on(client.call(&put)).ok());
     assert!(served.is_some(), "the connection from before the stall is not served");
 }
 
@@ -210,11 +214,11 @@ fn each_protection_can_be_turned_off() {
     let cluster = start("unprotected", &Server::pintle(), &flags);
     let _writes = start_writes(&cluster);
     cluster.slow_syncs(0, Files::Log, SLOW);
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     cluster.move_leader(1).unwrap();
     cluster.stall_syncs(0, Files::Log);
     cut(&cluster, 0, 1);
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     assert_eq!([TRANSFERS, MOVING, STALLED].map(|name| metric(&cluster, 0, name)), [0; 3]);
 }
 
@@ -249,7 +253,7 @@ fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
     // The entry with the cluster version is the last one that the members add themselves.
     let has_version = || cluster.member(0).get("/version").unwrap().1.contains(r#"cluster":"3.7"#);
-    e2e::wait_until(TIMEOUT, || has_version().then_some(())).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, || has_version().then_some(())).unwrap();
     cluster.call_until_ok(0, &put).unwrap();
     let before = cluster.status(0).unwrap();
     let losses = cluster.member(1).log().matches("lost leader").count();
@@ -257,7 +261,7 @@ fn a_stalled_leader_stays_and_serves_reads_if_another_member_is_down() {
     cluster.stall_syncs(0, Files::Log);
     start_put(&cluster, 0, 1);
     let has_lost_leader = || cluster.member(1).log().matches("lost leader").count() > losses;
-    e2e::wait_until(TIMEOUT, || has_lost_leader().then_some(())).expect("the leader pauses");
+    pintle_e2e::wait_until(TIMEOUT, || has_lost_leader().then_some(())).expect("the leader pauses");
     let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
     cluster.call_until_ok(1, &get).unwrap();
     // Any entry beside the put would make the next write wait for two syncs.
@@ -302,7 +306,7 @@ fn a_write_that_the_previous_leader_forwards_succeeds_although_commits_are_slow(
         let leader = cluster.status(2).unwrap().leader;
         scope.spawn(|| cluster.move_leader(1).unwrap());
         let has_changed = || cluster.status(2).filter(|it| ![0, leader].contains(&it.leader));
-        e2e::wait_until(TIMEOUT, has_changed).unwrap();
+        pintle_e2e::wait_until(TIMEOUT, has_changed).unwrap();
         cluster.heal();
         write.join().unwrap().unwrap();
     });
@@ -344,7 +348,7 @@ fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
     cluster.stall_syncs(0, Files::Log);
     let put = PutRequest { key: "key".into(), ..PutRequest::default() };
     (0..2).for_each(|_| drop(cluster.call_until_ok(1, &put).unwrap()));
-    let ended = cluster.runtime().block_on(e2e::reply_within(TIMEOUT, watch.finish()));
+    let ended = cluster.runtime().block_on(pintle_e2e::reply_within(TIMEOUT, watch.finish()));
     assert_eq!(ended.unwrap_err().message, "etcdserver: request timed out");
 
     // A client that sends its request at once is still served.
@@ -354,7 +358,7 @@ fn a_stalled_follower_sends_its_clients_away_only_while_others_serve() {
     let mut ctl = Command::new(Server::pintle().path);
     ctl.args(["ctl", "--insecure-skip-tls-verify", "--dial-timeout=30s", "get", "--consistency=s"]);
     ctl.args(["key", &format!("--endpoints=https://{}", cluster.member(0).address())]);
-    let output = e2e::run(&mut ctl, "", cluster.temp_dir().path()).unwrap();
+    let output = pintle_e2e::run(&mut ctl, "", cluster.temp_dir().path()).unwrap();
     assert_eq!(output.code, 0, "pintle ctl is served over TLS, too: {output:?}");
     waiting.set_read_timeout(Some(SLOW)).unwrap();
     assert_eq!(waiting.read(&mut [0; 9]).unwrap_err().kind(), ErrorKind::WouldBlock);
@@ -370,7 +374,7 @@ fn an_isolated_member_keeps_its_clients() {
     let cluster = start("isolated", &Server::pintle(), &[MOVE]);
     cluster.isolate(0);
     wait_for_metric(&cluster, 0, "etcd_server_has_leader", 0);
-    e2e::sleep(QUIET_TIME);
+    pintle_e2e::sleep(QUIET_TIME);
     assert!(!cluster.member(0).log().contains("moving gRPC clients"));
     connect_and_wait(&cluster, 0).read_exact(&mut [0; 9]).unwrap();
 }
@@ -411,7 +415,7 @@ fn check_go_client(others: &Server, cause_fault: fn(&Cluster)) {
     command.args(["steady", "24"]).args((0..3).map(|at| cluster.member(at).endpoint()));
     let client = RunningCommand::start(&mut command, "", cluster.temp_dir().path()).unwrap();
     let wait_for_lines = |from: usize, wanted: &[(&str, usize)]| {
-        let found = e2e::wait_until(TIMEOUT, || {
+        let found = pintle_e2e::wait_until(TIMEOUT, || {
             let output = client.stdout();
             let recent = output[from..].rsplit("failed").next().unwrap_or_default();
             wanted.iter().all(|(word, count)| recent.matches(word).count() >= *count).then_some(())

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::{Cluster, GrpcClient, Server};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::{FLAGS, wait_until_the_leader_drops_entries};
 
@@ -15,7 +15,7 @@ fn reads_during_a_snapshot_transfer_are_not_stale() {
     let pintle = Server::pintle();
     let flags = [FLAGS[0], FLAGS[1], "--snapshot-count=20", "--snapshot-catchup-entries=4"];
     let mut cluster = Cluster::start("stale-snapshot", &[&pintle; 3], &flags).unwrap();
-    for round in 0..e2e::rounds(5) {
+    for round in 0..pintle_e2e::rounds(5) {
         let paused = cluster.wait_for_leader().unwrap();
         let grpc =
             cluster.runtime().block_on(GrpcClient::connect(cluster.member(paused).address()));

@@ -1,12 +1,12 @@
 //! No entry that etcd commits stops pintle, and none that pintle proposes stops etcd.
 
-use e2e::{Client, Cluster, Server};
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, Server};
+use pintle_proto::etcdserverpb::request_op::Request as Op;
+use pintle_proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserListRequest, CompactionRequest,
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use proto::{MAX_TXN_LEVELS, Message as _, rpc};
+use pintle_proto::{MAX_TXN_LEVELS, Message as _, rpc};
 
 const FLAGS: [&str; 2] = ["--max-txn-ops=10000", "--unsafe-no-fsync"];
 
@@ -148,7 +148,7 @@ fn the_first_entries_of_a_cluster_are_those_of_etcd() {
     let [theirs, ours] = [0, 1].map(|member| {
         let mut dump = std::process::Command::new(&cluster.member(1).server().path);
         dump.args(["utl", "dump-logs", "--raw"]).arg(cluster.member(member).data_dir());
-        let output = e2e::run(&mut dump, "", cluster.temp_dir().path()).unwrap().stdout;
+        let output = pintle_e2e::run(&mut dump, "", cluster.temp_dir().path()).unwrap().stdout;
         let changes = output.lines().filter(|line| line.contains("EntryConfChange"));
         changes.map(str::to_owned).collect::<Vec<_>>()
     });

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use e2e::{Cluster, GrpcClient, Server};
-use proto::etcdserverpb::{MemberUpdateRequest, PutRequest};
+use pintle_e2e::{Cluster, GrpcClient, Server};
+use pintle_proto::etcdserverpb::{MemberUpdateRequest, PutRequest};
 use serde_json::Value;
 
 use super::FLAGS;
@@ -27,7 +27,7 @@ fn lines(cluster: &Cluster, at: usize, message: &str) -> Vec<Value> {
 
 /// Waits until a message was logged this many times.
 fn wait_for(cluster: &Cluster, at: usize, message: &str, times: usize) -> Vec<Value> {
-    let found = e2e::wait_until(TIMEOUT, || {
+    let found = pintle_e2e::wait_until(TIMEOUT, || {
         Some(lines(cluster, at, message)).filter(|lines| lines.len() >= times)
     });
     found.unwrap_or_else(|| {
@@ -61,7 +61,7 @@ fn a_cluster_id_mismatch_is_logged_once_per_member() {
         wait_for(&cluster, at, REFUSED, times);
         wait_for(&cluster, at, IGNORED, times);
     }
-    e2e::sleep(MANY_ATTEMPTS);
+    pintle_e2e::sleep(MANY_ATTEMPTS);
     let id = |at: usize| {
         let url = cluster.peer_url(at);
         let member = own.iter().find(|member| member.peer_urls.iter().any(|it| it == url));
@@ -104,14 +104,14 @@ fn an_unreachable_member_is_logged_once_per_outage_and_reason() {
         lines
     };
     let wait_for_report = |cluster: &Cluster, earlier: usize| {
-        let report = e2e::wait_until(TIMEOUT, || reports(cluster).into_iter().nth(earlier));
+        let report = pintle_e2e::wait_until(TIMEOUT, || reports(cluster).into_iter().nth(earlier));
         assert_warning(&report.expect("the member is reported"), &[("remote-peer-urls", &*url)]);
     };
     cluster.kill(1).unwrap();
     // The new log has no reports from the start of the cluster.
     cluster.restart(0).unwrap();
     wait_for_report(&cluster, 0);
-    e2e::sleep(MANY_ATTEMPTS);
+    pintle_e2e::sleep(MANY_ATTEMPTS);
     // The proxy in front of the member ends connections in several ways.
     let reasons: Vec<_> = reports(&cluster).iter().map(|line| line["error"].to_string()).collect();
     let different: BTreeSet<_> = reasons.iter().collect();
@@ -119,7 +119,7 @@ fn an_unreachable_member_is_logged_once_per_outage_and_reason() {
 
     cluster.restart(1).unwrap();
     let is_probed = || (probes(&cluster, 0, &id) > 0).then_some(());
-    e2e::wait_until(TIMEOUT, is_probed).expect("the member is probed");
+    pintle_e2e::wait_until(TIMEOUT, is_probed).expect("the member is probed");
     let earlier = reports(&cluster).len();
     cluster.kill(1).unwrap();
     wait_for_report(&cluster, earlier);
@@ -180,7 +180,7 @@ fn a_lost_quorum_is_logged_once_and_pending_proposals_are_counted() {
         .collect();
     let pending = |count| {
         let reached = || (metric(&cluster, 0, PENDING) == Some(count)).then_some(());
-        e2e::wait_until(TIMEOUT, reached)
+        pintle_e2e::wait_until(TIMEOUT, reached)
     };
     pending(3).expect("three puts are pending");
     for put in puts {
@@ -193,7 +193,7 @@ fn a_lost_quorum_is_logged_once_and_pending_proposals_are_counted() {
 
 /// Restarts a member with a new peer port, and returns its URL.
 fn move_to_another_port(cluster: &mut Cluster, at: usize) -> String {
-    let url = format!("http://127.0.0.1:{}", e2e::free_port());
+    let url = format!("http://127.0.0.1:{}", pintle_e2e::free_port());
     cluster.add_flag(at, &format!("--listen-peer-urls={url}"));
     cluster.add_flag(at, &format!("--initial-advertise-peer-urls={url}"));
     cluster.restart(at).unwrap();
@@ -221,7 +221,7 @@ fn a_member_that_restarts_with_another_peer_url_is_reported_until_it_is_updated(
         let (_, metrics) = cluster.member(at).get("/metrics").unwrap();
         metrics.contains("pintle_peer_url_mismatch")
     };
-    e2e::wait_until(TIMEOUT, || (!(0..3).any(has_metric)).then_some(())).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, || (!(0..3).any(has_metric)).then_some(())).unwrap();
     assert!(!verdicts::diagnose(cluster.member(0), &[]).stdout.contains("advertises"));
     for at in 0..3 {
         assert_eq!(lines(&cluster, at, OTHER_URLS).len(), 1, "m{at}");
@@ -235,7 +235,7 @@ fn a_sole_member_is_reported_only_if_it_does_not_answer_at_its_listed_peer_url()
     let by_name = old.replace("127.0.0.1", "localhost");
     cluster.add_flag(0, &format!("--initial-advertise-peer-urls={by_name}"));
     cluster.restart(0).unwrap();
-    e2e::sleep(MANY_ATTEMPTS);
+    pintle_e2e::sleep(MANY_ATTEMPTS);
     assert_eq!(lines(&cluster, 0, OTHER_URLS).len(), 0);
     let new = move_to_another_port(&mut cluster, 0);
     let line = &wait_for(&cluster, 0, OTHER_URLS, 1)[0];

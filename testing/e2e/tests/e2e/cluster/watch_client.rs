@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{Call, GrpcClient, Status};
-use env::Random;
-use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use proto::mvccpb::event::EventType;
-use proto::rpc;
-use sim::{SeenEvent, WatchRecord, Watcher};
+use pintle_e2e::{Call, GrpcClient, Status};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use pintle_proto::mvccpb::event::EventType;
+use pintle_proto::rpc;
+use pintle_sim::{SeenEvent, WatchRecord, Watcher};
 
 use super::load::{SharedState, now_nanos};
 

@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, Cluster, CommandOutput, Member, Server, TempDir};
-use proto::etcdserverpb::{AlarmRequest, AlarmType};
+use pintle_e2e::{Client, Cluster, CommandOutput, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{AlarmRequest, AlarmType};
 
 use crate::timing::ETCDCTL_TIMEOUTS;
 
@@ -21,7 +21,7 @@ fn run(member: &Member, dir: &Path, script: &str) -> CommandOutput {
     let mut command = Command::new("bash");
     command.args(["-euo", "pipefail", "-c", &script]).current_dir(dir);
     command.env("PINTLE", Server::pintle().path).env("DATA", member.data_dir());
-    e2e::run(&mut command, "", dir).unwrap()
+    pintle_e2e::run(&mut command, "", dir).unwrap()
 }
 
 fn run_ok(member: &Member, dir: &Path, script: &str) -> CommandOutput {
@@ -68,7 +68,7 @@ fn a_snapshot_is_saved_through_pipes_descriptors_and_links() {
 #[ignore = "needs root"]
 fn root_does_not_save_through_links_and_pipes_of_other_users() {
     let (dir, member) = start(&[]);
-    e2e::ServiceUser::new(dir.path()).unwrap();
+    pintle_e2e::ServiceUser::new(dir.path()).unwrap();
     let script = "echo old >file; ln -s file link; mkfifo pipe; chown -h 65534 link pipe
         ctl snapshot save link; utl snapshot status link; grep -x old file";
     run_ok(&member, dir.path(), script);
@@ -138,7 +138,7 @@ fn a_member_on_fresh_volumes_accepts_writes_after_the_remedy_for_old_alarms() {
     let script = format!(
         "ctl snapshot save s.db; mkdir -p new/{{data,log}}/lost+found
          utl snapshot restore s.db --data-dir new/data --wal-dir new/log {}",
-        e2e::member_flags().join(" ")
+        pintle_e2e::member_flags().join(" ")
     );
     let warnings = run_ok(&member, dir.path(), &script).stderr;
     assert_eq!(warnings.matches("`pintle alarm disarm`").count(), 2, "{warnings}");

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Cluster, CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{Cluster, CommandOutput, Member, Server, TempDir};
 
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::timing::{ETCDCTL_TIMEOUTS, STABLE_LEADER};
@@ -18,7 +18,7 @@ fn ctl(server: &Server, endpoint: &str, args: &[&str], dir: &Path) -> CommandOut
         .args(["--endpoints", endpoint])
         .args(ETCDCTL_TIMEOUTS)
         .args(args);
-    e2e::run(&mut command, "", dir).unwrap()
+    pintle_e2e::run(&mut command, "", dir).unwrap()
 }
 
 /// Returns the lines that begin with a severity.

@@ -5,7 +5,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Cluster, CommandOutput, Member, Proxy, RunningCommand, Server, ServiceUser, TempDir};
+use pintle_e2e::{
+    Cluster, CommandOutput, Member, Proxy, RunningCommand, Server, ServiceUser, TempDir,
+};
 
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
@@ -24,7 +26,7 @@ fn ctl(dir: &Path, endpoints: &str, line: &str) -> Command {
 }
 
 fn run(dir: &Path, endpoints: &str, line: &str) -> CommandOutput {
-    e2e::run(&mut ctl(dir, endpoints, line), "", dir).unwrap()
+    pintle_e2e::run(&mut ctl(dir, endpoints, line), "", dir).unwrap()
 }
 
 /// Returns the output of a command that must succeed.
@@ -49,7 +51,7 @@ fn all_tools_accept_endpoints_as_people_write_them() {
         ("2", format!("ctl --timeout=60s --total-timeout=60s --endpoints={list} set k v")),
         ("3", format!("v2-migration start --dry-run --endpoints={list} --dest-endpoints={list}")),
     ] {
-        let result = e2e::run(pintle(dir, &line).env("ETCDCTL_API", api), "", dir).unwrap();
+        let result = pintle_e2e::run(pintle(dir, &line).env("ETCDCTL_API", api), "", dir).unwrap();
         assert_eq!(result.code, 0, "{line}: {result:?}");
     }
     let grpc_proxy = Proxy::grpc(&server, &list, &[]).unwrap();
@@ -86,7 +88,7 @@ fn a_learner_among_the_endpoints_is_skipped() {
         }
         let mut watch =
             RunningCommand::start(&mut ctl(dir, &list, "watch k --rev=1"), "", dir).unwrap();
-        e2e::wait_until(TIMEOUT, || {
+        pintle_e2e::wait_until(TIMEOUT, || {
             (watch.has_ended() || watch.stdout().contains("PUT")).then_some(())
         });
         assert!(watch.stdout().contains("PUT"), "{list}: {}", watch.stderr());
@@ -121,16 +123,16 @@ fn a_variable_cannot_leave_the_cluster_of_a_named_context() {
     }
     // A flag is a deliberate choice.
     let line = format!("ctl --context=staging --endpoints={production} get k");
-    assert_eq!(e2e::run(&mut pintle(dir, &line), "", dir).unwrap().stdout, "k\nv\n");
+    assert_eq!(pintle_e2e::run(&mut pintle(dir, &line), "", dir).unwrap().stdout, "k\nv\n");
 }
 
 /// Checks that only a named context needs the home directory. The invalid format ends the command
 /// after the contexts are read, and before it connects to the default endpoint.
 fn check_inaccessible_home(mut command: Command, home: &Path, dir: &Path) {
     command.env_clear().env("HOME", home).args(["ctl", "get", "k", "-w", "nope"]);
-    let result = e2e::run(&mut command, "", dir).unwrap();
+    let result = pintle_e2e::run(&mut command, "", dir).unwrap();
     assert_eq!(result.stderr, "Error: unsupported output format\n");
-    let result = e2e::run(command.arg("--context=prod"), "", dir).unwrap();
+    let result = pintle_e2e::run(command.arg("--context=prod"), "", dir).unwrap();
     assert!(result.code == 1 && result.stderr.contains("contexts.yml"), "{result:?}");
 }
 
@@ -157,7 +159,10 @@ fn the_home_of_another_user_has_no_contexts() {
 #[test]
 fn a_probe_tells_an_open_port_from_a_closed_one() {
     let (dir, open) = (TempDir::new("probe"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let endpoints =
-        format!("https://{},127.0.0.1:{},unix:none", open.local_addr().unwrap(), e2e::free_port());
+    let endpoints = format!(
+        "https://{},127.0.0.1:{},unix:none",
+        open.local_addr().unwrap(),
+        pintle_e2e::free_port()
+    );
     assert_eq!(output(dir.path(), &endpoints, "endpoint probe"), "open\nclosed\nclosed\n");
 }

@@ -6,7 +6,7 @@ mod watch;
 
 use std::process::Command;
 
-use e2e::{CommandOutput, Member, RunningCommand, Server, TempDir};
+use pintle_e2e::{CommandOutput, Member, RunningCommand, Server, TempDir};
 
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 
@@ -58,6 +58,6 @@ impl Shell {
 /// Waits until a command has printed a text, to standard output or error.
 fn wait_for(command: &RunningCommand, text: &str) {
     let printed = || command.stdout() + &command.stderr();
-    let found = e2e::wait_until(TIMEOUT, || printed().contains(text).then_some(()));
+    let found = pintle_e2e::wait_until(TIMEOUT, || printed().contains(text).then_some(()));
     assert!(found.is_some(), "{text:?} is missing in {:.2000}", printed());
 }

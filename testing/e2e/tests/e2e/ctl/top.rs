@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use e2e::{Client, Cluster, CommandOutput, Member, Proxy, Server, TempDir, wait_until};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
-use proto::pintlepb::TopRequest;
+use pintle_e2e::{Client, Cluster, CommandOutput, Member, Proxy, Server, TempDir, wait_until};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_proto::pintlepb::TopRequest;
 use serde_json::Value;
 
 use crate::gateway::http::{Connection, HttpRequest};
@@ -14,7 +14,7 @@ use crate::watch::{WatchStream, on_key, on_range};
 fn ctl(endpoints: &str, line: &str) -> CommandOutput {
     let mut command = Command::new(Server::pintle().path);
     command.env_clear().args(["ctl", "--endpoints", endpoints]).args(ETCDCTL_TIMEOUTS);
-    e2e::run(command.args(line.split(' ')), "", TempDir::new("top").path()).unwrap()
+    pintle_e2e::run(command.args(line.split(' ')), "", TempDir::new("top").path()).unwrap()
 }
 
 fn top(endpoints: &str, flags: &str) -> Value {

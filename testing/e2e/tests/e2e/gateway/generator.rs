@@ -1,8 +1,8 @@
 //! Random requests as JSON: in canonical form, in other valid notations, and corrupted.
 
-use e2e::{Request, RequestGenerator, RequestMix};
-use env::Random;
-use proto::json::{self, Escaping};
+use pintle_e2e::{Request, RequestGenerator, RequestMix};
+use pintle_env::Random;
+use pintle_proto::json::{self, Escaping};
 use serde_json::Value;
 
 use super::http::{HttpRequest, Reply};
@@ -143,7 +143,7 @@ impl JsonRequestGenerator {
     pub(super) fn observe(&mut self, request: &Request, reply: &Reply) {
         let revision = super::revision(&reply.json());
         let text = String::new();
-        self.generator.observe(request, &e2e::NormalizedReply { text, revision });
+        self.generator.observe(request, &pintle_e2e::NormalizedReply { text, revision });
     }
 
     /// Returns the JSON in another notation. Some values change their meaning, such as bytes that

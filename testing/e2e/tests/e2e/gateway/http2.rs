@@ -1,9 +1,9 @@
 //! The JSON gateway over HTTP/2. etcd supports it only with TLS, and pintle on every connection.
 
 use bytes::Bytes;
-use e2e::Server;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
+use pintle_e2e::Server;
 use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

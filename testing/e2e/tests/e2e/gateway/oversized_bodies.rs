@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::Shutdown;
 
-use e2e::Server;
+use pintle_e2e::Server;
 
 use super::GatewayMember;
 use super::http::{self, HttpRequest};

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use e2e::Server;
+use pintle_e2e::Server;
 use serde_json::{Value, json};
 
 use super::GatewayMember;
@@ -145,8 +145,8 @@ fn a_snapshot_is_complete() {
         let bytes = |line: &Value| {
             let mut bytes = Vec::new();
             let blob = line["result"]["blob"].as_str().expect("the chunk has a blob");
-            let standard = proto::json::Alphabet::Standard;
-            proto::json::decode_base64(blob.as_bytes(), standard, true, &mut bytes).unwrap();
+            let standard = pintle_proto::json::Alphabet::Standard;
+            pintle_proto::json::decode_base64(blob.as_bytes(), standard, true, &mut bytes).unwrap();
             bytes
         };
         let (hash, blobs) = lines.split_last().expect("the snapshot has chunks");
@@ -203,7 +203,7 @@ fn watchers_of_disconnected_clients_are_removed() {
     streams.truncate(10);
     let are_removed = || (watchers(&server) == 0).then_some(());
     assert!(
-        e2e::wait_until(http::TIMEOUT, are_removed).is_some(),
+        pintle_e2e::wait_until(http::TIMEOUT, are_removed).is_some(),
         "{} watchers are left",
         watchers(&server)
     );

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use e2e::Server;
+use pintle_e2e::Server;
 use serde_json::{Value, json};
 
 use super::GatewayMember;

@@ -1,9 +1,9 @@
 //! The proxy caches serializable reads, separately for each user.
 
-use e2e::{Client, Member, Proxy, Server, TempDir};
-use proto::Rpc;
-use proto::authpb::{Permission, UserAddOptions, permission};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Proxy, Server, TempDir};
+use pintle_proto::Rpc;
+use pintle_proto::authpb::{Permission, UserAddOptions, permission};
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, DeleteRangeRequest, RangeRequest,
 };
@@ -65,7 +65,7 @@ impl<'a> User<'a> {
         Self { client, token }
     }
 
-    fn call<R: Rpc>(&self, request: &R) -> Result<R::Reply, e2e::Status> {
+    fn call<R: Rpc>(&self, request: &R) -> Result<R::Reply, pintle_e2e::Status> {
         self.client.block_on(async |grpc| grpc.clone().with_token(&self.token).call(request).await)
     }
 }

@@ -3,11 +3,11 @@
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 
-use e2e::{Client, Cluster, GrpcClient, Proxy, Server};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Cluster, GrpcClient, Proxy, Server};
+use pintle_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchCreateRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 
 use super::{get, put, start_with_proxy};
 use crate::timing::{STABLE_LEADER, TIMEOUT};
@@ -83,7 +83,7 @@ fn calls_wait_for_a_member_and_watches_report_progress() {
         // The proxy may send this on the lost connection. Unlike a put, a read is then repeated.
         let read = scope.spawn(|| client.call(&get("k")));
         let is_logged = || proxy.log().contains("cannot reach a member").then_some(());
-        assert!(e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", proxy.log());
+        assert!(pintle_e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", proxy.log());
         // Now the proxy has no connection left on which it could lose a put.
         let put = scope.spawn(|| client.call(&put("k", "v")));
         member.restart(&pintle).unwrap();
@@ -105,7 +105,7 @@ fn calls_wait_for_a_member_and_watches_report_progress() {
 #[test]
 fn the_proxy_is_unhealthy_without_a_member() {
     let pintle = Server::pintle();
-    let unused_port = e2e::free_port();
+    let unused_port = pintle_e2e::free_port();
     let proxy = Proxy::grpc(&pintle, &format!("127.0.0.1:{unused_port}"), &[]).unwrap();
     let (code, body) = proxy.get("/health").unwrap();
     assert_eq!(code, 503);

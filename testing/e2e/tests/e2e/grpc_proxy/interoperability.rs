@@ -1,12 +1,12 @@
 //! Proxies of pintle in front of etcd, of etcd in front of pintle, and several at the same time.
 
-use e2e::{Client, Member, Proxy, Server, TempDir};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Member, Proxy, Server, TempDir};
+use pintle_proto::etcdserverpb::{
     HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseTimeToLiveRequest, MemberListRequest, PutRequest, SnapshotRequest, SnapshotResponse,
     StatusRequest, TxnRequest, WatchCreateRequest,
 };
-use proto::rpc;
+use pintle_proto::rpc;
 
 use super::{get, put, put_with, read_serializable};
 use crate::comparison::put_op;
@@ -76,7 +76,7 @@ fn proxies_of_pintle_and_etcd_list_each_other() {
     expected.sort();
     for proxy in &proxies {
         let client = Client::connect_to(proxy.address()).unwrap();
-        let listed = e2e::wait_until(TIMEOUT, || {
+        let listed = pintle_e2e::wait_until(TIMEOUT, || {
             let list = client.call(&MemberListRequest::default()).ok()?;
             let urls = list.members.into_iter().flat_map(|member| member.client_urls);
             let mut urls: Vec<_> = urls.collect();

@@ -1,7 +1,7 @@
 //! Clients of a proxy with a namespace see only its keys.
 
-use e2e::{Client, Server, all_keys};
-use proto::etcdserverpb::{
+use pintle_e2e::{Client, Server, all_keys};
+use pintle_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, TxnRequest,
     compare,
 };

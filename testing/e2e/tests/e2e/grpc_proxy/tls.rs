@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use e2e::{CertificateAuthority, Member, Proxy, Server, TempDir};
+use pintle_e2e::{CertificateAuthority, Member, Proxy, Server, TempDir};
 
 fn file(authority: &CertificateAuthority, name: &str) -> String {
     authority.file(name).display().to_string()
@@ -23,7 +23,7 @@ fn stdout(output: &Output) -> String {
 #[test]
 #[ignore = "needs etcd"]
 fn the_proxy_uses_mutual_tls_to_clients_and_members() {
-    let ((pintle, etcd), ctl) = (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"));
+    let ((pintle, etcd), ctl) = (Server::pintle_and_etcd(), pintle_e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls");
     let authority = CertificateAuthority::new(&temp_dir.path().join("certificates")).unwrap();
     for (name, serial) in [("server", 10), ("client", 11), ("revoked", 12)] {

@@ -1,8 +1,8 @@
 //! The proxy combines watchers of the same keys into one at the member.
 
-use e2e::{Client, GrpcClient, Member, Server};
-use proto::etcdserverpb::WatchCreateRequest;
-use proto::mvccpb::Event;
+use pintle_e2e::{Client, GrpcClient, Member, Server};
+use pintle_proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::mvccpb::Event;
 
 use super::{put_with, start_with_proxy};
 use crate::timing::TIMEOUT;
@@ -42,7 +42,7 @@ fn a_hundred_watchers_share_one_at_the_member() {
         assert_eq!(events, Some((WATCHERS - 1) as f64));
         drop(all);
     });
-    let is_removed = e2e::wait_until(TIMEOUT, || (watchers_at(&member) < 0.5).then_some(()));
+    let is_removed = pintle_e2e::wait_until(TIMEOUT, || (watchers_at(&member) < 0.5).then_some(()));
     assert!(is_removed.is_some(), "the member still has a watcher");
 }
 

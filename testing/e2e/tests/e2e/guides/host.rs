@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Server, TempDir, in_path, workspace_root};
+use pintle_e2e::{Server, TempDir, in_path, workspace_root};
 
 /// The service of pintle's packages, as far as the guides need it.
 const PINTLE_SERVICE: &str = "\
@@ -36,11 +36,12 @@ impl Network {
         std::fs::create_dir(&programs).expect("the directory can be created");
         let mut install = Command::new(&pintle.path);
         install.arg("install-links").arg(&programs);
-        let installed = e2e::run(&mut install, "", directory.path()).expect("pintle can be run");
+        let installed =
+            pintle_e2e::run(&mut install, "", directory.path()).expect("pintle can be run");
         assert_eq!(installed.code, 0, "{}", installed.stderr);
         std::os::unix::fs::symlink(&pintle.path, programs.join("pintle")).expect("a new link");
         // No other test has this port, so no other one has these addresses.
-        let [high, low] = e2e::free_port().to_be_bytes();
+        let [high, low] = pintle_e2e::free_port().to_be_bytes();
         let subnet = format!("127.{high}.{low}.");
         let host = |number| Host::new(directory.path(), &subnet, number, &programs);
         Self { hosts: (1..=hosts).map(host).collect(), directory }
@@ -126,7 +127,7 @@ impl Host {
         let mut command = Command::new("bash");
         command.args(["-euo", "pipefail", "-c", &script]).current_dir(&self.root);
         command.env("PATH", &self.path).env("ROOT", &self.root);
-        let output = e2e::run(&mut command, "", &self.root).expect("bash can be started");
+        let output = pintle_e2e::run(&mut command, "", &self.root).expect("bash can be started");
         let (out, errors) = (output.stdout, output.stderr);
         assert_eq!(output.code, 0, "{script}\n{out}\n{errors}\n{}", self.logs());
         eprintln!("$ {}\n{out}{errors}", commands.trim().replace('\n', "\n  "));

@@ -1,6 +1,6 @@
 //! `docs/install/k3s.md`
 
-use e2e::Server;
+use pintle_e2e::Server;
 
 use super::Guide;
 use super::host::{Host, Network};
@@ -142,7 +142,7 @@ fn k3s_uses_pintle_as_an_external_datastore() {
     host.write("/etc/systemd/system/k3s.service", "[Service]\nExecStart=k3s\n");
     host.run("systemctl start k3s");
     let check = format!("{environment}{}", guide.block("external-check"));
-    let counted = e2e::wait_until(std::time::Duration::from_secs(120), || {
+    let counted = pintle_e2e::wait_until(std::time::Duration::from_secs(120), || {
         host.run(&check).contains("\"Count\" : 1").then_some(())
     });
     assert!(counted.is_some(), "k3s has written to the members");

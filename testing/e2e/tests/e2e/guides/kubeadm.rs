@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use e2e::{Server, TempDir, in_path, workspace_root};
+use pintle_e2e::{Server, TempDir, in_path, workspace_root};
 
 use super::Guide;
 use super::host::{Host, Network};
@@ -119,12 +119,12 @@ fn pintle_passes_the_checks_for_an_external_etcd() {
 #[test]
 #[ignore = "needs kubeadm"]
 fn kubeadm_accepts_the_configuration_for_an_external_etcd() {
-    let kubeadm = e2e::kubernetes_binary("kubeadm");
+    let kubeadm = pintle_e2e::kubernetes_binary("kubeadm");
     let (guide, temp_dir) = (Guide::read("kubeadm.md"), TempDir::new("guide-validate"));
     let file = temp_dir.path().join("kubeadm.yaml");
     std::fs::write(&file, guide.block("external")).unwrap();
     let mut validate = Command::new(kubeadm);
     validate.args(["config", "validate", "--config"]).arg(&file);
-    let output = e2e::run(&mut validate, "", temp_dir.path()).unwrap();
+    let output = pintle_e2e::run(&mut validate, "", temp_dir.path()).unwrap();
     assert_eq!(output.code, 0, "{}{}", output.stdout, output.stderr);
 }

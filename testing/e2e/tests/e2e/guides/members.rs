@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use e2e::{Server, TempDir, in_path};
+use pintle_e2e::{Server, TempDir, in_path};
 
 use crate::takeover::documented_commands::code_blocks;
 
@@ -31,7 +31,7 @@ fn a_cluster_is_formed_grown_shrunk_healed_and_recovered() {
     std::os::unix::fs::symlink(Server::pintle().path, dir.join("pintle")).unwrap();
     let script: String =
         code_blocks("operate/members.md").into_iter().map(|(_, text)| text).collect();
-    let [client, peer] = [(); 2].map(|()| format!(":{}", e2e::free_port()));
+    let [client, peer] = [(); 2].map(|()| format!(":{}", pintle_e2e::free_port()));
     let script =
         [SETTINGS, &script, RECOVERY].concat().replace(":2379", &client).replace(":2380", &peer);
     let mut bash = Command::new("timeout");

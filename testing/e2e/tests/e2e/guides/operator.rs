@@ -93,7 +93,11 @@ impl<'a> Operator<'a> {
         // These look back for minutes, in which this test has restarted members.
         let lasting = ["EtcdMemberRestarts", "EtcdManyLeaderChanges", "EtcdWritesFail"];
         let is_calm = || alerts().iter().all(|name| lasting.contains(&name.as_str())).then_some(());
-        assert!(e2e::wait_until(crate::timing::TIMEOUT, is_calm).is_some(), "{:?}", alerts());
+        assert!(
+            pintle_e2e::wait_until(crate::timing::TIMEOUT, is_calm).is_some(),
+            "{:?}",
+            alerts()
+        );
     }
 
     /// The backups do not know where the data of a recovered cluster came from.

@@ -1,6 +1,6 @@
 //! `docs/install/patroni.md`, with two PostgreSQL servers.
 
-use e2e::Server;
+use pintle_e2e::Server;
 use serde_json::Value;
 
 use super::Guide;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{CommandOutput, TempDir};
+use pintle_e2e::{CommandOutput, TempDir};
 use serde_json::Value;
 
 /// A chart that prints each document of `in.yaml` as a line of JSON, with readable secrets.
@@ -30,7 +30,7 @@ pub(super) struct Chart {
 impl Chart {
     pub(super) fn find(name: &str) -> Self {
         let program = std::env::var_os("PINTLE_HELM").map(PathBuf::from);
-        let program = program.unwrap_or_else(|| e2e::in_path("helm"));
+        let program = program.unwrap_or_else(|| pintle_e2e::in_path("helm"));
         let dir = TempDir::new(name);
         let json = dir.path().join("json");
         std::fs::create_dir_all(json.join("templates")).unwrap();
@@ -45,19 +45,19 @@ impl Chart {
     }
 
     pub(super) fn path(&self) -> String {
-        e2e::workspace_root().join("packaging/helm/pintle").display().to_string()
+        pintle_e2e::workspace_root().join("packaging/helm/pintle").display().to_string()
     }
 
     /// Returns the path of a values file of the tests.
     pub(super) fn values(&self, name: &str) -> String {
-        let dir = e2e::workspace_root().join("testing/e2e/tests/e2e/helm_chart/values");
+        let dir = pintle_e2e::workspace_root().join("testing/e2e/tests/e2e/helm_chart/values");
         dir.join(name).display().to_string()
     }
 
     pub(super) fn helm(&self, arguments: &[&str]) -> CommandOutput {
         let mut command = Command::new(&self.program);
         command.env_clear().env("HOME", self.dir()).args(arguments);
-        e2e::run(&mut command, "", self.dir()).unwrap()
+        pintle_e2e::run(&mut command, "", self.dir()).unwrap()
     }
 
     /// Renders the release `etcd` in the namespace `default`.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{CertificateAuthority, CommandOutput, Member, RunningCommand, Server};
+use pintle_e2e::{CertificateAuthority, CommandOutput, Member, RunningCommand, Server};
 
 use super::chart::Chart;
 
@@ -15,11 +15,11 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 #[ignore = "needs Helm and kube-apiserver"]
 fn kubernetes_accepts_an_installation_and_upgrades() {
     let chart = Chart::find("helm-kubernetes");
-    let (server, program) = (Server::pintle(), e2e::kubernetes_binary("kube-apiserver"));
+    let (server, program) = (Server::pintle(), pintle_e2e::kubernetes_binary("kube-apiserver"));
     let store = Member::start(&server, chart.dir(), &[]).unwrap();
     let apiserver = KubeApiserver::start(&program, &store, chart.dir());
     let helm = |arguments: &[&str]| apiserver.helm(&chart, arguments);
-    let ready = e2e::wait_until(TIMEOUT, || (helm(&["list"]).code == 0).then_some(()));
+    let ready = pintle_e2e::wait_until(TIMEOUT, || (helm(&["list"]).code == 0).then_some(()));
     assert!(ready.is_some(), "{:?}\n{}", helm(&["list"]), apiserver.process.stderr());
 
     let path = chart.path();
@@ -128,7 +128,7 @@ impl KubeApiserver {
         authority.issue("server", 10).unwrap();
         let file = |name: &str| authority.file(name).display().to_string();
         std::fs::write(dir.join("tokens.csv"), "secret,admin,1,system:masters").unwrap();
-        let port = e2e::free_port();
+        let port = pintle_e2e::free_port();
         let mut command = Command::new(program);
         command.env_clear().current_dir(dir).args([
             format!("--etcd-servers=http://{}", store.endpoint()),
@@ -162,10 +162,10 @@ impl KubeApiserver {
     fn kubectl(&self, arguments: &[&str]) -> String {
         let names = ["--server", "--certificate-authority", "--token", "--namespace"];
         let values = self.connection.iter().map(|it| it.split_once('=').unwrap().1);
-        let mut command = Command::new(e2e::in_path("kubectl"));
+        let mut command = Command::new(pintle_e2e::in_path("kubectl"));
         command.env_clear().env("HOME", &self.dir).args(arguments);
         command.args(names.iter().zip(values).map(|(name, value)| format!("{name}={value}")));
-        let output = e2e::run(&mut command, "", &self.dir).unwrap();
+        let output = pintle_e2e::run(&mut command, "", &self.dir).unwrap();
         assert_eq!(output.code, 0, "{output:?}");
         output.stdout
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{CommandOutput, RunningCommand, Server};
+use pintle_e2e::{CommandOutput, RunningCommand, Server};
 use serde_json::Value;
 
 use super::chart::Chart;
@@ -53,10 +53,10 @@ impl Pods {
         let programs = chart.dir().join("programs");
         std::fs::create_dir(&programs).unwrap();
         let mut links = Command::new(&server.path);
-        let linked = e2e::run(links.arg("install-links").arg(&programs), "", chart.dir());
+        let linked = pintle_e2e::run(links.arg("install-links").arg(&programs), "", chart.dir());
         assert_eq!(linked.unwrap().code, 0);
         let numbers = (0..=LEARNER).flat_map(|at| PORTS.map(|(_, port)| (at, port)));
-        let ports = numbers.map(|key| (key, e2e::free_port())).collect();
+        let ports = numbers.map(|key| (key, pintle_e2e::free_port())).collect();
         let objects = chart.render(arguments);
         Self {
             chart,
@@ -126,7 +126,7 @@ impl Pods {
     /// Runs a command in a pod, like `kubectl exec`.
     pub(super) fn exec(&self, ordinal: usize, words: &[&str]) -> CommandOutput {
         let container = self.container_of_pod(ordinal);
-        e2e::run(&mut self.command(&container, words), "", self.chart.dir()).unwrap()
+        pintle_e2e::run(&mut self.command(&container, words), "", self.chart.dir()).unwrap()
     }
 
     /// Calls the cluster as root, from the first pod.
@@ -149,13 +149,13 @@ impl Pods {
             self.container(&job["template"]["spec"], &self.chart.dir().join(name), None);
         let words = container.words();
         let words: Vec<_> = words.iter().map(String::as_str).collect();
-        e2e::run(&mut self.command(&container, &words), "", self.chart.dir()).unwrap()
+        pintle_e2e::run(&mut self.command(&container, &words), "", self.chart.dir()).unwrap()
     }
 
     /// Waits until the cluster has this many members, which all vote and are healthy.
     pub(super) fn wait_for_members(&mut self, count: usize) {
         let mut last = None;
-        let done = e2e::wait_until(TIMEOUT, || {
+        let done = pintle_e2e::wait_until(TIMEOUT, || {
             let listed = self.ctl(&["member", "list"]);
             let voters =
                 listed.stdout.lines().filter(|it| it.contains("started") && it.ends_with("false"));
@@ -175,7 +175,7 @@ impl Pods {
         is_expected: impl Fn(&CommandOutput) -> bool,
     ) -> CommandOutput {
         let mut last = None;
-        let output = e2e::wait_until(TIMEOUT, || {
+        let output = pintle_e2e::wait_until(TIMEOUT, || {
             let output = self.exec(ordinal, words);
             last = Some(output.clone());
             is_expected(&output).then_some(output)
@@ -186,7 +186,7 @@ impl Pods {
     /// Waits until the server of a pod ends by itself.
     pub(super) fn wait_for_end(&mut self, ordinal: usize) {
         let container = self.containers.get_mut(&ordinal).expect("the pod runs");
-        let ended = e2e::wait_until(TIMEOUT, || container.has_ended().then_some(()));
+        let ended = pintle_e2e::wait_until(TIMEOUT, || container.has_ended().then_some(()));
         assert!(ended.is_some(), "pod {ordinal} runs:\n{}", self.logs());
     }
 
@@ -205,7 +205,7 @@ impl Pods {
     /// Waits until the readiness probe of a pod has this result.
     pub(super) fn wait_for_readiness(&self, ordinal: usize, expected: bool) {
         let found =
-            e2e::wait_until(TIMEOUT, || self.is_ready(ordinal).filter(|it| *it == expected));
+            pintle_e2e::wait_until(TIMEOUT, || self.is_ready(ordinal).filter(|it| *it == expected));
         assert!(found.is_some(), "ready is not {expected}:\n{}", self.logs());
     }
 
@@ -219,7 +219,8 @@ impl Pods {
     }
 
     pub(super) fn wait_for_log(&self, ordinal: usize, text: &str) {
-        let found = e2e::wait_until(TIMEOUT, || self.log(ordinal).contains(text).then_some(()));
+        let found =
+            pintle_e2e::wait_until(TIMEOUT, || self.log(ordinal).contains(text).then_some(()));
         assert!(found.is_some(), "{text:?} is missing:\n{}", self.logs());
     }
 

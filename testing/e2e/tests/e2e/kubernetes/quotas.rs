@@ -1,6 +1,6 @@
 //! A client of kube-apiserver creates objects without an end.
 
-use e2e::{Cluster, Server};
+use pintle_e2e::{Cluster, Server};
 use serde_json::{Value, json};
 
 use super::{KubeApiserver, Programs, flags, issue_certificates};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use e2e::{CertificateAuthority, Cluster, Files, Server};
+use pintle_e2e::{CertificateAuthority, Cluster, Files, Server};
 use serde_json::json;
 
 use super::{KubeApiserver, Programs, flags};
@@ -40,7 +40,7 @@ fn no_more_requests_fail_than_with_etcd_if_the_disk_of_the_leader_is_sick() {
 fn compare_failures(leader: usize) {
     let (pintle, etcd) = Server::pintle_and_etcd();
     let programs = Programs::find();
-    let rounds = e2e::rounds(1);
+    let rounds = pintle_e2e::rounds(1);
     let compare = || {
         let count = |server| count_failures(&programs, server, leader, rounds);
         let [own, etcds] = side_by_side([&pintle, &etcd], count);
@@ -58,7 +58,7 @@ fn compare_failures(leader: usize) {
 }
 
 fn count_failures(programs: &Programs, server: &Server, leader: usize, rounds: u64) -> usize {
-    let folder = e2e::TempDir::new("kubernetes-certs");
+    let folder = pintle_e2e::TempDir::new("kubernetes-certs");
     let authority = CertificateAuthority::new(folder.path()).unwrap();
     authority.issue("server", 10).unwrap();
     authority.issue("client", 11).unwrap();
@@ -89,7 +89,7 @@ fn send_requests(cluster: &Cluster, apiserver: &KubeApiserver, round: u64) -> Ve
                 _ => {}
             }
             requests.push(scope.spawn(move || send_request(apiserver, round, number)));
-            e2e::sleep(REQUEST_INTERVAL);
+            pintle_e2e::sleep(REQUEST_INTERVAL);
         }
         requests.into_iter().filter_map(|request| request.join().unwrap().err()).collect()
     })

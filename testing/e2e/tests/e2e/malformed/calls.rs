@@ -3,8 +3,8 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::{HeaderMap, Request};
-use proto::Message as _;
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::net::TcpStream;
 
 use super::{record_others_are_served, wait_for_later_answers};

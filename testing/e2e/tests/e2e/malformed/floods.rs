@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use e2e::{GrpcClient, Member, Server, TempDir};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{GrpcClient, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::PutRequest;
 use tokio::time::timeout;
 
 use super::raw_http2::{

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
-use e2e::{RunningCommand, TempDir, free_port, workspace_root};
+use pintle_e2e::{RunningCommand, TempDir, free_port, workspace_root};
 use serde_json::Value;
 
 use crate::gateway::http::{Connection, HttpRequest};
@@ -14,7 +14,7 @@ use crate::timing::TIMEOUT;
 /// Returns the path of `prometheus` or `promtool`.
 pub(crate) fn program(name: &str) -> PathBuf {
     let path = workspace_root().join("target/clients/prometheus/usr/bin").join(name);
-    testkit::require("Prometheus", path.is_file());
+    pintle_testkit::require("Prometheus", path.is_file());
     path
 }
 
@@ -43,7 +43,7 @@ impl Prometheus {
         command.args(["--config.file=settings.yml", "--storage.tsdb.path=data"]);
         let process = RunningCommand::start(&mut command, "", directory.path()).unwrap();
         let is_ready = || process.stderr().contains("Server is ready").then_some(());
-        e2e::wait_until(TIMEOUT, is_ready).unwrap_or_else(|| panic!("{}", process.stderr()));
+        pintle_e2e::wait_until(TIMEOUT, is_ready).unwrap_or_else(|| panic!("{}", process.stderr()));
         Self { address, _process: process, _directory: directory }
     }
 
@@ -63,7 +63,8 @@ impl Prometheus {
 
     /// Waits until a query has samples.
     pub(crate) fn wait_for_samples(&self, query: &str) {
-        let found = e2e::wait_until(TIMEOUT, || (!self.query(query).is_empty()).then_some(()));
+        let found =
+            pintle_e2e::wait_until(TIMEOUT, || (!self.query(query).is_empty()).then_some(()));
         assert!(found.is_some(), "no samples for {query}");
     }
 
@@ -77,6 +78,6 @@ impl Prometheus {
     /// Waits until the condition of an alert holds, or until it no longer does.
     pub(crate) fn wait_for_alert(&self, name: &str, is_raised: bool) {
         let is_met = || (self.alerts().contains(name) == is_raised).then_some(());
-        assert!(e2e::wait_until(TIMEOUT, is_met).is_some(), "{name} in {:?}", self.alerts());
+        assert!(pintle_e2e::wait_until(TIMEOUT, is_met).is_some(), "{name} in {:?}", self.alerts());
     }
 }

@@ -1,8 +1,8 @@
 //! The APIs of etcd with which Patroni can store its state.
 
-use e2e::Cluster;
-use proto::authpb::Permission;
-use proto::etcdserverpb::{
+use pintle_e2e::Cluster;
+use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
     AuthUserGrantRoleRequest, AuthenticateRequest, LeaseTimeToLiveRequest, RangeRequest,
     StatusRequest,
@@ -124,7 +124,8 @@ fn v3_leader(cluster: &Cluster) -> usize {
         let status = cluster.call_as(&root, *at, &StatusRequest {});
         status.is_ok_and(|it| it.header.is_some_and(|header| header.member_id == it.leader))
     };
-    e2e::wait_until(TIMEOUT, || (0..cluster.size()).find(leads)).expect("the cluster has a leader")
+    pintle_e2e::wait_until(TIMEOUT, || (0..cluster.size()).find(leads))
+        .expect("the cluster has a leader")
 }
 
 fn v3_leader_key(cluster: &Cluster) -> (String, i64) {

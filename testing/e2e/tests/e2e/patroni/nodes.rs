@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use e2e::{Cluster, TempDir};
+use pintle_e2e::{Cluster, TempDir};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -22,12 +22,12 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 /// Name of the cluster in the keys of Patroni and for `patronictl`.
 pub(super) const SCOPE: &str = "e2e";
 
-/// Like [`e2e::wait_until`], with longer pauses: each attempt starts a program or a query.
+/// Like [`pintle_e2e::wait_until`], with longer pauses: each attempt starts a program or a query.
 pub(crate) fn poll<T>(mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
-    e2e::wait_until(TIMEOUT, || {
+    pintle_e2e::wait_until(TIMEOUT, || {
         let found = attempt();
         if found.is_none() {
-            e2e::sleep(Duration::from_millis(250));
+            pintle_e2e::sleep(Duration::from_millis(250));
         }
         found
     })
@@ -66,7 +66,7 @@ impl Programs {
     /// Finds the programs, and a way to run them as another user than root.
     pub(crate) fn find() -> Self {
         let clients = find_client("patroni");
-        let postgres = testkit::required("PostgreSQL", find_postgres());
+        let postgres = pintle_testkit::required("PostgreSQL", find_postgres());
         let users =
             if rustix::process::geteuid().is_root() { &UNPRIVILEGED[..] } else { &[CURRENT_USER] };
         let patroni = clients.join("patroni/bin").canonicalize().unwrap();
@@ -75,7 +75,10 @@ impl Programs {
             postgres: postgres.clone(),
             run_as,
         });
-        testkit::required("a user other than root for PostgreSQL", programs.find(Self::can_run))
+        pintle_testkit::required(
+            "a user other than root for PostgreSQL",
+            programs.find(Self::can_run),
+        )
     }
 
     fn can_run(&self) -> bool {
@@ -146,7 +149,11 @@ impl Nodes {
         let folder = cluster.temp_dir().join("patroni");
         std::fs::create_dir_all(&folder)?;
         programs.change_owner(&folder)?;
-        let node = || Node { rest: e2e::free_port(), postgres: e2e::free_port(), patroni: None };
+        let node = || Node {
+            rest: pintle_e2e::free_port(),
+            postgres: pintle_e2e::free_port(),
+            patroni: None,
+        };
         let mut nodes = Self { programs, api, nodes: [node(), node()], folder };
         let hosts: Vec<_> = members.iter().map(|at| cluster.member(*at).endpoint()).collect();
         for at in 0..nodes.nodes.len() {
@@ -240,7 +247,7 @@ postgresql:
         };
         if let Some(pid) = pid() {
             kill_process(pid, signal).context("ending postgres")?;
-            e2e::wait_until(TIMEOUT, || (!is_postgres(pid)).then_some(()))
+            pintle_e2e::wait_until(TIMEOUT, || (!is_postgres(pid)).then_some(()))
                 .context("postgres does not end")?;
         }
         Ok(())
@@ -294,7 +301,7 @@ postgresql:
 }
 
 fn outcome(command: &mut Command, folder: &Path) -> Result<String, String> {
-    let outcome = e2e::run(command, "", folder).map_err(|error| format!("{error:#}"))?;
+    let outcome = pintle_e2e::run(command, "", folder).map_err(|error| format!("{error:#}"))?;
     match outcome.code {
         0 => Ok(outcome.stdout.trim_end().to_owned()),
         code => Err(format!("{code}: {}{}", outcome.stdout, outcome.stderr)),

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use e2e::{Member, Server, TempDir};
+use pintle_e2e::{Member, Server, TempDir};
 
 use super::{assert_fails, ok, quota_flag, run};
 use crate::backups::{Backup, QUICK_UPLOADS, wait_for};
@@ -28,7 +28,7 @@ fn keys_move_between_pintle_and_etcd_unchanged() {
     assert_eq!(keys(&export), file);
     assert_eq!(run(&pintle, "import - --dest-prefix=b/c/", &export).code, 0);
     assert_eq!(ok(&pintle, "get b/c/0699"), "b/c/0699\n699\n");
-    let mut etcdctl = Command::new(e2e::etcd_binary("etcdctl"));
+    let mut etcdctl = Command::new(pintle_e2e::etcd_binary("etcdctl"));
     etcdctl.env_clear().args([
         "--endpoints",
         &etcd.endpoint(),
@@ -38,7 +38,7 @@ fn keys_move_between_pintle_and_etcd_unchanged() {
         "-w",
         "json",
     ]);
-    let json = e2e::run(&mut etcdctl, "", dir.path()).unwrap().stdout;
+    let json = pintle_e2e::run(&mut etcdctl, "", dir.path()).unwrap().stdout;
     assert_eq!(run(&pintle, "import -", &json).code, 0);
     assert_eq!(keys(&ok(&pintle, "export --prefix a/")), file);
 }

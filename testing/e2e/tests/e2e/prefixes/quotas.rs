@@ -1,7 +1,7 @@
 //! `--quota-file`, `du` and `quota status`.
 
-use e2e::{Cluster, GrpcClient, Member, Server, TempDir};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{Cluster, GrpcClient, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::PutRequest;
 use tokio::task::JoinSet;
 
 use super::{assert_fails, ok, quota_flag, run};
@@ -20,7 +20,7 @@ fn start(rules: &str, flags: &[&str]) -> (Member, TempDir) {
 #[track_caller]
 fn wait_for(member: &Member, text: &str) {
     let has_text = || (member.log() + &member.get("/metrics").unwrap().1).contains(text);
-    assert!(e2e::wait_until(TIMEOUT, || has_text().then_some(())).is_some(), "{text}");
+    assert!(pintle_e2e::wait_until(TIMEOUT, || has_text().then_some(())).is_some(), "{text}");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_nospace_alarm_names_the_largest_prefixes() {
     let (member, _dir) = start("", &["--quota-backend-bytes=1000000"]);
     let is_refused =
         || (run(&member, "put /hog/key", &"v".repeat(300_000)).code != 0).then_some(());
-    e2e::wait_until(TIMEOUT, is_refused).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, is_refused).unwrap();
     wait_for(&member, r#""largest-prefixes":"\"/hog/\""#);
     assert_error(&member, &["NOSPACE", "\"/hog/\" (300 kB"]);
 }
@@ -151,5 +151,5 @@ fn a_write_whose_caller_has_given_up_keeps_its_space_only_until_its_result_is_kn
     ok(cluster.member(leader), "put other v");
     assert!(["0\n", "1\n"].contains(&&*ok(cluster.member(leader), "del --prefix a/")));
     let fits = || run(cluster.member(leader), "txn", "\nput a/1 v\nput a/2 v\n\n\n").code == 0;
-    e2e::wait_until(TIMEOUT, || fits().then_some(())).unwrap();
+    pintle_e2e::wait_until(TIMEOUT, || fits().then_some(())).unwrap();
 }

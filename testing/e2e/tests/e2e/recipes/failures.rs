@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Cluster, RunningCommand, Server, in_path};
+use pintle_e2e::{Cluster, RunningCommand, Server, in_path};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::page::TIMEOUT;
@@ -21,7 +21,7 @@ fn the_go_examples_survive_failures() {
 #[test]
 #[ignore = "needs clients in other languages"]
 fn the_python_examples_survive_failures() {
-    let main = e2e::workspace_root().join("docs/develop/recipes/python/main.py");
+    let main = pintle_e2e::workspace_root().join("docs/develop/recipes/python/main.py");
     check(&find_client("python").join("python/bin/python"), &["-B", main.to_str().unwrap()]);
 }
 
@@ -137,7 +137,7 @@ fn revoke_all_leases(cluster: &Cluster) {
 fn wait_for_values(cluster: &Cluster, member: usize, prefix: &str, expected: &str) {
     let get = format!("get --prefix {prefix} --sort-by=CREATE --print-value-only");
     let values = || run(cluster, member, &get, "");
-    if e2e::wait_until(TIMEOUT, || (values() == expected).then_some(())).is_none() {
+    if pintle_e2e::wait_until(TIMEOUT, || (values() == expected).then_some(())).is_none() {
         assert_eq!(values(), expected, "{prefix}");
     }
 }
@@ -149,8 +149,8 @@ fn run(cluster: &Cluster, member: usize, arguments: &str, input: &str) -> String
     let mut command = Command::new(&member.server().path);
     command.args(arguments.split(' ')).env("ETCDCTL_ENDPOINTS", member.endpoint());
     let mut error = String::new();
-    let stdout = e2e::wait_until(TIMEOUT, || {
-        let output = e2e::run(&mut command, input, cluster.temp_dir().path()).unwrap();
+    let stdout = pintle_e2e::wait_until(TIMEOUT, || {
+        let output = pintle_e2e::run(&mut command, input, cluster.temp_dir().path()).unwrap();
         error = output.stderr;
         let is_done = output.code == 0 || ALREADY_DONE.iter().any(|text| error.contains(text));
         is_done.then_some(output.stdout)
@@ -174,7 +174,7 @@ impl Program {
     #[track_caller]
     fn wait_for(&self, line: &str) {
         let is_last = || (self.0.stdout().lines().last() == Some(line)).then_some(());
-        let found = e2e::wait_until(TIMEOUT, is_last);
+        let found = pintle_e2e::wait_until(TIMEOUT, is_last);
         assert!(found.is_some(), "expected {line}:\n{}{}", self.0.stdout(), self.0.stderr());
     }
 

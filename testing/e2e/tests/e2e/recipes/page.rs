@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Member, RunningCommand, Server, TempDir, free_port};
+use pintle_e2e::{Member, RunningCommand, Server, TempDir, free_port};
 
 use crate::takeover::documented_commands::code_blocks;
 use crate::v2::tour::{DOCUMENTED_ADDRESS, session_script};
@@ -25,7 +25,8 @@ const DOCUMENTED_DNS_PORT: &str = "10053";
 
 /// Returns the pages in a directory, as paths below `docs/`.
 pub(super) fn pages_in(directory: &str) -> Vec<String> {
-    let entries = std::fs::read_dir(e2e::workspace_root().join("docs").join(directory)).unwrap();
+    let entries =
+        std::fs::read_dir(pintle_e2e::workspace_root().join("docs").join(directory)).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
     names.filter(|name| name.ends_with(".md")).map(|name| format!("{directory}/{name}")).collect()
 }
@@ -99,7 +100,7 @@ fn run_block(kind: &str, text: &str, dir: &Path, address: &str) -> Option<Runnin
     script.push_str("export -p > variables\n");
     let run = || start_shell(&script, dir, address).wait(TIMEOUT).unwrap();
     let matches = || (mask(&run().stdout) == expected).then_some(());
-    if kind.is_empty() || e2e::wait_until(TIMEOUT, matches).is_none() {
+    if kind.is_empty() || pintle_e2e::wait_until(TIMEOUT, matches).is_none() {
         let output = run();
         assert_eq!(mask(&output.stdout), expected, "{}", output.stderr);
     }
@@ -117,7 +118,7 @@ fn start_shell(script: &str, dir: &Path, address: &str) -> RunningCommand {
 /// Waits until a command has printed these lines. More may follow.
 fn wait_for(shell: &RunningCommand, expected: &[String]) {
     let has_printed = || mask(&shell.stdout()).starts_with(expected).then_some(());
-    if e2e::wait_until(TIMEOUT, has_printed).is_none() {
+    if pintle_e2e::wait_until(TIMEOUT, has_printed).is_none() {
         assert_eq!(mask(&shell.stdout()), expected, "{}", shell.stderr());
     }
 }

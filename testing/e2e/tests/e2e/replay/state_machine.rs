@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Random, RealDisk};
-use mvcc::{Backend, CompactJob, CompactionProgress, KeyRange, Range};
-use proto::Message as _;
-use proto::etcdserverpb::HashKvResponse;
-use proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
-use state::{ConfChangeResult, Effect, EntryId, EntryRequest, MemberChange, Options, State};
-use v2store::UnixTime;
+use pintle_env::{Random, RealDisk};
+use pintle_mvcc::{Backend, CompactJob, CompactionProgress, KeyRange, Range};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::HashKvResponse;
+use pintle_proto::raftpb::{ConfChange, ConfState, Entry, EntryType};
+use pintle_state::{ConfChangeResult, Effect, EntryId, EntryRequest, MemberChange, Options, State};
+use pintle_v2store::UnixTime;
 
 pub(super) struct StateMachine {
     state: State,
@@ -22,11 +22,12 @@ pub(super) struct StateMachine {
 
 impl StateMachine {
     pub(super) fn open(db: &Path, random: Random) -> Self {
-        let options = bolt::Options { no_sync: true, ..bolt::Options::default() };
+        let options = pintle_bolt::Options { no_sync: true, ..pintle_bolt::Options::default() };
         let backend =
             Backend::open(Arc::new(RealDisk), db, options).expect("the db file is created");
         // The minimum TTL for a heartbeat of 10 ms and an election timeout of 100 ms.
-        let options = Options { min_lease_ttl: state::min_lease_ttl(10, 10), ..Options::default() };
+        let options =
+            Options { min_lease_ttl: pintle_state::min_lease_ttl(10, 10), ..Options::default() };
         let state = State::open(backend, options).expect("the state is created");
         Self { state, voters: Vec::new(), compactions: VecDeque::new(), random }
     }

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use e2e::{Cluster, Server};
+use pintle_e2e::{Cluster, Server};
 
 use crate::gateway::http::{Connection, HttpRequest};
 use crate::timing::TIMEOUT;
@@ -30,7 +30,7 @@ fn damage_snapshots(member: &Path) {
 /// Repeats a write until the log has recorded two snapshots, each before the file of the next.
 fn write_snapshots(cluster: &Cluster, write: &HttpRequest) {
     let member = cluster.member(0);
-    let written = e2e::wait_until(TIMEOUT, || {
+    let written = pintle_e2e::wait_until(TIMEOUT, || {
         assert!(Connection::new(member.address()).send(write).status < 300);
         (snapshots(&member.data_dir().join("member")).len() > 2).then_some(())
     });
@@ -115,7 +115,7 @@ fn only_permissions_that_stop_the_member_are_an_error() {
     try_cases(&mut cluster, &cases, |cluster, starts| {
         let mut command = cluster.service_user().command(&Server::pintle().path).unwrap();
         command.args(["utl", "check"]).arg(cluster.member(0).data_dir());
-        let as_user = e2e::run(&mut command, "", cluster.temp_dir().path()).unwrap();
+        let as_user = pintle_e2e::run(&mut command, "", cluster.temp_dir().path()).unwrap();
         for output in [as_user, check(cluster.member(0), &[])] {
             let verdict = (output.code == 0, output.stdout.contains("chown -R"));
             assert_eq!(verdict, (starts, !starts), "{output:?}");

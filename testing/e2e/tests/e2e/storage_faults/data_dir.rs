@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use e2e::{CommandOutput, Server, TempDir};
+use pintle_e2e::{CommandOutput, Server, TempDir};
 
 use super::{contents, db_path, last_error, restart};
 use crate::comparison::compare_servers;
@@ -15,7 +15,7 @@ fn run(server: &Server, data: &std::path::Path, temp_dir: &TempDir) -> CommandOu
         "--advertise-client-urls=http://127.0.0.1:0",
         "--listen-peer-urls=http://127.0.0.1:0",
     ]);
-    e2e::run(command.args(e2e::member_flags()), "", temp_dir.path()).unwrap()
+    pintle_e2e::run(command.args(pintle_e2e::member_flags()), "", temp_dir.path()).unwrap()
 }
 
 #[test]
@@ -75,8 +75,8 @@ fn a_db_of_a_newer_version_is_refused() {
 }
 
 fn set_storage_version(path: &std::path::Path, version: &str) {
-    let disk: std::sync::Arc<dyn env::Disk> = std::sync::Arc::new(env::RealDisk);
-    let db = bolt::Db::open(disk, path, bolt::Options::default()).unwrap();
+    let disk: std::sync::Arc<dyn pintle_env::Disk> = std::sync::Arc::new(pintle_env::RealDisk);
+    let db = pintle_bolt::Db::open(disk, path, pintle_bolt::Options::default()).unwrap();
     let mut tx = db.write();
     tx.put(b"meta", "storageVersion".into(), version.to_owned().into()).unwrap();
     tx.commit().unwrap();

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Client, Member, Server, TempDir};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use pintle_e2e::{Client, Member, Server, TempDir};
+use pintle_proto::etcdserverpb::{PutRequest, RangeRequest};
 
 use crate::timing::TIMEOUT;
 
@@ -46,7 +46,7 @@ fn fill(member: &Member) -> usize {
 fn verify(member: &Member, acknowledged: usize) {
     let client = Client::connect(member).unwrap();
     let keys_only = true;
-    let request = RangeRequest { keys_only, ..e2e::all_keys(0) };
+    let request = RangeRequest { keys_only, ..pintle_e2e::all_keys(0) };
     let kvs = client.call(&request).unwrap().kvs;
     for number in 0..acknowledged {
         let key = format!("key/{number:03}");
@@ -57,7 +57,7 @@ fn verify(member: &Member, acknowledged: usize) {
 
 /// Asserts that the member has logged the cause, and has exited with code 1.
 fn assert_failure_is_logged(member: &mut Member) {
-    let ended = e2e::wait_until(TIMEOUT, || member.exit_status());
+    let ended = pintle_e2e::wait_until(TIMEOUT, || member.exit_status());
     let log = member.log();
     assert!(!log.contains("panicked at"), "{}", member.log_tail());
     assert_eq!(ended.and_then(|status| status.code()), Some(1), "{}", member.log_tail());
@@ -101,7 +101,7 @@ impl Mount {
         fs::create_dir_all(path).unwrap();
         let mount = Self(path.to_owned());
         let is_mounted = mount.run(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"]);
-        testkit::require("the right to mount", is_mounted);
+        pintle_testkit::require("the right to mount", is_mounted);
         mount
     }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use e2e::{Server, ServiceUser, TempDir, in_path};
+use pintle_e2e::{Server, ServiceUser, TempDir, in_path};
 
 use super::versions;
 
@@ -68,7 +68,7 @@ impl Drop for Host {
 /// Returns the code blocks of a page in `docs/`, each with the words after its opening fence. Lines
 /// lose the indentation of the fence.
 pub(crate) fn code_blocks(page: &str) -> Vec<(String, String)> {
-    let path = e2e::workspace_root().join("docs").join(page);
+    let path = pintle_e2e::workspace_root().join("docs").join(page);
     let page = std::fs::read_to_string(path).expect("the page is readable");
     let mut code_blocks = Vec::new();
     let mut is_open = false;
@@ -99,12 +99,13 @@ fn command_blocks() -> HashMap<String, String> {
 fn hosts(folder: &Path, minor: u32, options: &str) -> Vec<Host> {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
     let old_tool = etcd.path.with_file_name(if minor < 5 { "etcdctl" } else { "etcdutl" });
-    testkit::require(etcd.name, old_tool.is_file());
+    pintle_testkit::require(etcd.name, old_tool.is_file());
     for program in ["etcdctl", "curl", "setpriv"] {
         in_path(program);
     }
     let user = ServiceUser::new(folder).unwrap();
-    let ports: Vec<_> = (0..3).map(|_| (e2e::free_port(), e2e::free_port())).collect();
+    let ports: Vec<_> =
+        (0..3).map(|_| (pintle_e2e::free_port(), pintle_e2e::free_port())).collect();
     let list = |item: fn(usize, &(u16, u16)) -> String| {
         let items = ports.iter().enumerate().map(|(at, ports)| item(at, ports));
         items.collect::<Vec<_>>().join(",")

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Member, Server, TempDir};
+use pintle_e2e::{Member, Server, TempDir};
 
 use super::{as_strs, assert_rejected, authority, client_flags, run_etcdctl};
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
@@ -14,14 +14,14 @@ use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
 #[ignore = "needs etcd"]
 fn client_certificates_are_checked_like_in_etcd() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let clients = [e2e::etcd_binary("etcdctl"), e2e::in_path("etcdctl")];
+    let clients = [pintle_e2e::etcd_binary("etcdctl"), pintle_e2e::in_path("etcdctl")];
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("tls-certificates");
         let authority = authority(temp_dir.path());
         authority.issue_expired("late", 12).unwrap();
         authority.issue("revoked", 13).unwrap();
         authority.revoke(&[13]).unwrap();
-        let other = e2e::CertificateAuthority::new(&temp_dir.join("other")).unwrap();
+        let other = pintle_e2e::CertificateAuthority::new(&temp_dir.join("other")).unwrap();
         other.issue("client", 14).unwrap();
         let flags = client_flags(&authority);
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
@@ -47,7 +47,7 @@ fn client_certificates_are_checked_like_in_etcd() {
 #[test]
 #[ignore = "needs etcd"]
 fn host_names_and_cipher_suites_can_be_restricted() {
-    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
+    let (pintle, etcdctl) = (Server::pintle(), pintle_e2e::etcd_binary("etcdctl"));
     for (flag, is_served) in [
         ("--client-cert-allowed-hostname=localhost", true),
         ("--client-cert-allowed-hostname=example.com", false),
@@ -71,7 +71,7 @@ fn host_names_and_cipher_suites_can_be_restricted() {
 #[test]
 #[ignore = "needs etcd"]
 fn auto_tls_certificates_serve_clients() {
-    let ((pintle, etcd), etcdctl) = (Server::pintle_and_etcd(), e2e::etcd_binary("etcdctl"));
+    let ((pintle, etcd), etcdctl) = (Server::pintle_and_etcd(), pintle_e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-auto");
     let flags = ["--auto-tls", "--client-cert-auth=false"];
     let mut member = Member::start(&pintle, temp_dir.path(), &flags).unwrap();
@@ -82,7 +82,7 @@ fn auto_tls_certificates_serve_clients() {
         let mut command = Command::new(&etcdctl);
         command.arg(format!("--endpoints=https://{}", member.endpoint()));
         command.args(ETCDCTL_TIMEOUTS).args(["--insecure-skip-tls-verify", "put", "a", "b"]);
-        let put = e2e::run(&mut command, "", temp_dir.path()).unwrap();
+        let put = pintle_e2e::run(&mut command, "", temp_dir.path()).unwrap();
         assert_eq!((put.code, put.stdout.as_str()), (0, "OK\n"), "{put:?}");
     }
     assert!(member.data_dir().join("fixtures/client/cert.pem").is_file());
@@ -91,7 +91,7 @@ fn auto_tls_certificates_serve_clients() {
 #[test]
 #[ignore = "needs etcd"]
 fn a_thousand_silent_connections_do_not_block_clients() {
-    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
+    let (pintle, etcdctl) = (Server::pintle(), pintle_e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-silent");
     let authority = authority(temp_dir.path());
     let flags = client_flags(&authority);
@@ -106,10 +106,10 @@ fn a_thousand_silent_connections_do_not_block_clients() {
         }
         silent.push(stream);
     }
-    let begun = e2e::now();
+    let begun = pintle_e2e::now();
     let got = run_etcdctl(&etcdctl, &member, &authority, Some("client"), &["put", "a", "b"]);
     assert_eq!(got.code, 0, "{got:?}");
-    let took = e2e::now() - begun;
+    let took = pintle_e2e::now() - begun;
     // Less than the time limit of a handshake.
     assert!(took < Duration::from_secs(8), "{took:?}");
     let growth = memory_kb(&member).saturating_sub(before);
@@ -139,7 +139,7 @@ fn plain_http_is_refused_on_a_tls_listener() {
         let temp_dir = TempDir::new("tls-only");
         let authority = authority(temp_dir.path());
         // A metrics listener that accepts only TLS.
-        let port = e2e::free_port();
+        let port = pintle_e2e::free_port();
         let mut flags = client_flags(&authority);
         flags.push(format!("--listen-metrics-urls=https://127.0.0.1:{port}"));
         let member = Member::start(server, temp_dir.path(), &as_strs(&flags)).unwrap();
@@ -150,7 +150,7 @@ fn plain_http_is_refused_on_a_tls_listener() {
         // The connection may be reset, since the server has not read the whole request.
         let _ = stream.read_to_end(&mut answer);
         assert!(!answer.starts_with(b"HTTP"), "{:?}", String::from_utf8_lossy(&answer));
-        let is_logged = e2e::wait_until(TIMEOUT, || {
+        let is_logged = pintle_e2e::wait_until(TIMEOUT, || {
             let reason = "tls: first record does not look like a TLS handshake";
             member.log().contains(reason).then_some(())
         });
@@ -162,7 +162,7 @@ fn plain_http_is_refused_on_a_tls_listener() {
 #[ignore = "needs etcd"]
 fn the_common_name_of_a_certificate_is_its_user() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let etcdctl = e2e::etcd_binary("etcdctl");
+    let etcdctl = pintle_e2e::etcd_binary("etcdctl");
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("tls-names");
         let authority = authority(temp_dir.path());

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Member, RunningCommand, Server, TempDir, free_port, in_path};
+use pintle_e2e::{Member, RunningCommand, Server, TempDir, free_port, in_path};
 
 use self::factory::{Factory, Files};
 use crate::timing::{ETCDCTL_TIMEOUTS, TIMEOUT};
@@ -27,7 +27,7 @@ struct Kind {
 
 impl Kind {
     fn read_table(file: &str) -> Vec<Kind> {
-        let path = e2e::workspace_root().join("testing/e2e/tests/e2e/tls/kinds").join(file);
+        let path = pintle_e2e::workspace_root().join("testing/e2e/tests/e2e/tls/kinds").join(file);
         let mut kinds: Vec<Kind> = Vec::new();
         for line in fs::read_to_string(path).unwrap().lines() {
             if let Some(line) = line.strip_prefix("    ") {
@@ -91,7 +91,7 @@ fn serves_client(member: &Member, files: &Files, version: &str) -> bool {
     let mut client = openssl_with("s_client", files);
     client.args(["-quiet", version, "-connect", &member.endpoint()]);
     let dir = TempDir::new("s_client");
-    let output = e2e::run(&mut client, "GET /version HTTP/1.0\r\n\r\n", dir.path()).unwrap();
+    let output = pintle_e2e::run(&mut client, "GET /version HTTP/1.0\r\n\r\n", dir.path()).unwrap();
     assert!(output.stderr.contains("depth=0"), "no handshake has begun: {}", output.stderr);
     output.stdout.contains("etcdserver")
 }
@@ -101,13 +101,14 @@ fn serves_client(member: &Member, files: &Files, version: &str) -> bool {
 fn connect_to_server(server: impl Fn() -> Command, dir: &Path, flags: &[&str]) -> [bool; 2] {
     let mut pintle = Command::new(Server::pintle().path);
     pintle.arg("ctl");
-    [Command::new(e2e::etcd_binary("etcdctl")), pintle].map(|mut client| {
+    [Command::new(pintle_e2e::etcd_binary("etcdctl")), pintle].map(|mut client| {
         let (server_dir, client_dir) = (TempDir::new("s_server"), TempDir::new("ctl"));
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = server();
         command.args(["-rev", "-naccept", "1", "-alpn", "h2", "-accept", &address]);
         let server = RunningCommand::start(&mut command, "", server_dir.path()).unwrap();
-        let listens = e2e::wait_until(TIMEOUT, || server.stdout().contains("ACCEPT").then_some(()));
+        let listens =
+            pintle_e2e::wait_until(TIMEOUT, || server.stdout().contains("ACCEPT").then_some(()));
         assert!(listens.is_some(), "{}", server.stderr());
 
         client.current_dir(dir).arg(format!("--endpoints=https://{address}"));
@@ -117,7 +118,7 @@ fn connect_to_server(server: impl Fn() -> Command, dir: &Path, flags: &[&str]) -
         let has_failed = || server.stderr().contains("CONNECTION FAILURE");
         let is_accepted = || server.stderr().contains("CONNECTION ESTABLISHED");
         let has_ended = || (is_accepted() || has_failed() || client.has_ended()).then_some(());
-        e2e::wait_until(TIMEOUT, has_ended).expect("the client connects or ends");
+        pintle_e2e::wait_until(TIMEOUT, has_ended).expect("the client connects or ends");
         is_accepted()
     })
 }
@@ -199,7 +200,7 @@ fn takeover_check_names_what_works_only_with_etcd() {
     let check = |arguments: &[&str], expected: &str| {
         let mut command = Command::new(Server::pintle().path);
         command.args(["ctl", "takeover", "check"]).args(arguments);
-        let output = e2e::run(&mut command, "", dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut command, "", dir.path()).unwrap();
         assert!(output.code != 0 && output.stdout.contains(expected), "{output:?}");
     };
     let peer_flags = |name: &str, line: &str, url: &str| {

@@ -1,7 +1,7 @@
 //! TLS between members, with checks of their certificates.
 
-use e2e::{CertificateAuthority, Cluster, Server, TempDir};
-use proto::etcdserverpb::PutRequest;
+use pintle_e2e::{CertificateAuthority, Cluster, Server, TempDir};
+use pintle_proto::etcdserverpb::PutRequest;
 
 use super::authority;
 use crate::timing::STABLE_LEADER;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::mpsc::{TryRecvError, channel};
 
-use e2e::{CertificateAuthority, Member, Server, TempDir};
+use pintle_e2e::{CertificateAuthority, Member, Server, TempDir};
 
 use super::{as_strs, assert_rejected, authority, client_flags, run_etcdctl};
 use crate::timing::TIMEOUT;
@@ -11,7 +11,7 @@ use crate::timing::TIMEOUT;
 #[test]
 #[ignore = "needs etcd"]
 fn certificates_are_reloaded_without_refused_connections() {
-    let (pintle, etcdctl) = (Server::pintle(), e2e::etcd_binary("etcdctl"));
+    let (pintle, etcdctl) = (Server::pintle(), pintle_e2e::etcd_binary("etcdctl"));
     let temp_dir = TempDir::new("tls-reload");
     let authority = authority(temp_dir.path());
     authority.issue("friend", 12).unwrap();
@@ -78,7 +78,7 @@ fn a_replaced_authority_stays_trusted_and_is_reported() {
     fs::write(old.file("trusted.crt"), new.pem()).unwrap();
     // The member notices the change without a connection.
     let is_logged = || member.log().contains("has left its file and stays trusted").then_some(());
-    assert!(e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
+    assert!(pintle_e2e::wait_until(TIMEOUT, is_logged).is_some(), "{}", member.log_tail());
     assert!(diagnose().contains("trusts an authority that has left"));
     fs::write(old.file("trusted.crt"), old.pem()).unwrap();
     assert!(!diagnose().contains("trusts an authority"));

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use e2e::{Member, Server, TempDir, in_path};
+use pintle_e2e::{Member, Server, TempDir, in_path};
 
 use super::{as_strs, authority, client_flags};
 
@@ -29,7 +29,7 @@ fn the_server_name_has_no_effect_on_any_kind_of_handshake() {
                 client.args(["s_client", "-quiet", "-connect", &member.endpoint()]);
                 client.current_dir(authority.file("")).args(flags.split_whitespace());
                 let request = "GET /version HTTP/1.0\r\n\r\n";
-                let output = e2e::run(&mut client, request, dir.path()).unwrap();
+                let output = pintle_e2e::run(&mut client, request, dir.path()).unwrap();
                 let has_reply = output.stdout.contains("etcdserver");
                 assert_eq!(has_reply, is_served, "{flags:.120}: {}", output.stderr);
             }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use e2e::{Client, CommandOutput, RunningCommand};
-use proto::etcdserverpb::{AlarmRequest, LeaseGrantRequest, RangeRequest, StatusRequest};
+use pintle_e2e::{Client, CommandOutput, RunningCommand};
+use pintle_proto::etcdserverpb::{AlarmRequest, LeaseGrantRequest, RangeRequest, StatusRequest};
 
 use super::script::Step;
 use crate::timing::TIMEOUT;
@@ -38,7 +38,7 @@ impl ScriptRunner {
     pub(crate) fn run_step(&mut self, target: &impl ScriptTarget, step: &Step) -> String {
         match step {
             Step::Command { args, stdin } => {
-                let outcome = e2e::run(&mut target.command(args), stdin, target.folder());
+                let outcome = pintle_e2e::run(&mut target.command(args), stdin, target.folder());
                 target.show(args, &outcome.unwrap())
             }
             Step::Watch { events, args, stdin } => watch(target, *events, args, stdin),
@@ -66,7 +66,7 @@ impl ScriptRunner {
 
     fn wait_for_lines(&mut self, name: &str, lines: usize) -> String {
         let (args, running) = self.background.get_mut(name).expect("the background command exists");
-        let shown = e2e::wait_until(TIMEOUT, || {
+        let shown = pintle_e2e::wait_until(TIMEOUT, || {
             (running.stdout().lines().count() >= lines || running.has_ended()).then_some(())
         });
         assert!(shown.is_some(), "fewer than {lines} lines of {args:?}: {}", running.stdout());
@@ -78,13 +78,13 @@ impl ScriptRunner {
 fn watch(target: &impl ScriptTarget, events: usize, args: &[String], stdin: &str) -> String {
     let mut command = target.command(args);
     let mut running = RunningCommand::start(&mut command, stdin, target.folder()).unwrap();
-    let shown = e2e::wait_until(TIMEOUT, || {
+    let shown = pintle_e2e::wait_until(TIMEOUT, || {
         let count = count_events(&running.stdout(), target.format());
         (count >= events || running.has_ended()).then_some(())
     });
     assert!(shown.is_some(), "fewer than {events} events of {args:?}: {}", running.stdout());
     // Gives an unexpected event the chance to show up.
-    e2e::sleep(Duration::from_millis(60));
+    pintle_e2e::sleep(Duration::from_millis(60));
     target.show(args, &running.interrupt().unwrap())
 }
 
@@ -126,7 +126,7 @@ fn wait_for_keys(client: &Client, count: i64, prefix: &str) -> String {
         ..RangeRequest::default()
     };
     let has_keys = |count| client.call(&request).is_ok_and(|reply| reply.count == count);
-    let found = e2e::wait_until(TIMEOUT, || has_keys(count).then_some(()));
+    let found = pintle_e2e::wait_until(TIMEOUT, || has_keys(count).then_some(()));
     assert!(found.is_some(), "there are not {count} keys with the prefix {prefix}");
     String::new()
 }

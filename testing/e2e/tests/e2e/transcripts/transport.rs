@@ -1,6 +1,6 @@
 //! Transports between etcdctl and members: plain, through a proxy, or TLS.
 
-use e2e::{CertificateAuthority, TempDir};
+use pintle_e2e::{CertificateAuthority, TempDir};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transport {

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use e2e::{Cluster, Files, RunningCommand, Server};
-use proto::etcdserverpb::{RangeRequest, StatusRequest};
+use pintle_e2e::{Cluster, Files, RunningCommand, Server};
+use pintle_proto::etcdserverpb::{RangeRequest, StatusRequest};
 use serde_json::Value;
 
 use super::Programs;
@@ -103,16 +103,18 @@ impl Run<'_> {
         }
         let clients = self.start_program("clients", &[0, 1, 2])?;
         let is_ready = || clients.stdout().starts_with("ready").then_some(());
-        let ready = e2e::wait_until(TIMEOUT, is_ready);
+        let ready = pintle_e2e::wait_until(TIMEOUT, is_ready);
         ready.with_context(|| format!("the clients do not start: {}", clients.stderr()))?;
         self.members.rotate_left(self.cluster.wait_for_leader()?);
         Ok(clients)
     }
 
     fn apply_schedule(&mut self) -> anyhow::Result<()> {
-        let start = e2e::now();
+        let start = pintle_e2e::now();
         let sleep_until = |time_ms| {
-            e2e::sleep((start + Duration::from_millis(time_ms)).saturating_sub(e2e::now()));
+            pintle_e2e::sleep(
+                (start + Duration::from_millis(time_ms)).saturating_sub(pintle_e2e::now()),
+            );
         };
         for (time_ms, is_start, index) in self.schedule.events() {
             sleep_until(time_ms);
@@ -189,7 +191,7 @@ impl Run<'_> {
 
     fn stop(&mut self, members: &[usize]) -> anyhow::Result<()> {
         members.iter().try_for_each(|at| self.cluster.member(*at).stop_without_waiting())?;
-        e2e::sleep(STOP_TIME);
+        pintle_e2e::sleep(STOP_TIME);
         members.iter().try_for_each(|at| self.cluster.kill(*at))
     }
 
@@ -285,7 +287,7 @@ impl Run<'_> {
         let (key, range_end) = ("/written/".into(), "/written0".into());
         let request = RangeRequest { key, range_end, ..RangeRequest::default() };
         let at = self.member(role);
-        let reply = e2e::wait_until(timeout, || match self.cluster.has_ended(at) {
+        let reply = pintle_e2e::wait_until(timeout, || match self.cluster.has_ended(at) {
             true => Some(None),
             false => self.cluster.call_within(timeout, at, None, &request).ok().map(Some),
         });

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use e2e::Files;
-use env::Random;
+use pintle_e2e::Files;
+use pintle_env::Random;
 
 /// The time at which the first fault begins.
 const FIRST_FAULT_MS: u64 = 1_000;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir};
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir};
 
 use super::{FLAGS, put, v2_request};
 
@@ -27,20 +27,21 @@ fn stopped_member(server: &Server, dir: &Path) -> Member {
 fn utl(pintle: &Server, arguments: &[&str], data_dir: &Path) -> CommandOutput {
     let mut command = Command::new(&pintle.path);
     let temp_dir = TempDir::new("utl-output");
-    e2e::run(command.arg("utl").args(arguments).arg(data_dir), "", temp_dir.path()).unwrap()
+    pintle_e2e::run(command.arg("utl").args(arguments).arg(data_dir), "", temp_dir.path()).unwrap()
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn dump_logs_prints_the_same_as_etcd_dump_logs() {
     let (pintle, etcd) = Server::pintle_and_etcd();
-    let dump_logs = e2e::etcd_binary("etcd-dump-logs");
+    let dump_logs = pintle_e2e::etcd_binary("etcd-dump-logs");
     for server in [&pintle, &etcd] {
         let temp_dir = TempDir::new("dump-logs");
         let data_dir = stopped_member(server, temp_dir.path()).data_dir();
         for arguments in [&[][..], &["-entry-type", "IRRPut"], &["-entry-type=ConfigChange"]] {
             let mut theirs = Command::new(&dump_logs);
-            let theirs = e2e::run(theirs.args(arguments).arg(&data_dir), "", temp_dir.path());
+            let theirs =
+                pintle_e2e::run(theirs.args(arguments).arg(&data_dir), "", temp_dir.path());
             let ours = utl(&pintle, &[&["dump-logs"], arguments].concat(), &data_dir);
             assert_eq!(ours.stdout, theirs.unwrap().stdout, "{} {arguments:?}", server.name);
         }
@@ -76,18 +77,19 @@ fn a_member_starts_after_the_remedy_of_check() {
         let remedy = damaged.stdout.lines().next().and_then(|line| line.rsplit('`').nth(1));
         let program = format!("{} ", pintle.path.display());
         let new_dir = temp_dir.join("new");
-        let to = format!("{} {}", new_dir.join("data").display(), e2e::member_flags().join(" "));
+        let to =
+            format!("{} {}", new_dir.join("data").display(), pintle_e2e::member_flags().join(" "));
         let remedy = remedy.expect("there is a command").replace("pintle ", &program);
         let remedy = remedy.replace("NEW_DIR", &to);
         let mut shell = Command::new("sh");
-        let output = e2e::run(shell.args(["-c", &remedy]), "", temp_dir.path()).unwrap();
+        let output = pintle_e2e::run(shell.args(["-c", &remedy]), "", temp_dir.path()).unwrap();
         assert_eq!(output.code, 0, "{remedy}: {output:?}");
         if new_dir.exists() {
             member = Member::start(&pintle, &new_dir, &FLAGS).unwrap();
         } else {
             member.restart(&pintle).unwrap();
         }
-        let keys = Client::connect(&member).unwrap().call(&e2e::all_keys(0)).unwrap();
+        let keys = Client::connect(&member).unwrap().call(&pintle_e2e::all_keys(0)).unwrap();
         assert_eq!(keys.count, 7, "{remedy}");
         // `--safe` raises the revision.
         let revision = keys.header.expect("a reply has a header").revision;

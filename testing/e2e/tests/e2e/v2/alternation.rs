@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use e2e::{Cluster, Member, Server, TempDir};
+use pintle_e2e::{Cluster, Member, Server, TempDir};
 
 use super::server::{FLAGS, TIMEOUT, get};
 use super::writers::V2Writers;
@@ -29,7 +29,7 @@ fn etcd_3_5_and_pintle_take_turns_on_one_directory() {
 /// program.
 fn take_turns(test: &str, minor: u32) {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
-    let seed = e2e::seed(test);
+    let seed = pintle_e2e::seed(test);
     let temp_dir = TempDir::new("v2-alternation");
     let flags = [
         "--enable-v2",
@@ -41,7 +41,7 @@ fn take_turns(test: &str, minor: u32) {
     let mut writers = Writers::new(seed);
     writers.grant_leases(&member);
     let mut v2_writers = V2Writers::new(seed);
-    for round in 1..=e2e::rounds(4) {
+    for round in 1..=pintle_e2e::rounds(4) {
         let load = v2_writers.start(vec![member.address()], true);
         load.wait_for_writes(1);
         let mut connection = Connection::new(member.address());
@@ -77,7 +77,7 @@ fn take_turns(test: &str, minor: u32) {
 fn wait_until_expired(address: SocketAddr, path: &str) {
     let mut connection = Connection::new(address);
     let is_gone = || (connection.send(&get(path)).status == 404).then_some(());
-    e2e::wait_until(TIMEOUT, is_gone).unwrap_or_else(|| panic!("{path} does not expire"));
+    pintle_e2e::wait_until(TIMEOUT, is_gone).unwrap_or_else(|| panic!("{path} does not expire"));
 }
 
 fn addresses(cluster: &Cluster) -> Vec<SocketAddr> {
@@ -97,7 +97,7 @@ fn check_equal_keys(cluster: &Cluster) {
         let found: Vec<_> = addresses(cluster).into_iter().map(keys).collect();
         found.iter().all(|keys| *keys == found[0]).then_some(())
     };
-    assert!(e2e::wait_until(TIMEOUT, is_equal).is_some(), "members have different v2 keys");
+    assert!(pintle_e2e::wait_until(TIMEOUT, is_equal).is_some(), "members have different v2 keys");
 }
 
 /// Members change programs one after the other, and one changes back.
@@ -108,7 +108,7 @@ fn members_of_etcd_3_5_are_replaced_during_v2_writes() {
     let flags = [&FLAGS[..], &["--snapshot-count=500"]].concat();
     let mut cluster = Cluster::start("v2-replaced", &[&etcd; 3], &flags).unwrap();
     cluster.member(0).wait_for_cluster_version("3.5").unwrap();
-    for seed in e2e::round_seeds("v2 members replaced", 1) {
+    for seed in pintle_e2e::round_seeds("v2 members replaced", 1) {
         let load = Load::start(&cluster, seed);
         let v2_load = V2Writers::new(seed).start(addresses(&cluster), false);
         for (at, server) in [(0, &pintle), (1, &pintle), (2, &pintle), (1, &etcd), (1, &pintle)] {

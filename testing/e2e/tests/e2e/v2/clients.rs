@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use e2e::{Cluster, RunningCommand, Server, TempDir};
+use pintle_e2e::{Cluster, RunningCommand, Server, TempDir};
 
 use super::server::{FLAGS, TIMEOUT, start_cluster};
 use crate::clients::find_client;
@@ -29,7 +29,7 @@ fn python_etcd_passes_its_own_tests() {
     let pintle = Server::pintle();
     let folder = find_client("python-etcd");
     let test = "v2::clients::python_etcd_passes_its_own_tests";
-    if !e2e::rerun_in_namespaces(test, &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
         return;
     }
     let temp_dir = TempDir::new("python-etcd");
@@ -37,7 +37,8 @@ fn python_etcd_passes_its_own_tests() {
     assert!(loopback.args(["link", "set", "lo", "up"]).status().unwrap().success());
     let mut command = Command::new(folder.join("python-etcd/bin/python"));
     command.arg(source("python-etcd/own_tests.py")).arg(&pintle.path);
-    let output = e2e::run(command.env("TMPDIR", temp_dir.path()), "", temp_dir.path()).unwrap();
+    let output =
+        pintle_e2e::run(command.env("TMPDIR", temp_dir.path()), "", temp_dir.path()).unwrap();
     assert_eq!(output.code, 0, "{}", output.stderr);
 }
 
@@ -46,7 +47,7 @@ fn python_etcd_passes_its_own_tests() {
 fn etcd4j_prints_the_same() {
     let folder = find_client("etcd4j");
     let folder = folder.join("etcd4j");
-    let java = e2e::in_path("java");
+    let java = pintle_e2e::in_path("java");
     compare_output(|| {
         let mut command = Command::new(&java);
         // These options shorten the start.
@@ -66,7 +67,7 @@ fn go_client_prints_the_same() {
 #[test]
 #[ignore = "needs etcd and curl"]
 fn locks_and_queues_with_curl_print_the_same() {
-    e2e::in_path("curl");
+    pintle_e2e::in_path("curl");
     compare_output(|| Command::new(source("shell/main.sh")));
 }
 
@@ -76,7 +77,7 @@ fn vip_manager_moves_an_address_to_the_host_in_a_key() {
     let pintle = Server::pintle();
     let folder = find_client("vip-manager");
     let test = "v2::clients::vip_manager_moves_an_address_to_the_host_in_a_key";
-    if !e2e::rerun_in_namespaces(test, &pintle) {
+    if !pintle_e2e::rerun_in_namespaces(test, &pintle) {
         return;
     }
     let mut cluster = Cluster::start_on_hosts("vip-manager", &[&pintle; 3], &FLAGS).unwrap();
@@ -96,9 +97,9 @@ fn vip_manager_moves_an_address_to_the_host_in_a_key() {
         let put = HttpRequest::new(path, "").method("PUT");
         let mut connection = Connection::new(cluster.member(1).address());
         let is_written = || (connection.send(&put).status < 300).then_some(());
-        e2e::wait_until(TIMEOUT, is_written).expect("the key is written");
+        pintle_e2e::wait_until(TIMEOUT, is_written).expect("the key is written");
         let moved = || ["m0", "m1"].iter().all(|host| has_address(host) == (*host == leader));
-        e2e::wait_until(TIMEOUT, || moved().then_some(())).unwrap_or_else(|| {
+        pintle_e2e::wait_until(TIMEOUT, || moved().then_some(())).unwrap_or_else(|| {
             let logs = managers.each_ref().map(RunningCommand::stderr);
             panic!("{leader} does not get the address: {logs:#?}")
         });
@@ -117,7 +118,7 @@ fn has_address(host: &str) -> bool {
 }
 
 fn source(path: &str) -> PathBuf {
-    e2e::workspace_root().join("testing/e2e/clients").join(path)
+    pintle_e2e::workspace_root().join("testing/e2e/clients").join(path)
 }
 
 /// Runs a client with each of two clusters, at the same time.
@@ -141,7 +142,7 @@ fn output(server: &Server, command: impl Fn() -> Command) -> String {
     let endpoints: Vec<_> = (0..3).map(|at| cluster.member(at).endpoint()).collect();
     let endpoints = endpoints.join(",");
     let run = |part: &str, folder: &Path| {
-        let output = e2e::run(command().args([part, &endpoints]), "", folder).unwrap();
+        let output = pintle_e2e::run(command().args([part, &endpoints]), "", folder).unwrap();
         assert_eq!(output.code, 0, "{part} with {}: {output:?}", server.name);
         output.stdout
     };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use e2e::{Server, in_path};
+use pintle_e2e::{Server, in_path};
 
 use super::etcdctl::Target;
 use super::server::start_both;
@@ -59,5 +59,5 @@ fn comparable(transcript: String) -> String {
             None => line.to_owned(),
         })
         .collect();
-    e2e::without_descriptions(&lines.replace("[stderr]\n[exit", "[stderr]\n\n[exit"))
+    pintle_e2e::without_descriptions(&lines.replace("[stderr]\n[exit", "[stderr]\n\n[exit"))
 }

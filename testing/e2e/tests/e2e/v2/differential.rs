@@ -10,8 +10,8 @@ mod watches;
 
 use std::collections::BTreeMap;
 
-use e2e::Server;
-use env::Random;
+use pintle_e2e::Server;
+use pintle_env::Random;
 
 use self::replies::{ComparableReply, with_sorted_nodes};
 use self::requests::{GeneratedRequest, Mix, RequestGenerator};
@@ -65,7 +65,7 @@ fn members_of_pintle_and_etcd_3_5_have_the_same_keys() {
 
 fn write_to_mixed_cluster(minor: u32, mix: Mix) {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(minor));
-    for seed in e2e::round_seeds("v2 mixed cluster", 1) {
+    for seed in pintle_e2e::round_seeds("v2 mixed cluster", 1) {
         let mut cluster = V2Cluster::start(&[&pintle, &etcd, &pintle]);
         let mut random = Random::new(seed);
         let mut generator = RequestGenerator::new(random.next_u64(), mix, cluster.index());
@@ -96,14 +96,14 @@ fn check_same_keys(cluster: &mut V2Cluster, what: &str) {
         let [first, second, third] = read();
         (first == second && second == third).then_some(())
     };
-    if e2e::wait_until(TIMEOUT, has_same).is_none() {
+    if pintle_e2e::wait_until(TIMEOUT, has_same).is_none() {
         panic!("members have different keys, with etcd {what}\n{:?}", read());
     }
 }
 
 fn compare(test: &'static str, size: usize, mix: Mix, requests: usize) {
     let (pintle, etcd) = (Server::pintle(), Server::etcd_3(4));
-    for seed in e2e::round_seeds(test, 1) {
+    for seed in pintle_e2e::round_seeds(test, 1) {
         let mut round = Round::start(&pintle, &etcd, size, mix, seed);
         for number in 0..requests {
             round.step();
@@ -195,7 +195,7 @@ impl Round {
                     stats.get("expireCount").is_some_and(|count| *count >= self.expired)
                 };
                 let has_expired = || server.new_stats().iter().all(expired).then_some(());
-                if e2e::wait_until(TIMEOUT, has_expired).is_none() {
+                if pintle_e2e::wait_until(TIMEOUT, has_expired).is_none() {
                     let name = server.cluster.member(0).name();
                     let what = format!("a node does not expire in {name}: {:?}", request.http);
                     self.differences.push(what);
@@ -228,7 +228,7 @@ impl Round {
             let response = OpenResponse::open(address, &server.request(&request));
             let has_head = || response.received().map(|_| ());
             let name = server.cluster.member(at).name();
-            e2e::wait_until(TIMEOUT, has_head)
+            pintle_e2e::wait_until(TIMEOUT, has_head)
                 .unwrap_or_else(|| panic!("{name} sends no headers for {request:?}"));
             response
         };
@@ -248,7 +248,7 @@ impl Round {
                 (ours, (comparable(&self.theirs, &watch.request, &theirs), theirs_ended))
             };
             let is_equal = || Some(received()).filter(|(ours, theirs)| ours == theirs).map(|_| ());
-            if e2e::wait_until(TIMEOUT, is_equal).is_none() {
+            if pintle_e2e::wait_until(TIMEOUT, is_equal).is_none() {
                 let ((ours, ours_ended), (theirs, theirs_ended)) = received();
                 self.differences.push(format!(
                     "watch {number} {:?}\n  etcd:   {theirs}, ended: {theirs_ended}\n  pintle: \

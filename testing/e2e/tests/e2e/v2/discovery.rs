@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use e2e::{Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, free_port};
-use proto::etcdserverpb::{MemberListRequest, PutRequest};
+use pintle_e2e::{Cluster, CommandOutput, Member, RunningCommand, Server, TempDir, free_port};
+use pintle_proto::etcdserverpb::{MemberListRequest, PutRequest};
 
 use super::server::{FLAGS, get};
 use crate::cluster::discovery::{LATE_PEER_URL, start_late_member};
@@ -82,7 +82,7 @@ fn pintle_and_etcd_bootstrap_from_each_others_v2_keys() {
             Cluster::start_with_v2_discovery("bootstrapped", &servers, &MEMBER_FLAGS, &url)
                 .unwrap();
         // After this read, the member has the names of all others.
-        cluster.call_until_ok(0, &e2e::all_keys(0)).unwrap();
+        cluster.call_until_ok(0, &pintle_e2e::all_keys(0)).unwrap();
         let members = cluster.call_until_ok(0, &MemberListRequest::default()).unwrap().members;
         let mut registered: Vec<_> = members
             .iter()
@@ -137,7 +137,7 @@ fn refused_members_log_the_errors_of_etcd() {
         service.put(&token(server, "full"), "1", "first=http://127.0.0.1:7");
         service.put(&token(server, "name"), "1", "late=http://127.0.0.1:7");
         let token = token(server, "id");
-        let id = state::member_id(&[LATE_PEER_URL], &service.url(&token), None);
+        let id = pintle_state::member_id(&[LATE_PEER_URL], &service.url(&token), None);
         service.put(&token, &id.to_string(), "late=http://127.0.0.1:9");
     }
     let existing = ["--initial-cluster-state=existing"];
@@ -194,7 +194,7 @@ fn a_member_waits_for_an_unavailable_service() {
 }
 
 fn wait_for_log(running: &RunningCommand, text: &str) {
-    let found = e2e::wait_until(TIMEOUT, || running.stderr().contains(text).then_some(()));
+    let found = pintle_e2e::wait_until(TIMEOUT, || running.stderr().contains(text).then_some(()));
     assert!(found.is_some(), "{}", running.stderr());
 }
 

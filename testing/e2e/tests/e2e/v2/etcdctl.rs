@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Client, CommandOutput, Member, Server, TempDir, in_path};
+use pintle_e2e::{Client, CommandOutput, Member, Server, TempDir, in_path};
 
 use super::differential::replies::{with_sorted_nodes, without_times};
 use super::server::{TIMEOUT, V2Cluster, get, start_both};
@@ -79,7 +79,7 @@ fn a_backup_of_pintle_starts_with_both_programs() {
         let mut command = Command::new(program);
         command.env("ETCDCTL_API", "2").args(arguments).arg("--data-dir").arg(member.data_dir());
         command.arg("--backup-dir").arg(temp_dir.join(name).join("data"));
-        let output = e2e::run(&mut command, "", temp_dir.path()).unwrap();
+        let output = pintle_e2e::run(&mut command, "", temp_dir.path()).unwrap();
         assert_eq!(output.code, 0, "{name}: {output:?}");
         let mut copy = Member::start(&etcd, &temp_dir.join(name), &flags).unwrap();
         assert_eq!(send(&copy, "GET", all), expected, "{name}");
@@ -125,7 +125,8 @@ impl<'a> Target<'a> {
                 && self.server.size() > 1
                 && args.starts_with(&["member".to_owned(), "add".to_owned()])
             {
-                let output = e2e::run(&mut self.command(args), stdin, self.folder()).unwrap();
+                let output =
+                    pintle_e2e::run(&mut self.command(args), stdin, self.folder()).unwrap();
                 // Before the output is masked, since it contains the new id.
                 self.find_added_member();
                 outputs.push(self.show(args, &output));
@@ -200,7 +201,7 @@ impl ScriptTarget for Target<'_> {
             stats["watchers"].as_u64().expect("there is a number of watchers")
         };
         let has_begun = || (0..self.server.size()).any(|at| watchers(at) > 0).then_some(());
-        e2e::wait_until(TIMEOUT, has_begun).expect("a watch begins");
+        pintle_e2e::wait_until(TIMEOUT, has_begun).expect("a watch begins");
     }
 
     fn client(&self) -> Client {

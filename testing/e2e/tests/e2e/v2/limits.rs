@@ -3,9 +3,9 @@
 use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
 
-use e2e::{Member, Server, TempDir};
+use pintle_e2e::{Member, Server, TempDir};
+use pintle_v2store::{MAX_FORM_LEN, MAX_PATH_DEPTH};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use v2store::{MAX_FORM_LEN, MAX_PATH_DEPTH};
 
 use super::differential::replies::without_times;
 use super::server::{FLAGS, TIMEOUT, V2Cluster, get, start_both};
@@ -87,7 +87,7 @@ impl Both {
         for server in [&mut self.pintle, &mut self.etcd] {
             let read = get(&format!("/v2/keys{path}"));
             let has_expired = || (server.send(0, &read).status == 404).then_some(());
-            e2e::wait_until(TIMEOUT, has_expired).expect("the key expires");
+            pintle_e2e::wait_until(TIMEOUT, has_expired).expect("the key expires");
         }
     }
 }
@@ -96,7 +96,7 @@ impl Both {
 #[ignore = "needs 12,000 file descriptors"]
 fn ten_thousand_clients_wait_for_one_write() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    testkit::require("12,000 file descriptors", maximum.is_none_or(|it| it >= 12_000));
+    pintle_testkit::require("12,000 file descriptors", maximum.is_none_or(|it| it >= 12_000));
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let pintle = Server::pintle();
     let temp_dir = TempDir::new("v2-limits");

@@ -5,15 +5,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use e2e::{
+use pintle_e2e::{
     CertificateAuthority, Client, Cluster, CommandOutput, Member, RunningCommand, Server, TempDir,
     in_path, wait_until,
 };
-use proto::etcdserverpb::{
+use pintle_proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, LeaseTimeToLiveRequest,
     PutRequest, RangeRequest,
 };
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 use super::server::{FLAGS, ROOT};
 use crate::gateway::http::{Connection, HttpRequest, Reply};
@@ -37,13 +37,13 @@ macro_rules! with_each_source {
         mod $test {
             #[test]
             fn from_pintle() {
-                super::$test(super::Migration::new(&e2e::Server::pintle()));
+                super::$test(super::Migration::new(&pintle_e2e::Server::pintle()));
             }
 
             #[test]
             #[ignore = "needs etcd"]
             fn from_etcd() {
-                super::$test(super::Migration::new(&e2e::Server::etcd_3(4)));
+                super::$test(super::Migration::new(&pintle_e2e::Server::etcd_3(4)));
             }
         }
     )*};
@@ -137,7 +137,7 @@ impl Migration {
         let mut command = self.start(&["--finish", "--quiet-time=6s"]);
         wait_until(TIMEOUT, || {
             self.request("PUT", key, form);
-            e2e::sleep(Duration::from_millis(100));
+            pintle_e2e::sleep(Duration::from_millis(100));
             command.has_ended().then_some(())
         });
         expect(command, 1, &format!("still write v2 keys, such as {key}:"));
@@ -436,7 +436,7 @@ fn logs_in_to_both_sides_over_tls() {
             command.args(["--dest-endpoints", &target.endpoint()]);
             command.arg(format!("--dest-prefix=/{}", source.name));
             command.env("PINTLE_DEST_PASSWORD", "v3-password");
-            e2e::run(&mut command, "", temp_dir.path()).unwrap()
+            pintle_e2e::run(&mut command, "", temp_dir.path()).unwrap()
         };
         let ca = file("ca.crt");
         let tls = [format!("--cacert={ca}"), format!("--dest-cacert={ca}")];

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use e2e::{Cluster, Server};
+use pintle_e2e::{Cluster, Server};
 
 use crate::gateway::http::{Connection, HttpRequest, Reply};
 
@@ -126,7 +126,7 @@ impl V2Cluster {
         }
         // Unlike a read of the v2 API, this one needs no password, whose check is slow.
         for at in 0..self.size() {
-            self.cluster.call_until_ok(at, &e2e::all_keys(0)).unwrap();
+            self.cluster.call_until_ok(at, &pintle_e2e::all_keys(0)).unwrap();
         }
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use e2e::{Member, RunningCommand, Server, TempDir, free_port, in_path};
+use pintle_e2e::{Member, RunningCommand, Server, TempDir, free_port, in_path};
 
 use super::server::TIMEOUT;
 use crate::takeover::documented_commands::code_blocks;
@@ -68,10 +68,10 @@ fn start_cluster(pintle: &Server, text: &str, address: &str, dir: &Path) {
         let url = format!("http://127.0.0.1:{client}/v3/cluster/member/list");
         let mut command = Command::new("curl");
         command.args(["-s", "-d", "{}", &url]);
-        e2e::run(&mut command, "", dir).expect("curl can be started").stdout
+        pintle_e2e::run(&mut command, "", dir).expect("curl can be started").stdout
     };
     for ((_, client, _), member) in hosts.iter().zip(&members) {
-        let joined = e2e::wait_until(TIMEOUT, || {
+        let joined = pintle_e2e::wait_until(TIMEOUT, || {
             (list_members(*client).matches("\"name\":\"10.0.0.").count() == 3).then_some(())
         });
         assert!(joined.is_some(), "{}", member.stderr());
@@ -98,7 +98,7 @@ fn the_documented_v2_commands_print_what_the_page_shows() {
         .collect();
     let mut command = Command::new("bash");
     command.args(["-c", &session_script(&sessions, &member.endpoint())]);
-    let output = e2e::run(&mut command, "", dir).unwrap();
+    let output = pintle_e2e::run(&mut command, "", dir).unwrap();
     let documented: Vec<_> = sessions.lines().filter(|it| !it.is_empty()).map(mask_times).collect();
     let printed: Vec<_> = output.stdout.lines().map(mask_times).collect();
     for (documented, printed) in documented.iter().zip(&printed) {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use env::Random;
+use pintle_env::Random;
 use serde_json::Value;
 
 use super::server::TIMEOUT;
@@ -116,7 +116,7 @@ impl V2Writers {
             let read = HttpRequest::new(path, "").method("GET");
             // An election makes the read fail.
             let answered = || Some(connection.send(&read)).filter(|reply| reply.status < 500);
-            let reply = e2e::wait_until(TIMEOUT, answered).expect("the member has a leader");
+            let reply = pintle_e2e::wait_until(TIMEOUT, answered).expect("the member has a leader");
             let mut found = Nodes::new();
             if reply.status != 404 {
                 collect_files(&reply.json()["node"], &mut found);
@@ -140,7 +140,7 @@ impl V2Load {
         let acknowledged = || self.shared.acknowledged.load(Ordering::Relaxed);
         let wanted = acknowledged() + writes;
         let enough = || (acknowledged() >= wanted).then_some(());
-        let done = e2e::wait_until(Duration::from_secs(180), enough);
+        let done = pintle_e2e::wait_until(Duration::from_secs(180), enough);
         assert!(done.is_some(), "no {writes} v2 writes were acknowledged within three minutes");
     }
 
@@ -172,7 +172,7 @@ impl Client {
                 break;
             } else {
                 connection = None;
-                e2e::sleep(Duration::from_millis(20));
+                pintle_e2e::sleep(Duration::from_millis(20));
             }
         }
         self

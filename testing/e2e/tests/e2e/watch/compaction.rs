@@ -1,7 +1,7 @@
 //! A compaction while a watcher reads past events.
 
-use e2e::GrpcClient;
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_e2e::GrpcClient;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, on_range, revision};
 use crate::comparison::{Session, compare_servers};

@@ -1,6 +1,6 @@
 //! Events of watchers: their keys, their filters and the previous values.
 
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, on_all, on_key, on_range};
 use crate::comparison::{compare_servers, delete_op, put_op};
@@ -158,7 +158,7 @@ fn events_continue_after_the_client_closes_its_side() {
 #[ignore = "needs etcd"]
 fn revoking_a_lease_sends_delete_events() {
     compare_servers(&[], async |session| {
-        use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
+        use pintle_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
         let mut stream = WatchStream::open(&session.grpc).await;
         stream.create(WatchCreateRequest { prev_kv: true, ..on_all() }).await;
         session.record_call(LeaseGrantRequest { ttl: 100, id: 9 }).await;

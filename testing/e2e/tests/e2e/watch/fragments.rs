@@ -1,7 +1,7 @@
 //! Responses above the size limit are sent in fragments.
 
-use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use proto::{Message as _, mvccpb::Event};
+use pintle_proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
+use pintle_proto::{Message as _, mvccpb::Event};
 
 use super::{WatchStream, header_revision, on_range, revision};
 use crate::comparison::{compare_servers, put_op};

@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use e2e::{Client, GrpcClient, Member, Server, TempDir, wait_until};
-use proto::authpb::Permission;
-use proto::etcdserverpb::{self as pb, WatchCreateRequest};
-use proto::rpc;
-use proto::v3electionpb::{CampaignRequest, LeaderRequest, LeaderResponse};
-use proto::v3lockpb::LockRequest;
+use pintle_e2e::{Client, GrpcClient, Member, Server, TempDir, wait_until};
+use pintle_proto::authpb::Permission;
+use pintle_proto::etcdserverpb::{self as pb, WatchCreateRequest};
+use pintle_proto::rpc;
+use pintle_proto::v3electionpb::{CampaignRequest, LeaderRequest, LeaderResponse};
+use pintle_proto::v3lockpb::LockRequest;
 
 use super::{WatchStream, on_key};
 use crate::gateway::http::{Connection, HttpRequest};
@@ -205,7 +205,7 @@ fn locks_and_elections_are_refused_before_they_write_a_key() {
         assert_eq!(limited.weight(), STREAM_WEIGHT + 1);
         assert_eq!(grpc.call(&lock).await.unwrap_err().code, RESOURCE_EXHAUSTED);
         assert_eq!(grpc.call(&campaign).await.unwrap_err().code, RESOURCE_EXHAUSTED);
-        assert_eq!(grpc.call(&e2e::all_keys(0)).await.unwrap().count, 1);
+        assert_eq!(grpc.call(&pintle_e2e::all_keys(0)).await.unwrap().count, 1);
         observer.cancel();
         // The member has handled the cancellation when it answers a later call.
         grpc.call(&put("a")).await.unwrap();
@@ -219,7 +219,7 @@ fn locks_and_elections_are_refused_before_they_write_a_key() {
 fn the_go_client_shows_the_reason_and_keeps_its_other_watches() {
     let limited = LimitedMember::start(&[]);
     let etcdctl = |argument| {
-        let mut command = Command::new(e2e::etcd_binary("etcdctl"));
+        let mut command = Command::new(pintle_e2e::etcd_binary("etcdctl"));
         command.env_clear().args(["--endpoints", &limited.member.endpoint()]);
         command.args(ETCDCTL_TIMEOUTS).args(["watch", argument]);
         command
@@ -239,7 +239,7 @@ fn the_go_client_shows_the_reason_and_keeps_its_other_watches() {
     wait_for(REFUSAL);
     limited.client.call(&put("b")).unwrap();
     wait_for("PUT\nb\nv\n");
-    let second = e2e::run(&mut etcdctl("a"), "", limited.temp_dir.path()).unwrap();
+    let second = pintle_e2e::run(&mut etcdctl("a"), "", limited.temp_dir.path()).unwrap();
     assert!(second.code != 0 && second.stderr.contains(REFUSAL), "{second:?}");
     watching.wait().unwrap();
 }

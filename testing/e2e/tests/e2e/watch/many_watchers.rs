@@ -1,7 +1,7 @@
 //! Many watchers on one stream, and many streams.
 
-use proto::etcdserverpb::WatchCreateRequest;
-use proto::etcdserverpb::watch_request::RequestUnion;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::etcdserverpb::watch_request::RequestUnion;
 
 use super::{WatchStream, header_revision, on_key, on_range};
 use crate::comparison::{compare_servers, with_timeout};

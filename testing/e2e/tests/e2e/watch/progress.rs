@@ -1,6 +1,6 @@
 //! Progress notifications, periodically and on request.
 
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, header_revision, on_key};
 use crate::comparison::compare_servers;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use e2e::{GrpcClient, Member, Server, TempDir};
-use env::Random;
-use proto::etcdserverpb::{PutRequest, WatchCreateRequest};
-use proto::mvccpb::Event;
+use pintle_e2e::{GrpcClient, Member, Server, TempDir};
+use pintle_env::Random;
+use pintle_proto::etcdserverpb::{PutRequest, WatchCreateRequest};
+use pintle_proto::mvccpb::Event;
 
 use super::{WatchStream, on_range, revision};
 use crate::comparison::{sleep_ms, with_timeout};
@@ -19,7 +19,7 @@ const WRITERS: usize = 4;
 #[test]
 fn a_resumed_watch_neither_misses_nor_repeats_events() {
     let pintle = Server::pintle();
-    let seed = e2e::seed("watch restart");
+    let seed = pintle_e2e::seed("watch restart");
     let mut random = Random::new(seed);
     let temp_dir = TempDir::new("watch-restart");
     // The time limit of requests grows with the election timeout.
@@ -29,7 +29,7 @@ fn a_resumed_watch_neither_misses_nor_repeats_events() {
     let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime starts");
     let mut events: Vec<Event> = Vec::new();
     let mut acknowledged: Vec<(i64, String)> = Vec::new();
-    for _ in 0..e2e::rounds(5) {
+    for _ in 0..pintle_e2e::rounds(5) {
         let write_ms = 20 + random.below(150);
         acknowledged.extend(runtime.block_on(async {
             let stopped = Arc::new(AtomicBool::new(false));

@@ -1,7 +1,7 @@
 //! Clients that read slowly do not affect others, and get all events.
 
-use e2e::GrpcClient;
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_e2e::GrpcClient;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, on_range, revision};
 use crate::comparison::{compare_servers, sleep_ms};

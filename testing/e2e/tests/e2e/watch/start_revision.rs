@@ -1,6 +1,6 @@
 //! Start revisions of watchers: current, past, future and compacted.
 
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, on_all, on_key};
 use crate::comparison::{Session, compare_servers, put_op};

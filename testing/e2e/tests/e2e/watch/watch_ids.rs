@@ -1,6 +1,6 @@
 //! Watch IDs: requested, assigned, in use and free again.
 
-use proto::etcdserverpb::WatchCreateRequest;
+use pintle_proto::etcdserverpb::WatchCreateRequest;
 
 use super::{WatchStream, on_key};
 use crate::comparison::compare_servers;

@@ -1,7 +1,7 @@
 use super::super::test_operations::{delete, get, kv, put};
 use super::super::{History, check_linearizable};
 use super::*;
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 
 /// Puts at revisions 2 and 3, a deletion at 4, a put at 5; requested at times 0, 10, 20 and 30.
 fn replay(compacted: i64) -> Replay {

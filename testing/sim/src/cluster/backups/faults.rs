@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use backup::{Catalog, Routes};
-use env::{Clock as _, Random};
-use node::Stepped;
+use pintle_backup::{Catalog, Routes};
+use pintle_env::{Clock as _, Random};
+use pintle_node::Stepped;
 
 use super::restores::failure;
 use super::{Backups, MAX_SKEW, Process};

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use backup::{
+use pintle_backup::{
     Catalog, DbFile, Error, Plan, Point, Range, Replay, Retention, Route, Routes, RunId, UnixMillis,
 };
-use env::{Disk, SimDisk};
-use proto::Message as _;
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
-use proto::raftpb::Entry;
-use state::Views;
+use pintle_env::{Disk, SimDisk};
+use pintle_proto::Message as _;
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use pintle_proto::raftpb::Entry;
+use pintle_state::Views;
 
 use super::{Backups, MAX_SKEW};
 use crate::cluster::Cluster;
@@ -33,8 +33,8 @@ impl Backups {
 
         let time = Duration::from_millis(1 + self.random.below(cluster.now().as_millis() as u64));
         let retention = Retention { time, daily_bases: self.random.index(2) };
-        let mut groups =
-            backup::find_expired(&routes, routes.all[0].history, retention).map_err(failure)?;
+        let mut groups = pintle_backup::find_expired(&routes, routes.all[0].history, retention)
+            .map_err(failure)?;
         // The prune may be interrupted.
         let kept = self.random.index(2 * groups[1].len() + 1);
         groups[1].truncate(kept);
@@ -44,7 +44,7 @@ impl Backups {
         let pruned = Routes::find(&store, &catalog).map_err(failure)?;
         self.check_retention(&routes, &pruned, retention, cluster.now())?;
         self.restore_points(cluster, &pruned).map_err(with_runs(&catalog))?;
-        let verified = backup::verify(&pruned, usize::MAX, None, scratch(&disk), &|_, _| {});
+        let verified = pintle_backup::verify(&pruned, usize::MAX, None, scratch(&disk), &|_, _| {});
         let verified = verified.map_err(failure)?;
         self.report.compared_bases += verified.compared_bases as u64;
         let is_lost = |problem: &Error| {
@@ -212,7 +212,11 @@ fn is_listed(ranges: &[Range], point: Point) -> bool {
 
 /// Returns all that a state has beside the keys of the v2 API.
 fn describe(views: &Views) -> CheckResult<String> {
-    let keys = views.reader.range(&mvcc::Range::of(mvcc::KeyRange::all())).map_err(failure)?.kvs;
+    let keys = views
+        .reader
+        .range(&pintle_mvcc::Range::of(pintle_mvcc::KeyRange::all()))
+        .map_err(failure)?
+        .kvs;
     let history = views.reader.hash_kv(0).map_err(failure)?;
     let leases: Vec<_> = views.leases.list().iter().map(|it| (it.id, it.ttl)).collect();
     let (alarms, members) = (views.alarms.get(AlarmType::None), views.members.list());

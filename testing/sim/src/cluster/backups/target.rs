@@ -5,9 +5,9 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::{Target, Visitor};
 use bytes::Bytes;
-use env::{Clock as _, ManualClock, Random};
+use pintle_backup::{Target, Visitor};
+use pintle_env::{Clock as _, ManualClock, Random};
 
 #[derive(Debug)]
 pub(super) struct FlakyTarget {

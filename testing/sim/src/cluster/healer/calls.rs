@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use node::rejoin::{
+use pintle_node::rejoin::{
     Answer, Answers, DataState, MemberList, NoQuorum, PeerStatus, Quorum, StreamRequest,
 };
-use node::{Member, MemberId, Stepped};
-use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
-use state::MemberChange;
+use pintle_node::{Member, MemberId, Stepped};
+use pintle_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
+use pintle_state::MemberChange;
 
 use super::Task;
 use crate::cluster::cases::Case;
@@ -230,7 +230,7 @@ impl Cluster {
         let id = match request {
             Request::Read => member.read(),
             Request::AddLearner(peer_urls) => {
-                let id = state::member_id(&peer_urls, "", i64::try_from(seconds).ok());
+                let id = pintle_state::member_id(&peer_urls, "", i64::try_from(seconds).ok());
                 let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
                 member.change_members(&MemberChange::Add(learner))
             }

@@ -14,8 +14,8 @@
 
 use std::collections::BTreeSet;
 
-use node::rejoin::{Action, Answer, Answers, DataState};
-use node::{Bootstrap, MemberId};
+use pintle_node::rejoin::{Action, Answer, Answers, DataState};
+use pintle_node::{Bootstrap, MemberId};
 
 use crate::cluster::Cluster;
 use crate::cluster::cases::Case;

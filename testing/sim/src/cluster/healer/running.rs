@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use node::MemberId;
-use node::rejoin::{Answer, MemberList, Promotion, check_replaceable};
-use proto::etcdserverpb::InternalRaftRequest;
-use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use state::MemberChange;
+use pintle_node::MemberId;
+use pintle_node::rejoin::{Answer, MemberList, Promotion, check_replaceable};
+use pintle_proto::etcdserverpb::InternalRaftRequest;
+use pintle_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
+use pintle_state::MemberChange;
 
 use super::calls::{confirmed_list, member_list, own_entry};
 use super::{PAUSE, Process, Request, Task};
@@ -29,7 +29,7 @@ impl Cluster {
         }
         let may_ask = is_learner && !self.healers[host].policy.is_permanent_learner;
         if may_ask && !self.own_promotion(host).is_needless(&list) {
-            let request = Request::Propose(Box::new(node::no_op_request()));
+            let request = Request::Propose(Box::new(pintle_node::no_op_request()));
             return self.call(host, host, Task::CatchUp(self.now()), request);
         }
         // The program decides only once.
@@ -154,7 +154,7 @@ impl Cluster {
         self.healers[host].is_settled = false;
         self.check_rollback(host)?;
         self.report.cases.record(Case::Rollback);
-        if self.process(host).rejoin.note_damage(&node::Fatal::RolledBack) {
+        if self.process(host).rejoin.note_damage(&pintle_node::Fatal::RolledBack) {
             self.report.cases.record(Case::WipeWhileJoining);
             return self.stop_member_to_rejoin(host);
         }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use env::{Access, Disk as _, File, Random, RealDisk};
-use goformat::os_error_text;
+use pintle_env::{Access, Disk as _, File, Random, RealDisk};
+use pintle_goformat::os_error_text;
 use tokio::task::spawn_blocking;
 
 use crate::Error;
@@ -60,10 +60,10 @@ impl PartFile {
     /// copy. The checksum does not show such damage: the member computes it while it sends.
     pub(super) async fn check_pages(self, endpoint: &str) -> Result<PartFile, Error> {
         let path = self.path.clone();
-        let checked = spawn_blocking(move || utl::check_snapshot_pages(&RealDisk, &path));
+        let checked = spawn_blocking(move || pintle_utl::check_snapshot_pages(&RealDisk, &path));
         let reason = match checked.await.map_err(io::Error::other)? {
             Ok(()) => return Ok(self),
-            Err(utl::Error::Damaged(problems)) => {
+            Err(pintle_utl::Error::Damaged(problems)) => {
                 problems.first().map(ToString::to_string).unwrap_or_default()
             }
             Err(error) => error.to_string(),
@@ -129,7 +129,7 @@ impl PartFile {
 impl Drop for PartFile {
     fn drop(&mut self) {
         // After a rename there is none.
-        let _ = env::remove_file(&RealDisk, &self.path);
+        let _ = pintle_env::remove_file(&RealDisk, &self.path);
     }
 }
 
@@ -175,7 +175,7 @@ pub(super) fn parent(path: &Path) -> &Path {
 
 #[cfg(test)]
 mod tests {
-    use testkit::TempDir;
+    use pintle_testkit::TempDir;
 
     use super::*;
 

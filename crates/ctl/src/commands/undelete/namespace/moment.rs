@@ -3,9 +3,9 @@
 //! Kubernetes first gives the namespace a `deletionTimestamp`. It then deletes the objects in it,
 //! and finally its key.
 
-use print::key_history::KeyVersion;
-use print::kubernetes::{decode, is_marked_for_deletion};
-use proto::mvccpb::KeyValue;
+use pintle_print::key_history::KeyVersion;
+use pintle_print::kubernetes::{decode, is_marked_for_deletion};
+use pintle_proto::mvccpb::KeyValue;
 
 use super::object::content_of;
 use crate::Error;

@@ -11,9 +11,9 @@
 
 use std::time::Duration;
 
-use print::kubernetes::decode;
-use print::undeleted_namespace::ObjectId;
-use proto::mvccpb::KeyValue;
+use pintle_print::kubernetes::decode;
+use pintle_print::undeleted_namespace::ObjectId;
+use pintle_proto::mvccpb::KeyValue;
 use serde_json::Value;
 
 /// The keys of one namespace.

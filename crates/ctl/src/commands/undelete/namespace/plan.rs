@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use print::undeleted_namespace::ObjectId;
+use pintle_print::undeleted_namespace::ObjectId;
 
 use super::object::{Object, Owner};
 use super::present::Present;

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::mvccpb::KeyValue;
+use pintle_proto::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::object::{Object, content_of, elements};

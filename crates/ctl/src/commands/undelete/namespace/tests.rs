@@ -1,6 +1,6 @@
-use env::Random;
-use print::key_history::KeyVersion;
-use print::undeleted_namespace::ObjectId;
+use pintle_env::Random;
+use pintle_print::key_history::KeyVersion;
+use pintle_print::undeleted_namespace::ObjectId;
 use serde_json::{Value, json};
 
 use super::*;

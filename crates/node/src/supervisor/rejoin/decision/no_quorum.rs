@@ -1,6 +1,6 @@
 //! The step of a member for which no quorum has confirmed a member list. It has rule 3.
 
-use state::Member;
+use pintle_state::Member;
 
 use super::{Action, Decision, Round, Step};
 use crate::Bootstrap;

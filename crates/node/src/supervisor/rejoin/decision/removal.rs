@@ -8,7 +8,7 @@
 //! The ids of founders prove nothing if the cluster was formed a second time, so no member may
 //! have recorded another founding.
 
-use state::{Member, MemberId};
+use pintle_state::{Member, MemberId};
 
 use super::{Action, Round};
 use crate::storage::founding::Founding;

@@ -1,6 +1,6 @@
 //! The five rules, and the format of the marker.
 
-use state::MemberChange;
+use pintle_state::MemberChange;
 
 use super::*;
 use crate::storage::marker_file;
@@ -275,7 +275,7 @@ fn an_outdated_machine_cannot_make_a_listed_member_give_up_its_files() {
 #[test]
 fn a_log_and_a_db_file_that_do_not_fit_are_given_up_only_if_they_share_a_volume() {
     let case = Case::new();
-    let missing = wal::snap::read(&case.disk, Path::new("/data/missing.snap")).unwrap_err();
+    let missing = pintle_wal::snap::read(&case.disk, Path::new("/data/missing.snap")).unwrap_err();
     for failure in [
         Fatal::DbWithoutLog("/data".into()),
         Fatal::LogBehindDb { last: 1, applied: 2 },

@@ -1,6 +1,6 @@
 //! `lock` and `elect` report the loss of their key.
 
-use e2e::RunningCommand;
+use pintle_e2e::RunningCommand;
 
 use super::{Shell, wait_for};
 use crate::timing::TIMEOUT;
@@ -77,7 +77,7 @@ fn holders_and_waiters_without_a_key_fail() {
         wait_for(&holder, "l/");
         let waiter = shell.start(command);
         let keys = || shell.ok("ctl get --prefix l/").matches("l/").count();
-        e2e::wait_until(TIMEOUT, || (keys() == 2).then_some(())).unwrap();
+        pintle_e2e::wait_until(TIMEOUT, || (keys() == 2).then_some(())).unwrap();
         shell.ok("ctl del --prefix l/");
         assert_fails(holder, "session expired");
         assert_fails(waiter, "expired");

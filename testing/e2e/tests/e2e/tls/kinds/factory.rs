@@ -74,7 +74,7 @@ impl<'a> Recipe<'a> {
         let path = self.factory.0.join(format!("{owner} {key_type}.key").replace(' ', "_"));
         if !path.exists() {
             let arguments = key_type.replace(' ', " -pkeyopt ");
-            let mut command = Command::new(e2e::in_path("openssl"));
+            let mut command = Command::new(pintle_e2e::in_path("openssl"));
             run(command
                 .args(["genpkey", "-out"])
                 .arg(&path)
@@ -89,7 +89,7 @@ impl<'a> Recipe<'a> {
         let key = self.key(name);
         let path = key.with_extension("pub");
         if !path.exists() {
-            let mut command = Command::new(e2e::in_path("openssl"));
+            let mut command = Command::new(pintle_e2e::in_path("openssl"));
             run(command.args(["pkey", "-pubout", "-in"]).arg(key).arg("-out").arg(&path));
         }
         path
@@ -102,7 +102,7 @@ impl<'a> Recipe<'a> {
             return path;
         }
         let owner = self.setting(&format!("{name} like")).unwrap_or(name);
-        let mut command = Command::new(e2e::in_path("openssl"));
+        let mut command = Command::new(pintle_e2e::in_path("openssl"));
         command.args(["x509", "-new", "-days", "30", "-out"]).arg(&path);
         command.arg("-subj").arg(format!("/O={}/CN={owner}", self.id));
         let usual_issuer = match name {

@@ -1,7 +1,7 @@
 //! Random requests to the v2 API. Most are valid and use few keys, users and roles, so that they
 //! affect each other. The others have a wrong value, method, path or encoding.
 
-use env::Random;
+use pintle_env::Random;
 use serde_json::json;
 
 use crate::gateway::http::{HttpRequest, Reply};
