@@ -1,4 +1,8 @@
 //! Ranges and read-only transactions, with their metrics and logs.
+//!
+//! A read locks the index for some keys at a time, and its revision is pinned against compaction in
+//! between. Long reads run on blocking threads. `RangeStream` reads chunks at the revision of the
+//! first one, which is not pinned.
 
 mod running_read;
 

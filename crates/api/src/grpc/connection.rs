@@ -1,5 +1,19 @@
 //! The read and write loop of a connection: read available bytes, poll the calls that were woken,
 //! write all output. The calls themselves are in `call_lifecycle`.
+//!
+//! - There is no task per call. A handler is first polled when its request is complete, and most
+//!   reads are answered at once. Waiting calls have a slot with a waker.
+//! - A call whose client gives up is dropped, so nothing after an `await` runs. What must still be
+//!   counted or logged is in a guard.
+//! - Each woken call is polled once per round. So the puts of one round share a step of the raft
+//!   loop, and their replies share a write.
+//! - A connection yields after 2 ms of work, and the connections of one address after 32 polls .
+//! - Response headers and trailers of successful calls are encoded once. Message bodies up to 4 KiB
+//!   are copied behind their frame headers; larger ones are written from where they are.
+//! - A read buffer is shared by all connections of a thread. A connection only keeps incomplete
+//!   frames.
+//! - Streams send one frame each in turn. A client that does not read its replies is not read
+//!   either.
 
 mod call_lifecycle;
 mod large_requests;

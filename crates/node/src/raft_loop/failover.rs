@@ -12,6 +12,9 @@
 //!   syncs, and a candidate two, unless it sees that the votes are split.
 //! - Of two members that send pre-votes at the same time, the one with the lower id gives up.
 //! - A member that sees no leader elected tries again, after a longer pause each time.
+//!
+//! Without `--pre-vote`, and when a leader hangs without closing its connections, the election
+//! timeout applies.
 
 use pintle_raft::{Body, EntryId, NodeId, StateRole};
 

@@ -2,6 +2,9 @@
 //!
 //! The guarantee: however long a write or sync of the log takes, the member goes on with heartbeats
 //! and lease renewals. The raft loop only queues records, and the thread `sync` stores them.
+//!
+//! One sync runs at a time, and later appends wait for the next one. A step waits for the log only
+//! to change the members, to install a snapshot, or on a sole voter with fast syncs.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

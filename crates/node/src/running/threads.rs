@@ -1,4 +1,11 @@
 //! The threads of a member. A panic in any of them fails the member, and none outlives it.
+//!
+//! - `raft` runs the steps of the raft loop under load, and on timers.
+//! - `sync` writes and syncs the log, and `segments` creates its next file in advance.
+//! - `apply` applies a request that reads or deletes many keys. Later entries wait.
+//! - `snapshots` writes `.snap` files, deletes old files, and reads old entries for other members.
+//! - `db` commits to the db file, shrinks and scrubs it.
+//! - `compaction` compacts with pauses, and `history` reads past events for unsynced watchers.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};

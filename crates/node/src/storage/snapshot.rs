@@ -3,6 +3,10 @@
 //! The keys of the v3 API are in the db file. A snapshot records, in a `.snap` file and in the log,
 //! up to which index the db file is complete. The `.snap` file also has the members and the keys of
 //! the v2 API at that index.
+//!
+//! A raft snapshot is also taken soon after a v2 request in the log, because etcd 3.7 cannot replay
+//! it. If clients have stored v2 keys, which etcd 3.7 cannot take over, it is only taken at the
+//! stop.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -3,6 +3,13 @@
 //! Commits reuse free pages, and a file that has grown will probably grow again. So the vacuum
 //! waits until a quarter of the file has been free for a while. Then it moves pages from the end of
 //! the file in small steps, with pauses between them, and leaves some pages free.
+//!
+//! Commits go first, and readers are not blocked: pages that they use are truncated later.
+//! `Defragment` first fills partly empty pages, and then runs the same steps without pauses. It
+//! waits briefly for readers of the moved pages, and warns if free pages remain.
+//!
+//! Both wait while another program has the file open. Removed and replaced files are closed and
+//! never truncated, so their readers get all of them.
 
 use std::time::Duration;
 
