@@ -25,10 +25,6 @@ impl Printable for AuthStatusResponse {
         format!("Authentication Status: {}\nAuthRevision: {}\n", self.enabled, self.auth_revision)
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         json::line(self)
     }
@@ -41,10 +37,6 @@ impl Printable for AuthStatusResponse {
 impl Printable for AuthUserListResponse {
     fn simple(&self, _hex: bool) -> String {
         self.users.iter().flat_map(|user| [user.as_str(), "\n"]).collect()
-    }
-
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
     }
 
     fn json(&self, _hex: bool) -> String {
@@ -89,10 +81,6 @@ impl Printable for UserGet {
     fn simple(&self, _hex: bool) -> String {
         let roles = self.reply.roles.iter().flat_map(|role| [" ", role.as_str()]);
         format!("User: {}\nRoles:{}\n", self.user, roles.collect::<String>())
-    }
-
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
     }
 
     fn json(&self, _hex: bool) -> String {

@@ -87,10 +87,6 @@ impl Printable for Listing {
         text + &self.findings.lines()
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let between = |start: &Point, end: &Point| {
             Object::new().raw("start", &start.json()).raw("end", &end.json())
@@ -112,10 +108,6 @@ impl Printable for Listing {
         object.raw("names", &json::array(names)).raw("findings", &self.findings.json_array()).line()
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
-    }
-
     fn table(&self, hex: bool) -> Option<String> {
         Some(self.simple(hex))
     }
@@ -126,17 +118,9 @@ impl Printable for Report {
         self.findings.lines()
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let fields = self.fields.iter();
         let object = fields.fold(Object::new(), |object, (name, value)| object.raw(name, value));
         object.raw("findings", &self.findings.json_array()).line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 }

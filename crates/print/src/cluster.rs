@@ -97,10 +97,6 @@ impl Printable for MemberAdd {
         )
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, hex: bool) -> String {
         if !hex {
             return json::line(&self.reply);
@@ -154,10 +150,6 @@ impl Printable for MemberChange {
         format!("Member {:16x} {} cluster {cluster:16x}\n", self.id, self.change)
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, hex: bool) -> String {
         self.reply.json(hex)
     }
@@ -207,10 +199,6 @@ impl Printable for MoveLeader {
         format!("Leadership transferred from {:x} to {:x}\n", self.from, self.to)
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         json::line(&self.reply)
     }
@@ -237,10 +225,6 @@ impl Printable for Downgrade {
             DowngradeAction::Cancel => "cancel",
         };
         format!("Downgrade {action} success, cluster version {}\n", self.reply.version)
-    }
-
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
     }
 
     fn json(&self, _hex: bool) -> String {

@@ -65,10 +65,6 @@ impl Printable for Vec<EndpointHealth> {
         })
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
-    }
-
     fn table(&self, _hex: bool) -> Option<String> {
         let rows = self.iter().map(|result| {
             let EndpointHealth { endpoint, health, took, error } = result.clone();
@@ -150,10 +146,6 @@ impl Printable for Vec<EndpointStatus> {
         })
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
-    }
-
     fn table(&self, _hex: bool) -> Option<String> {
         let header = [
             "endpoint",
@@ -215,10 +207,6 @@ impl Printable for Vec<EndpointHashKv> {
         list(self, |EndpointHashKv { endpoint, reply }| {
             Object::new().string("Endpoint", endpoint).message("HashKV", reply)
         })
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, _hex: bool) -> Option<String> {

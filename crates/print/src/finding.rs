@@ -110,16 +110,8 @@ impl Printable for Findings {
         self.lines()
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         Object::new().raw("findings", &self.json_array()).line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, _hex: bool) -> Option<String> {

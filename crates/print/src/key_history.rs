@@ -76,10 +76,6 @@ impl Printable for History {
         lines.collect()
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let versions = self.versions.iter().map(|KeyVersion { revision, kv, time }| {
             let kind = if kv.is_some() { "PUT" } else { "DELETE" };
@@ -89,10 +85,6 @@ impl Printable for History {
         });
         let object = Object::new().raw("versions", &json::array(versions));
         object.number("compact_revision", self.compact_revision).line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 }
 
@@ -106,10 +98,6 @@ impl Printable for Deletions {
         table::render(&header, &rows.collect::<Vec<_>>())
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let deletions = self.0.iter().map(|Deletion { revision, count, first_key }| {
             let object = Object::new().number("revision", *revision).number("keys", *count);
@@ -117,10 +105,6 @@ impl Printable for Deletions {
             object.number("undo_revision", revision - 1).finish()
         });
         Object::new().raw("deletions", &json::array(deletions)).line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, hex: bool) -> Option<String> {
@@ -152,10 +136,6 @@ impl Printable for Undeleted {
         text
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let names = |keys: &[Vec<u8>]| {
             json::array(keys.iter().map(|key| json::string(&String::from_utf8_lossy(key))))
@@ -173,9 +153,5 @@ impl Printable for Undeleted {
             .raw("deleted_later", &names(&self.deleted_later))
             .raw("failed", &json::array(failed))
             .line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 }

@@ -110,10 +110,6 @@ impl Printable for LeaseRevoke {
     fn json(&self, _hex: bool) -> String {
         json::line(&self.reply)
     }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
-    }
 }
 
 /// The result of `lease timetolive`.

@@ -171,7 +171,9 @@ pub trait Printable {
     }
 
     /// Returns the reply as fields; `None` if the command does not support them.
-    fn fields(&self, hex: bool) -> Option<String>;
+    fn fields(&self, _hex: bool) -> Option<String> {
+        None
+    }
 
     /// Returns the reply as JSON, with a line break.
     fn json(&self, hex: bool) -> String;
@@ -188,7 +190,9 @@ pub trait Printable {
     }
 
     /// Returns the encoded reply; `None` if the command does not support it.
-    fn protobuf(&self) -> Option<Vec<u8>>;
+    fn protobuf(&self) -> Option<Vec<u8>> {
+        None
+    }
 
     /// Returns the reply as a table; `None` if the command does not support it.
     fn table(&self, _hex: bool) -> Option<String> {

@@ -111,10 +111,6 @@ impl Printable for Recovery {
         text
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let steps = self.steps.iter().map(|step| {
             let object = Object::new().string("text", &step.text);
@@ -126,10 +122,6 @@ impl Printable for Recovery {
             .raw("findings", &self.findings.json_array())
             .raw("steps", &json::array(steps))
             .line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, hex: bool) -> Option<String> {

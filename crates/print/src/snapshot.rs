@@ -59,10 +59,6 @@ impl Printable for SnapshotStatus {
             .line()
     }
 
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
-    }
-
     fn table(&self, _hex: bool) -> Option<String> {
         let header = ["hash", "revision", "total keys", "total size", "version"];
         Some(table::render(&header, &[self.row()]))
@@ -107,10 +103,6 @@ impl Printable for SnapshotHashKv {
             .number("hashRevision", self.hash_revision)
             .number("compactRevision", self.compact_revision)
             .line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, _hex: bool) -> Option<String> {

@@ -49,10 +49,6 @@ impl Printable for UsageResponse {
         align(&USAGE_COLUMNS, usage_rows(self, hex))
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, hex: bool) -> String {
         let directories = self.directories.iter().map(|it| usage_object(it, hex).finish());
         usage_object(&self.total.clone().unwrap_or_default(), hex)
@@ -103,10 +99,6 @@ impl Printable for QuotasResponse {
         } else {
             align(&QUOTA_COLUMNS, self.quotas.iter().map(|it| quota_row(it, hex)).collect())
         }
-    }
-
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
     }
 
     fn json(&self, hex: bool) -> String {

@@ -225,10 +225,6 @@ impl Printable for Top<'_> {
         out
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, hex: bool) -> String {
         let failures = self.load.failures.iter().map(|(endpoint, error)| {
             Object::new().string("endpoint", endpoint).string("error", error).finish()
@@ -247,10 +243,6 @@ impl Printable for Top<'_> {
             object = object.raw(&format!("other_{field}"), &others.add_fields(Object::new()));
         }
         object.line()
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 
     fn table(&self, hex: bool) -> Option<String> {

@@ -83,10 +83,6 @@ impl Printable for UndeletedNamespace {
         lines.iter().map(|line| readable(line.as_bytes(), &[]) + "\n").collect()
     }
 
-    fn fields(&self, _hex: bool) -> Option<String> {
-        None
-    }
-
     fn json(&self, _hex: bool) -> String {
         let by_object = |texts: &[(ObjectId, String)]| {
             let entry =
@@ -104,9 +100,5 @@ impl Printable for UndeletedNamespace {
             "failed": by_object(&self.failed),
         });
         format!("{report}\n")
-    }
-
-    fn protobuf(&self) -> Option<Vec<u8>> {
-        None
     }
 }
