@@ -7,7 +7,7 @@
 //!   0..0-0..0.wal  0..1-0..5.wal  0..2-0..9.wal (tail)       TERM-INDEX.snap
 //!   |crc|meta|...| |crc|meta|state|...| ....|records|zeros|         ^
 //!        |              |                   |     next: 0.tmp       |
-//!        purge          release_lock_to     sync, cut               load_newest_matching
+//!        purge          release_lock_to     sync, cut                     read
 //! ```
 //!
 //! Guarantees:

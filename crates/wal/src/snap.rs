@@ -9,19 +9,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use pintle_env::{Access, Disk};
-use pintle_proto::{Message, raftpb, snappb, walpb};
+use pintle_proto::{Message, raftpb, snappb};
 
 use crate::error::Error;
 use crate::segment::parse_hex;
-
-/// The result of loading the newest snapshot file.
-#[derive(Debug, Default)]
-pub struct LoadedSnapshot {
-    /// The newest usable snapshot.
-    pub snapshot: Option<raftpb::Snapshot>,
-    /// Newer files that could not be read, with the error. They were renamed to `<name>.broken`.
-    pub broken: Vec<(String, Error)>,
-}
 
 /// Returns the name of a snapshot file: `TTTTTTTTTTTTTTTT-IIIIIIIIIIIIIIII.snap`.
 pub fn file_name(term: u64, index: u64) -> String {
@@ -123,51 +114,6 @@ pub fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     }
     snapshots.reverse();
     Ok(snapshots)
-}
-
-/// Loads the newest snapshot file.
-pub fn load_newest(disk: &dyn Disk, dir: &Path) -> Result<LoadedSnapshot, Error> {
-    load(disk, dir, |_, _| true)
-}
-
-/// Loads the newest snapshot file that is among `known`, the snapshots recorded in the log (see
-/// [`Wal::valid_snapshots`](crate::Wal::valid_snapshots)).
-pub fn load_newest_matching(
-    disk: &dyn Disk,
-    dir: &Path,
-    known: &[walpb::Snapshot],
-) -> Result<LoadedSnapshot, Error> {
-    load(disk, dir, |term, index| {
-        known.iter().any(|known| {
-            known.term.unwrap_or_default() == term && known.index.unwrap_or_default() == index
-        })
-    })
-}
-
-fn load(
-    disk: &dyn Disk,
-    dir: &Path,
-    wanted: impl Fn(u64, u64) -> bool,
-) -> Result<LoadedSnapshot, Error> {
-    let mut loaded = LoadedSnapshot::default();
-    for name in list(disk, dir)? {
-        let path = dir.join(&name);
-        match read(disk, &path) {
-            Ok(snapshot) => {
-                let (term, index) = term_and_index(&snapshot);
-                if wanted(term, index) {
-                    loaded.snapshot = Some(snapshot);
-                    break;
-                }
-            }
-            Err(error) => {
-                let broken = dir.join(format!("{name}.broken"));
-                disk.rename(&path, &broken).map_err(Error::io("rename", &path))?;
-                loaded.broken.push((name, error));
-            }
-        }
-    }
-    Ok(loaded)
 }
 
 fn term_and_index(snapshot: &raftpb::Snapshot) -> (u64, u64) {

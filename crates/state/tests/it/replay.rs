@@ -11,7 +11,7 @@ use pintle_mvcc::{Backend, Bucket, KeyRange, KvFields, Range};
 use pintle_proto::raftpb::{Entry, Snapshot, SnapshotMetadata};
 use pintle_state::{Options, Version, Views, read_membership};
 use pintle_v2store::{DEFAULT_HISTORY_LEN, Store};
-use pintle_wal::snap::load_newest;
+use pintle_wal::snap;
 use serde_json::Value;
 
 use crate::fixture::{Fixture, base64};
@@ -44,7 +44,9 @@ fn replay(name: &'static str, version: Version) {
     let last = number(&theirs, b"consistent_index");
 
     // A killed etcd may not have written a snapshot.
-    let snapshot = load_newest(&RealDisk, &fixture.snap()).expect("readable").snapshot;
+    let names = snap::list(&RealDisk, &fixture.snap()).expect("readable");
+    let read = |name| snap::read(&RealDisk, &fixture.snap().join(name)).expect("readable");
+    let snapshot = names.first().map(read);
     let mut machine = Machine::open(&fixture.new_db(), Options::default());
     for entry in entries(&fixture.wal()).iter().filter(|entry| entry.index() <= last) {
         machine.apply_entry(entry);

@@ -65,8 +65,8 @@ fn check(root: &Path, name: &str) {
         assert_eq!(*file, snap::file_name(term, index));
         assert!(valid.iter().any(|known| SnapshotId::from(known) == SnapshotId { index, term }));
     }
-    let newest = snap::load_newest_matching(&RealDisk, &snap_dir, &valid).unwrap();
-    let newest = newest.snapshot.unwrap();
+    let names = snap::list(&RealDisk, &snap_dir).unwrap();
+    let newest = snap::read(&RealDisk, &snap_dir.join(&names[0])).unwrap();
     assert_eq!(snap::decode(snap::encode(&newest).into()).unwrap(), newest);
     let snapshot_id = SnapshotId::from(valid.last().unwrap());
     assert_eq!(newest.metadata.unwrap().index, Some(snapshot_id.index));

@@ -23,10 +23,10 @@ fn save(disk: &SimDisk, term: u64, index: u64) -> PathBuf {
 }
 
 #[test]
-fn the_newest_snapshot_is_loaded() {
+fn snapshots_are_listed_newest_first() {
     let disk = disk(1);
     assert_eq!(snap::save(&disk, snap_dir(), &Snapshot::default()).unwrap(), None);
-    assert!(snap::load_newest(&disk, snap_dir()).unwrap().snapshot.is_none());
+    assert!(snap::list(&disk, snap_dir()).unwrap().is_empty());
     for (term, index) in [(1, 10), (2, 16), (1, 300)] {
         let path = save(&disk, term, index);
         assert_eq!(path, snap_dir().join(snap::file_name(term, index)));
@@ -35,17 +35,10 @@ fn the_newest_snapshot_is_loaded() {
     let names = snap::list(&disk, snap_dir()).unwrap();
     assert_eq!(names[0], "0000000000000002-0000000000000010.snap");
     assert_eq!(names[1], "0000000000000001-000000000000012c.snap");
-    let newest = snap::load_newest(&disk, snap_dir()).unwrap();
-    assert_eq!(newest.snapshot, Some(snapshot(2, 16)));
-
-    let known = [snapshot_record(10, 1), snapshot_record(300, 1), snapshot_record(16, 3)];
-    let loaded = snap::load_newest_matching(&disk, snap_dir(), &known).unwrap();
-    assert_eq!(loaded.snapshot, Some(snapshot(1, 300)));
-    assert_eq!(snap::load_newest_matching(&disk, snap_dir(), &[]).unwrap().snapshot, None);
 }
 
 #[test]
-fn an_unreadable_snapshot_file_is_renamed_to_broken() {
+fn an_unreadable_snapshot_file_is_an_error() {
     let disk = disk(1);
     save(&disk, 1, 1);
     let files: [(u64, Vec<u8>, &str); 5] = [
@@ -55,18 +48,12 @@ fn an_unreadable_snapshot_file_is_renamed_to_broken() {
         (5, vec![0x08, 1, 0x12, 1, 1], "snap: crc mismatch"),
         (6, vec![0xff; 9], "snap: cannot decode the snapshot: "),
     ];
-    for (index, bytes, _) in &files {
-        write_file(&disk, &snap_dir().join(snap::file_name(1, *index)), bytes);
-    }
-    let loaded = snap::load_newest(&disk, snap_dir()).unwrap();
-    assert_eq!(loaded.snapshot, Some(snapshot(1, 1)));
-    for ((name, error), (index, _, text)) in loaded.broken.iter().rev().zip(&files) {
-        assert_eq!(*name, snap::file_name(1, *index));
+    for (index, bytes, text) in &files {
+        let path = snap_dir().join(snap::file_name(1, *index));
+        write_file(&disk, &path, bytes);
+        let error = snap::read(&disk, &path).unwrap_err();
         assert!(error.to_string().starts_with(text), "{error}");
-        assert!(disk.exists(&snap_dir().join(format!("{name}.broken"))).unwrap());
     }
-    assert_eq!(loaded.broken.len(), files.len());
-    assert_eq!(snap::list(&disk, snap_dir()).unwrap().len(), 1);
 }
 
 #[test]
@@ -123,9 +110,8 @@ fn a_saved_snapshot_survives_a_power_failure_after_any_disk_call() {
                 })
                 .collect();
             let after = disk.crash();
-            let loaded = snap::load_newest(&after, snap_dir()).unwrap();
-            assert!(loaded.broken.is_empty(), "{:?}", loaded.broken);
-            let newest = loaded.snapshot.unwrap();
+            let names = snap::list(&after, snap_dir()).unwrap();
+            let newest = snap::read(&after, &snap_dir().join(&names[0])).unwrap();
             assert!(newest == snapshot(1, 2) || (!saved[0] && newest == snapshot(1, 1)));
             if saved == [true, true] {
                 break;
