@@ -131,7 +131,8 @@ fn find_unused(
 fn objects_of_log(store: &Store, run: &Run, count: usize) -> Result<Vec<String>, Error> {
     let (open, closed): (Vec<&SegmentName>, _) =
         run.segments[..count].iter().partition(|segment| segment.window.is_some());
-    let mut names: Vec<_> = open.iter().map(ToString::to_string).collect();
+    // From its end, so that an interrupted prune leaves no hole.
+    let mut names: Vec<_> = open.iter().rev().map(ToString::to_string).collect();
     for segment in closed {
         if run.member.is_some() {
             names.extend(store.names(&run.id.window_directory(segment.first_sequence), "")?);
