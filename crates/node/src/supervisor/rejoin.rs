@@ -417,6 +417,7 @@ impl Rejoin {
                 is_wanted: self.is_wanted(),
                 is_removed: self.is_removed,
                 is_removal_void,
+                given_up_id: self.given_up_id,
                 kept_id: self.own_id.filter(|id| !self.has_given_up(*id)),
                 old_data: self.old_data.as_ref(),
                 founding: self.files.founding(),

@@ -98,6 +98,8 @@ pub(super) struct Local<'a> {
     pub(super) is_removal_void: bool,
     /// The last id that this process has seen at its URLs, unless it has asked for its removal.
     pub(super) kept_id: Option<MemberId>,
+    /// The last id whose removal this process has asked for.
+    pub(super) given_up_id: Option<MemberId>,
     pub(super) old_data: Option<&'a OldData>,
     /// The founding that its files have recorded.
     pub(super) founding: Option<Founding>,
@@ -479,10 +481,10 @@ impl Round<'_> {
         let is_first_id =
             self.local.marker.is_none_or(|marker| marker.stage == Stage::Joining(None));
         let is_new = self.local.has_added && is_first_id && entry.is_learner;
-        if is_new
-            && self.stays_learner(&quorum.list)
-            && self.check_spare_place(&quorum.list).is_err()
-        {
+        let has_last_place =
+            self.stays_learner(&quorum.list) && self.check_spare_place(&quorum.list).is_err();
+        // A removal that it has asked for may still be committed.
+        if is_new && (has_last_place || self.local.given_up_id == Some(entry.id)) {
             return Ok(Step::Act(Action::Remove(entry.id)));
         }
         if !entry.is_learner && self.local.updated != Some(entry.id) {
