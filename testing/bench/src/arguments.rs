@@ -11,9 +11,9 @@ use lexopt::prelude::{Long, Short, Value, ValueExt};
 use crate::large::{LargeOptions, Part};
 use crate::limits::LimitsOptions;
 use crate::options::{
-    BoundedOptions, CatchUpCase, CatchUpOptions, Command, CompareOptions, FailoverOptions,
-    LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions, ScaleOptions,
-    SteadyOptions, StopCondition, Target, Workload,
+    BoundedOptions, CatchUpCase, CatchUpOptions, Command, CompareOptions, DayOptions,
+    FailoverOptions, LeaderChange, LeaderFailure, LeasesOptions, LoadArguments, ReturnOptions,
+    ScaleOptions, SteadyOptions, StopCondition, Target, Workload,
 };
 use crate::requests::{KEYS, MANY_KEYS};
 use crate::runaway::{Runaway, RunawayOptions};
@@ -119,6 +119,7 @@ fn command_spec(name: &str) -> anyhow::Result<CommandSpec> {
         "console" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Console)),
         "learners" => (&LEARNERS_OPTIONS, |arguments| steady(arguments).map(Command::Learners)),
         "backups" => (&STEADY_OPTIONS, |arguments| steady(arguments).map(Command::Backups)),
+        "day" => (&["tls", "seconds", "rounds", "dir"], day),
         "scale" => (&["rounds", "dir", "keys"], scale),
         "return" => (&["members", "rounds", "dir", "value-size", "total"], return_to_cluster),
         "limits" => (&["members", "limits", "cores", "dir"], limits),
@@ -397,6 +398,16 @@ fn steady(arguments: Arguments) -> anyhow::Result<SteadyOptions> {
         dir: arguments.directory(),
         servers: arguments.servers,
     })
+}
+
+fn day(arguments: Arguments) -> anyhow::Result<Command> {
+    Ok(Command::Day(DayOptions {
+        tls: arguments.features.tls,
+        time: arguments.time_or(20.0),
+        rounds: arguments.rounds_or(3),
+        dir: arguments.directory(),
+        servers: arguments.servers,
+    }))
 }
 
 fn scale(arguments: Arguments) -> anyhow::Result<Command> {

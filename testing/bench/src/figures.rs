@@ -15,6 +15,10 @@ impl Figure {
         Figure { name, value: count as f64, decimals: 0 }
     }
 
+    pub(crate) fn count_if_known(name: &'static str, count: Option<u64>) -> Figure {
+        Figure { name, value: count.map_or(f64::NAN, |count| count as f64), decimals: 0 }
+    }
+
     pub(crate) fn megabytes(name: &'static str, bytes: u64) -> Figure {
         Figure { name, value: bytes as f64 / 1e6, decimals: 0 }
     }
@@ -32,7 +36,11 @@ impl Figure {
     }
 
     fn text(&self) -> String {
-        format!("{:.*}", self.decimals, self.value)
+        if self.value.is_nan() {
+            "-".to_owned()
+        } else {
+            format!("{:.*}", self.decimals, self.value)
+        }
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) fn learners(options: &SteadyOptions) -> anyhow::Result<String> {
     ))
 }
 
-fn median<T: Ord>(values: impl Iterator<Item = T>) -> T {
+pub(crate) fn median<T: Ord>(values: impl Iterator<Item = T>) -> T {
     let mut values: Vec<_> = values.collect();
     values.sort();
     values.swap_remove(values.len() / 2)

@@ -3,6 +3,7 @@
 //! ```text
 //!  bench run --endpoint HOST:PORT --pid PID --workload put     runs one load, prints a JSON line
 //!  bench compare --pintle PATH --etcd PATH [--etcd PATH]       compares servers under load
+//!  bench day --pintle PATH --etcd PATH                         measures an ordinary day
 //!  bench failover --pintle PATH --etcd PATH                    measures the loss of the leader
 //!  bench leases --pintle PATH --etcd PATH                      counts lost leases
 //!  bench bounded --pintle PATH                                 measures while a member is down
@@ -39,7 +40,7 @@
 //! `streams`, `http1`, `v2`, `process`, `report`, `relay`, `server`, `neighbours`, `compare`,
 //! `table`, `failover`, `lease_client`, `leases`, `bounded`, `event_counter`, `catch_up`, `paced`,
 //! `steady`, `scale`, `returning`, `calls`, `figures`, `large`, `learners`, `runaway`, `backups`,
-//! `console`, `limits`.
+//! `console`, `limits`, `day`.
 
 mod arguments;
 mod auth;
@@ -49,6 +50,7 @@ mod calls;
 mod catch_up;
 mod compare;
 mod console;
+mod day;
 mod event_counter;
 mod failover;
 mod figures;
@@ -106,6 +108,7 @@ fn execute(command: Command) -> anyhow::Result<()> {
         Command::Leases(options) => leases::leases(&options, &print)?,
         Command::Runaway(options) => runaway::runaway(&options, &print)?,
         Command::Steady(options) => print(&steady::steady(&options)?),
+        Command::Day(options) => print(&day::day(&options)?),
         Command::Console(options) => print(&console::console(&options)?),
         Command::Learners(options) => print(&learners::learners(&options)?),
         Command::Backups(options) => print(&backups::backups(&options)?),

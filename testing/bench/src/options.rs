@@ -86,6 +86,9 @@ bench learners [options]     measure the leader of three voters with watchers at
                              16 learners that run, are stalled, or are off
   --pintle PATH, --rounds, --dir, --value-size, --rate, --seconds as for steady
 
+bench day [options]          measure three members at rest, and with 15 and 300 updates a second
+  --pintle PATH, --etcd PATH, --tls, --rounds, --dir as for compare; --seconds of each load (20)
+
 bench console [options]      time the tree and searches of the web console, and puts beside them
   --pintle PATH, --rounds, --dir, --value-size, --keys, --rate, --seconds as for steady
 
@@ -196,8 +199,19 @@ pub(crate) enum Command {
     Return(ReturnOptions),
     Limits(LimitsOptions),
     Large(LargeOptions),
+    Day(DayOptions),
     Learners(SteadyOptions),
     Runaway(RunawayOptions),
+}
+
+/// The options of `bench day`.
+#[derive(Debug, Clone)]
+pub(crate) struct DayOptions {
+    pub(crate) servers: Vec<(Option<String>, PathBuf)>,
+    pub(crate) tls: bool,
+    pub(crate) time: Duration,
+    pub(crate) rounds: usize,
+    pub(crate) dir: PathBuf,
 }
 
 /// The type of requests in a load.
