@@ -142,7 +142,10 @@ impl AppendCounter {
         let mut follower = lock(&self.follower);
         follower.successes += 1;
         let last_index = message.index() + message.entries.len() as u64;
-        follower.timed_append.get_or_insert((last_index, now));
+        // An append with only a commit index may get no answer.
+        if !message.entries.is_empty() {
+            follower.timed_append.get_or_insert((last_index, now));
+        }
     }
 
     /// Records an append that could not be sent.

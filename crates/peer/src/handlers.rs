@@ -18,7 +18,6 @@ use pintle_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use pintle_proto::raftpb::Message;
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::Notify;
 
 use crate::authorizer::Authorizer;
 use crate::cluster_info::{ASK_FOR_V2, MemberJson};
@@ -28,6 +27,7 @@ use crate::headers::{self, CLUSTER_ID};
 use crate::lease_renewals::{BATCH_CONTENT_TYPE, BATCH_PATH, decode_numbers, encode_numbers};
 use crate::member_status;
 use crate::rejection::Rejection;
+use crate::served_connection::ServedConnection;
 use crate::snapshot_receiver;
 use crate::stream_writer::AttachedStream;
 use crate::transport::Shared;
@@ -68,12 +68,12 @@ fn json_error_response(status: StatusCode, text: &str) -> HttpResponse {
     new_response(status, "application/json", json!({ "message": text }).to_string())
 }
 
-/// Handles one request. `close_connection` closes its connection.
+/// Handles one request.
 pub(crate) async fn handle(
     shared: &Arc<Shared>,
     authorizer: &dyn Authorizer,
     request: Request<Incoming>,
-    close_connection: Arc<Notify>,
+    connection: Arc<ServedConnection>,
 ) -> HttpResponse {
     let Some(node) = shared.node() else {
         return error_response(StatusCode::SERVICE_UNAVAILABLE, "server stopped");
@@ -112,7 +112,7 @@ pub(crate) async fn handle(
         BATCH_PATH => return renew_leases(shared, &node, request).await,
         "/leases/internal" => return lease_time_to_live(shared, &node, request).await,
         path if path.starts_with("/raft/stream/") => {
-            let mut response = attach_stream(shared, &node, &request, close_connection);
+            let mut response = attach_stream(shared, &node, &request, connection);
             // etcd's members check the version before the status.
             let version = HeaderValue::from_static(pintle_node::SERVER_VERSION);
             response.headers_mut().insert(headers::SERVER_VERSION, version);
@@ -252,7 +252,7 @@ fn attach_stream(
     shared: &Arc<Shared>,
     node: &Node,
     request: &Request<Incoming>,
-    close_connection: Arc<Notify>,
+    connection: Arc<ServedConnection>,
 ) -> HttpResponse {
     let headers = request.headers();
     if let Err(response) = check_headers(shared, headers) {
@@ -300,7 +300,7 @@ fn attach_stream(
         }
     };
     let AttachedStream { body, replaced_stream, dropped_messages } =
-        peer.requested_writer(stream_type).attach(close_connection, on_disconnect);
+        peer.requested_writer(stream_type).attach(connection, on_disconnect);
     if replaced_stream {
         peer.log_writer_disconnected(
             stream_type,

@@ -14,7 +14,8 @@
 //! for appends in a compact format and one for all other messages, and reads messages from the
 //! bodies of the responses. Until a stream is connected, messages are posted one by one.
 //!
-//! All of this runs on its own thread, so that heartbeats never wait for clients.
+//! All of this runs on its own thread, so that heartbeats never wait for clients. Only the write of
+//! a few small messages runs on the thread that sends them.
 //!
 //! Invariants:
 //! - The methods of [`pintle_node::PeerTransport`] never block. Every queue has a bound; messages
@@ -29,7 +30,7 @@
 //! Files in reading order: `codec`, `headers`, `write_timeout`, `http_client`, `rejection`,
 //! `cluster_info`, `member_status`, `append_counter`, `stream_writer`, `retry_pace`, `remote_peer`,
 //! `stream_reader`, `pipeline`, `snapshot_sender`, `probe`, `lease_renewals`, `transport`,
-//! `url_mismatch`, `authorizer`, `server`, `handlers`, `snapshot_receiver`.
+//! `url_mismatch`, `authorizer`, `server`, `served_connection`, `handlers`, `snapshot_receiver`.
 
 mod append_counter;
 mod authorizer;
@@ -49,6 +50,7 @@ mod probe;
 mod rejection;
 mod remote_peer;
 mod retry_pace;
+mod served_connection;
 mod server;
 mod snapshot_receiver;
 mod snapshot_sender;

@@ -178,8 +178,10 @@ impl RemotePeer {
     }
 
     pub(crate) fn wake(&self) {
-        self.msgapp_writer.wake();
-        self.message_writer.wake();
+        // The raft loop must not wait for the writes to many learners.
+        let may_write = !self.pace.is_learner();
+        self.msgapp_writer.wake(may_write);
+        self.message_writer.wake(may_write);
     }
 
     fn active_streams(&self) -> MutexGuard<'_, ActiveStreams> {

@@ -10,10 +10,10 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use pintle_net::{
     AcceptedStream, BoundSocket, Connection, ConnectionLimit, LocalAddress, Security,
 };
-use tokio::sync::Notify;
 
 use crate::authorizer::Authorizer;
 use crate::handlers::handle;
+use crate::served_connection::ServedConnection;
 use crate::transport::{Shared, Transport};
 use crate::write_timeout::WriteTimeoutStream;
 
@@ -68,24 +68,18 @@ async fn serve_connection(
     let stream = WriteTimeoutStream::new(stream, shared.identity.write_timeout);
     // Applies to the headers of every request, so it also limits the time between requests.
     let header_timeout = shared.identity.read_timeout;
-    // Closes the connection when its stream is replaced or closed.
-    let close_connection = Arc::new(Notify::new());
+    let connection = Arc::new(ServedConnection::default());
     let service = {
-        let close_connection = Arc::clone(&close_connection);
+        let connection = Arc::clone(&connection);
         service_fn(move |request| {
             let (shared, authorizer) = (Arc::clone(&shared), Arc::clone(&authorizer));
-            let close_connection = Arc::clone(&close_connection);
-            async move {
-                Ok::<_, Infallible>(handle(&shared, &*authorizer, request, close_connection).await)
-            }
+            let connection = Arc::clone(&connection);
+            async move { Ok::<_, Infallible>(handle(&shared, &*authorizer, request, connection).await) }
         })
     };
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(header_timeout);
     let serving = builder.serve_connection(TokioIo::new(stream), service);
-    tokio::select! {
-        // Errors are logged by the stream writer.
-        _ = serving => {}
-        () = close_connection.notified() => {}
-    }
+    // Errors are logged by the stream writer.
+    connection.run(async { _ = serving.await }).await;
 }

@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use hyper::body::Frame;
 use pintle_proto::raftpb::Message;
 use prometheus::IntCounter;
-use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep};
 
 use crate::append_counter::AppendCounter;
 use crate::codec::{Encoder, StreamType};
+use crate::served_connection::ServedConnection;
 
 /// Upper limit of queued messages; more are dropped.
 const MAX_QUEUED_MESSAGES: usize = 4096;
@@ -24,6 +24,9 @@ const MAX_QUEUED_MESSAGES: usize = 4096;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(1667);
 /// Size at which a chunk is sent; further messages go into the next one.
 const CHUNK_BYTES: usize = 1 << 20;
+/// The size of the messages up to which their sender writes them itself.
+const MAX_INLINE_BYTES: usize = 16 << 10;
+const MAX_INLINE_MESSAGES: usize = 4;
 /// Larger buffers are freed after use.
 const MAX_KEPT_BUFFER_BYTES: usize = 256 << 10;
 
@@ -44,7 +47,7 @@ struct State {
     current_stream_id: u64,
     last_stream_id: u64,
     waker: Option<Waker>,
-    close_connection: Option<Arc<Notify>>,
+    connection: Option<Arc<ServedConnection>>,
 }
 
 /// The result of [`StreamWriter::push`].
@@ -89,25 +92,29 @@ impl StreamWriter {
         self.state().current_stream_id != 0
     }
 
-    /// Wakes the stream if messages are queued.
-    pub(crate) fn wake(&self) {
+    /// Has the queued messages written: on this thread if they are small, and `may_write` is set.
+    pub(crate) fn wake(&self, may_write: bool) {
         let mut state = self.state();
         if state.queue.is_empty() {
             return;
         }
-        let waker = state.waker.take();
+        let Some(waker) = state.waker.take() else { return };
+        let entries = state.queue.iter().flat_map(|message| &message.entries);
+        let is_small = state.queue.len() <= MAX_INLINE_MESSAGES
+            && entries.map(|entry| entry.data().len()).sum::<usize>() <= MAX_INLINE_BYTES;
+        let connection = state.connection.clone().filter(|_| may_write && is_small);
         drop(state);
-        if let Some(waker) = waker {
+        if !connection.is_some_and(|connection| connection.advance()) {
             waker.wake();
         }
     }
 
-    /// Starts a new stream, which replaces the current one. `close_connection` is notified when the
+    /// Starts a new stream, which replaces the current one. `connection` is closed when the
     /// stream is replaced or closed. `on_disconnect` is called if its connection breaks instead;
     /// the messages that the stream has taken may be lost then.
     pub(crate) fn attach(
         self: &Arc<Self>,
-        close_connection: Arc<Notify>,
+        connection: Arc<ServedConnection>,
         on_disconnect: impl FnOnce() + Send + Sync + 'static,
     ) -> AttachedStream {
         let mut state = self.state();
@@ -115,7 +122,7 @@ impl StreamWriter {
         let dropped_messages = detach(&mut state);
         state.last_stream_id += 1;
         state.current_stream_id = state.last_stream_id;
-        state.close_connection = Some(close_connection);
+        state.connection = Some(connection);
         let body = StreamBody {
             writer: Arc::clone(self),
             stream_id: state.last_stream_id,
@@ -147,16 +154,14 @@ fn detach(state: &mut State) -> bool {
     state.current_stream_id = 0;
     let dropped_messages = !state.queue.is_empty();
     state.queue.clear();
-    if let Some(close_connection) = state.close_connection.take() {
-        close_connection.notify_one();
+    if let Some(connection) = state.connection.take() {
+        connection.close();
     }
-    if let Some(waker) = state.waker.take() {
-        waker.wake();
-    }
+    state.waker = None;
     dropped_messages
 }
 
-/// The response body of a stream. It ends when another stream replaces it.
+/// The response body of a stream. Its connection is closed when another stream replaces it.
 pub(crate) struct StreamBody {
     writer: Arc<StreamWriter>,
     stream_id: u64,
@@ -181,7 +186,8 @@ impl hyper::body::Body for StreamBody {
             let message = {
                 let mut state = this.writer.state();
                 if state.current_stream_id != this.stream_id {
-                    return Poll::Ready(None);
+                    // Its end would let the connection take another request, on any thread.
+                    return Poll::Pending;
                 }
                 let message = state.queue.pop_front();
                 if message.is_none() && this.buffer.is_empty() {
@@ -221,7 +227,7 @@ impl Drop for StreamBody {
         if state.current_stream_id != self.stream_id {
             return;
         }
-        state.close_connection = None;
+        state.connection = None;
         detach(&mut state);
         drop(state);
         if let Some(counter) = &self.writer.append_counter {
@@ -256,7 +262,7 @@ mod tests {
         let is_disconnected = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_disconnected);
         let on_disconnect = move || flag.store(true, Ordering::SeqCst);
-        (writer.attach(Arc::new(Notify::new()), on_disconnect), is_disconnected)
+        (writer.attach(Arc::new(ServedConnection::default()), on_disconnect), is_disconnected)
     }
 
     fn poll(body: &mut StreamBody) -> Poll<Option<Bytes>> {
@@ -297,7 +303,7 @@ mod tests {
         assert_eq!(writer.push(message(1)), PushResult::Queued);
         let (second, second_disconnected) = attach(&writer);
         assert!(second.replaced_stream && second.dropped_messages);
-        assert!(matches!(poll(&mut first.body), Poll::Ready(None)));
+        assert!(poll(&mut first.body).is_pending());
         drop(first);
         assert!(!first_disconnected.load(Ordering::SeqCst));
         assert_eq!(writer.push(message(2)), PushResult::Queued);
