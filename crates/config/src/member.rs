@@ -535,6 +535,8 @@ fn storage(settings: &Settings) -> StorageOptions {
             usize::try_from(settings.int("backend-batch-limit")).unwrap_or(0),
             10_000,
         ),
+        defers_commits: settings.duration("backend-batch-interval").to_std().is_zero()
+            && settings.int("backend-batch-limit") == 0,
         no_fsync: settings.flag("unsafe-no-fsync"),
     }
 }

@@ -618,6 +618,7 @@ fn raft_loop_options(options: &Options, segment_bytes: u64) -> RaftLoopOptions {
     RaftLoopOptions {
         tick: options.raft.tick,
         election_timeout: options.raft.tick * options.raft.election_ticks,
+        defers_commits: options.storage.defers_commits,
         batch_interval: options.storage.batch_interval,
         batch_limit: options.storage.batch_limit,
         pre_vote: options.raft.pre_vote,

@@ -4,9 +4,10 @@
 //! thread, the thread of a request, or a simulation.
 //!
 //! Files in reading order: this one, `queue`, `batch`, `propose`, `proposals`, `log`, `log_writer`,
-//! `apply`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `failover`, `election`,
-//! `supervision`, `leases`, `unrenewed_file`, `old_entries`, `install_snapshot`, `lost_log`,
-//! `lost_position`, `history`, `history_marker`, `held_forwarded`, `v2`, `serving_learner`.
+//! `apply`, `db_commits`, `backlog`, `read_index`, `catch_up`, `messages`, `outbox`, `failover`,
+//! `election`, `supervision`, `leases`, `unrenewed_file`, `old_entries`, `install_snapshot`,
+//! `lost_log`, `lost_position`, `history`, `history_marker`, `held_forwarded`, `v2`,
+//! `serving_learner`.
 
 mod apply;
 mod backlog;
@@ -27,6 +28,7 @@ mod lost_log;
 mod lost_position;
 mod messages;
 mod old_entries;
+mod outbox;
 mod proposals;
 mod propose;
 pub(crate) mod queue;
@@ -87,6 +89,7 @@ pub(crate) struct RaftLoopOptions {
     pub(crate) tick: Duration,
     pub(crate) election_timeout: Duration,
     pub(crate) batch_interval: Duration,
+    pub(crate) defers_commits: bool,
     pub(crate) batch_limit: usize,
     /// Whether a member makes a pre-vote before it starts a term.
     pub(crate) pre_vote: bool,
@@ -174,7 +177,7 @@ pub(crate) struct RaftLoop {
     options: RaftLoopOptions,
     ready: Ready<Payload>,
     released: Vec<pintle_raft::Message<Payload>>,
-    outbox: Vec<pintle_proto::raftpb::Message>,
+    outbox: outbox::Outbox,
     follow_up: FollowUp,
     proposals: Proposals,
     batch: Batch,
@@ -239,7 +242,7 @@ impl RaftLoop {
             options,
             ready: Ready::default(),
             released: Vec::new(),
-            outbox: Vec::new(),
+            outbox: outbox::Outbox::default(),
             follow_up: FollowUp::default(),
             proposals: Proposals::new(&options),
             batch: Batch::default(),

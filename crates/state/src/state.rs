@@ -21,8 +21,8 @@ use crate::schema::{self, RecordWrite, keys};
 use crate::{Alarms, Error, LeaseId, Leases, Members, QuotaBytes, Rejected, V2Tree, Version, txn};
 pub use long_apply::{LongApply, LongApplyResult};
 
-/// The part of the write buffer that counts towards the quota.
-const MAX_COUNTED_BUFFER_BYTES: u64 = 64 << 20;
+/// The size of the write buffer from which on it must fit into the rest of the quota.
+const MAX_BUFFER_BEYOND_QUOTA: u64 = 64 << 20;
 
 /// Options of the state machine. All but `quota` and the limits after it must be the same on
 /// all members, because they determine the effect of entries.
@@ -151,17 +151,22 @@ impl Views {
         self.quota
     }
 
-    /// Returns the occupied bytes of the db file plus those in the active write buffer, up to
-    /// 64 MiB. More wait there only if this member's disk hangs, which must not raise the alarm
-    /// that stops the writes of all members.
+    /// Returns the occupied bytes of the db file. As in etcd, pending changes do not count: they
+    /// may fit into free pages.
     pub fn used_bytes(&self) -> u64 {
-        self.backend.occupied_bytes() + self.buffered_bytes().min(MAX_COUNTED_BUFFER_BYTES)
+        self.backend.occupied_bytes()
+    }
+
+    /// Returns whether changes of this size should be committed now, so that the quota sees them.
+    /// Their pages may be only half full.
+    pub fn may_fill_quota(&self, pending_bytes: usize) -> bool {
+        pending_bytes > 0 && self.quota.check(self.used_bytes(), 2 * pending_bytes as u64).is_err()
     }
 
     /// Returns whether commits are so far behind that the write buffer fills the rest of the quota.
     pub fn is_write_buffer_full(&self) -> bool {
         let buffered = self.buffered_bytes();
-        buffered > MAX_COUNTED_BUFFER_BYTES
+        buffered > MAX_BUFFER_BEYOND_QUOTA
             && self.quota.check(self.backend.occupied_bytes(), buffered).is_err()
     }
 

@@ -109,7 +109,7 @@ pub const OPTIONS: &[OptionRow] = &[
         "backend-batch-interval",
         DURATION,
         "0",
-        "Maximum time between commits of the db file; 0 means 100ms.",
+        "Maximum time between commits of the db file; 0 means 100ms to 5s, by the load.",
     ),
     member(
         "backend-batch-limit",

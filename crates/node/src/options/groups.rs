@@ -58,6 +58,8 @@ pub struct StorageOptions {
     pub batch_interval: Duration,
     /// `--backend-batch-limit`.
     pub batch_limit: usize,
+    /// Whether a few changes may wait for longer, because the user has set neither of these.
+    pub defers_commits: bool,
     /// `--unsafe-no-fsync`.
     pub no_fsync: bool,
 }
@@ -69,6 +71,7 @@ impl Default for StorageOptions {
             disarm_when_space: false,
             batch_interval: Duration::from_millis(100),
             batch_limit: 10_000,
+            defers_commits: false,
             no_fsync: false,
         }
     }

@@ -181,7 +181,10 @@ impl RaftLoop {
                 Ok(())
             }
             EntryBody::Normal(payload) => self.apply_payload(at, &payload),
-            EntryBody::ConfChange(change) => self.apply_conf_change(at, &change),
+            EntryBody::ConfChange(change) => {
+                self.db_commits.end_deferral();
+                self.apply_conf_change(at, &change)
+            }
         }
     }
 
@@ -274,6 +277,9 @@ impl RaftLoop {
         applied: ApplyResult,
     ) {
         let BegunRequest { answer, timings, lease_keys, is_new } = begun;
+        if !is_routine(request) {
+            self.db_commits.end_deferral();
+        }
         if let Some(compaction) = &request.compaction {
             self.compaction_applied(compaction.revision, &applied.outcome);
         }
@@ -444,6 +450,17 @@ fn stored_form(entry: &Entry<Payload>) -> pintle_proto::raftpb::Entry {
     let (kind, data) = wire::entry_data(&entry.body);
     let (index, term) = (Some(entry.id.index.0), Some(entry.id.term.0));
     pintle_proto::raftpb::Entry { index, term, r#type: Some(kind.into()), data: Some(data) }
+}
+
+/// Returns whether a request is about keys or leases, and not about the cluster or its users.
+fn is_routine(request: &InternalRaftRequest) -> bool {
+    request.txn.is_some()
+        || request.put.is_some()
+        || request.delete_range.is_some()
+        || request.lease_grant.is_some()
+        || request.lease_revoke.is_some()
+        || request.lease_checkpoint.is_some()
+        || request.authenticate.is_some()
 }
 
 fn is_auth_change(effect: &Effect) -> bool {

@@ -1,4 +1,10 @@
 //! The commits of the db file. The raft loop seals a buffer, and another thread commits it.
+//!
+//! The log makes a write durable, so the db file can follow later. A commit writes several pages
+//! however little has changed, so by default a trickle of keys and leases is collected.
+//!
+//! The guarantee: a change is sealed within [`MAX_DEFERRAL`] and one tick, unless the previous
+//! commit still runs. Snapshots, hashes and backups ask for a commit of their own.
 
 use std::time::Duration;
 
@@ -6,9 +12,17 @@ use pintle_mvcc::Backend;
 
 use crate::storage::snapshot::DueSnapshot;
 
+const MAX_DEFERRAL: Duration = Duration::from_secs(5);
+/// The size of the changes beside which the fixed cost of a commit is small.
+const WORTHWHILE_BYTES: usize = 1 << 20;
+/// A pause of the writes after which there is nothing more to collect.
+const PAUSE: Duration = Duration::from_millis(500);
+
 /// The sealed buffers of one db file. At most one of them is not committed yet.
 pub(super) struct DbCommits {
     next_seal: Duration,
+    deferred_until: Duration,
+    appended_at: Duration,
     /// The number of sealed buffers.
     seals: u64,
     /// The raft snapshot that is due once the last sealed buffer is committed.
@@ -17,7 +31,13 @@ pub(super) struct DbCommits {
 
 impl DbCommits {
     pub(super) fn new(backend: &Backend, next_seal: Duration) -> Self {
-        Self { next_seal, seals: backend.commits(), due_snapshot: None }
+        Self {
+            next_seal,
+            deferred_until: Duration::ZERO,
+            appended_at: Duration::ZERO,
+            seals: backend.commits(),
+            due_snapshot: None,
+        }
     }
 
     /// Begins anew with the db file of an installed snapshot.
@@ -25,12 +45,32 @@ impl DbCommits {
         *self = Self::new(backend, self.next_seal);
     }
 
-    pub(super) fn is_seal_due(&self, now: Duration) -> bool {
-        now >= self.next_seal
+    pub(super) fn is_seal_due(&self, now: Duration, pending_bytes: usize) -> bool {
+        let is_trickle = pending_bytes < WORTHWHILE_BYTES && self.idle_time(now) < PAUSE;
+        now >= self.next_seal && !(is_trickle && now < self.deferred_until)
     }
 
     pub(super) fn schedule_seal(&mut self, at: Duration) {
         self.next_seal = at;
+        self.end_deferral();
+    }
+
+    /// Lets a trickle of changes wait beyond the scheduled seal.
+    pub(super) fn defer(&mut self, now: Duration) {
+        self.deferred_until = now + MAX_DEFERRAL;
+    }
+
+    pub(super) fn end_deferral(&mut self) {
+        self.deferred_until = Duration::ZERO;
+    }
+
+    pub(super) fn on_appended(&mut self, now: Duration) {
+        self.appended_at = now;
+    }
+
+    /// Returns the time since the last append to the log.
+    pub(super) fn idle_time(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.appended_at)
     }
 
     pub(super) fn seals(&self) -> u64 {
@@ -54,5 +94,29 @@ impl DbCommits {
         let due = self.due_snapshot.take()?;
         assert!(self.are_done(backend), "a snapshot is never ahead of the db file");
         Some(due)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_trickle_is_deferred_and_not_for_long() {
+        let ms = Duration::from_millis;
+        let is_due = |now, appended_at, bytes| {
+            let mut commits = DbCommits {
+                next_seal: ms(100),
+                deferred_until: ms(0),
+                appended_at: ms(appended_at),
+                seals: 0,
+                due_snapshot: None,
+            };
+            commits.defer(ms(0));
+            commits.is_seal_due(ms(now), bytes)
+        };
+        assert!(!is_due(4999, 4900, 1) && is_due(5000, 4900, 1));
+        assert!(!is_due(599, 100, 1) && is_due(600, 100, 1));
+        assert!(!is_due(99, 99, WORTHWHILE_BYTES) && is_due(100, 99, WORTHWHILE_BYTES));
     }
 }

@@ -82,6 +82,7 @@ impl RaftLoop {
         // member relies on it, and it would cost another write per batch.
         let needs_sync = must_sync || !entries.is_empty();
         if needs_sync {
+            self.db_commits.on_appended(self.now);
             self.queue_append(&entries);
             self.parts.raft.storage_mut().append(entries)?;
         }
@@ -262,12 +263,15 @@ impl RaftLoop {
         let now = self.now;
         let pending = self.parts.state.views().backend.pending();
         let unsealed_bytes = pending.bytes.max(self.pending_applies.unsealed_bytes);
-        let due = self.db_commits.is_seal_due(now)
+        let due = self.db_commits.is_seal_due(now, unsealed_bytes)
+            || self.parts.state.views().may_fill_quota(pending.bytes)
             || pending.blocks_compaction
             || pending.ops >= self.options.batch_limit
             || unsealed_bytes >= SEAL_BYTES.min(self.options.write_buffer_bytes / 2)
             || self.outgoing_snapshots.needs_commit();
-        if due && self.unwritten_hard_state.is_some() {
+        // A restart, also of etcd, applies the log at once only up to the stored commit index.
+        let is_idle = self.db_commits.idle_time(now) >= self.options.batch_interval;
+        if (due || is_idle) && self.unwritten_hard_state.is_some() {
             self.queue_append(&[]);
             if self.writes_log_inline() {
                 self.write_now()?;
@@ -278,6 +282,9 @@ impl RaftLoop {
         if due && self.seal() {
             self.follow_up.commit = true;
             self.db_commits.schedule_seal(now + self.options.batch_interval);
+            if self.options.defers_commits {
+                self.db_commits.defer(now);
+            }
         }
         Ok(())
     }

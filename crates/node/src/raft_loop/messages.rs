@@ -10,7 +10,7 @@ use super::RaftLoop;
 use super::failover::VoteMessage;
 use crate::raft_loop::queue::PeerEvent;
 use crate::storage::snapshot::SnapshotMessage;
-use crate::wire::{self, Payload};
+use crate::wire::Payload;
 use crate::{DbSnapshot, Fatal, Peer};
 
 /// Longest time for which the log is kept for a member that has received a snapshot and is still
@@ -124,6 +124,7 @@ impl RaftLoop {
                 self.parts.raft.forget_leader();
             }
         }
+        self.outbox.note_received(&message.body, self.parts.raft.status().hard_state.commit);
         match self.parts.raft.step(message) {
             Ok(()) | Err(StepError::Dropped(_)) => {}
             Err(error) => {
@@ -167,15 +168,15 @@ impl RaftLoop {
             if matches!(message.body, Body::Snapshot { .. }) {
                 self.outgoing_snapshots.waiting.push(message.to);
             } else if !self.is_vote_for_old_log(&message) {
-                self.outbox.push(wire::message_to_pb(message));
+                self.outbox.push(message);
             }
         }
-        if self.outbox.is_empty() {
+        if self.outbox.messages().is_empty() {
             return;
         }
         match self.context.peers.get() {
-            Some(peers) => peers.send(&mut self.outbox),
-            None => self.outbox.clear(),
+            Some(peers) => peers.send(self.outbox.messages()),
+            None => self.outbox.messages().clear(),
         }
     }
 

@@ -398,7 +398,7 @@ pub(super) fn options(random: &mut Random, members: usize) -> Options {
     Options {
         bootstrap: Some(Bootstrap::with_new(all, "simulation")),
         raft: RaftOptions { initial_election_tick_advance: random.chance(1, 2), ..raft },
-        storage,
+        storage: StorageOptions { defers_commits: storage.batch_limit > 20, ..storage },
         // The few clients would hardly ever reach the default.
         busy_entries: 2,
         request_bytes: 1 << 20,
