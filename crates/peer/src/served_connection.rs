@@ -58,8 +58,10 @@ impl ServedConnection {
             waker,
             runtime: Handle::current(),
         });
+        let served =
+            std::future::poll_fn(|_| self.work().as_mut().map_or(Poll::Ready(()), Work::poll));
         tokio::select! {
-            () = std::future::poll_fn(|_| self.work().as_mut().map_or(Poll::Ready(()), Work::poll)) => {}
+            () = served => {}
             () = self.closing.notified() => {}
         }
     }

@@ -74,7 +74,10 @@ async fn serve_connection(
         service_fn(move |request| {
             let (shared, authorizer) = (Arc::clone(&shared), Arc::clone(&authorizer));
             let connection = Arc::clone(&connection);
-            async move { Ok::<_, Infallible>(handle(&shared, &*authorizer, request, connection).await) }
+            async move {
+                let response = handle(&shared, &*authorizer, request, connection).await;
+                Ok::<_, Infallible>(response)
+            }
         })
     };
     let mut builder = http1::Builder::new();
