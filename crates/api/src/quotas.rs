@@ -6,9 +6,10 @@
 //!
 //! Writes are refused before they are proposed, so the log has only ordinary entries.
 //!
-//! Files in reading order: `rules`, `cost`, `ledger`, this one, `survey`.
+//! Files in reading order: `rules`, `cost`, `ledger`, this one, `last_space`, `survey`.
 
 mod cost;
+mod last_space;
 mod ledger;
 mod rules;
 mod survey;
@@ -145,7 +146,12 @@ impl Quotas {
                 costs = Box::pin(self.measure_and_reserve(request)).await?;
             }
         }
-        Ok(Reservation { quotas: self, costs })
+        let reservation = Reservation { quotas: self, costs };
+        if let Some(reason) = Box::pin(self.find_lack_of_space(&reservation.costs)).await? {
+            reservation.end(None);
+            return Err(refuse(reason).await);
+        }
+        Ok(reservation)
     }
 
     /// A caller that may not write a prefix must neither reserve its space nor learn its size.
@@ -220,10 +226,7 @@ impl Quotas {
         match reserved {
             None => Ok(Vec::new()),
             Some(Ok(())) => Ok(costs),
-            Some(Err(reason)) => {
-                tokio::time::sleep(REFUSAL_DELAY).await;
-                Err(Status::new(Code::ResourceExhausted, reason))
-            }
+            Some(Err(reason)) => Err(refuse(reason).await),
         }
     }
 
@@ -258,6 +261,11 @@ impl Quotas {
         }
         Ok(())
     }
+}
+
+async fn refuse(reason: String) -> Status {
+    tokio::time::sleep(REFUSAL_DELAY).await;
+    Status::new(Code::ResourceExhausted, reason)
 }
 
 fn update_account(

@@ -90,6 +90,14 @@ impl<'a> Status<'a> {
         }
     }
 
+    /// Returns the part of the quota that is left after the pending commits, and the whole quota.
+    pub fn free_quota_bytes(self) -> Option<(u64, u64)> {
+        let views = self.driver.views();
+        let quota = views.quota().limit()?;
+        let pending = views.backend.uncommitted_bytes() as u64;
+        Some((quota.saturating_sub(views.used_bytes() + pending), quota))
+    }
+
     /// Returns whether this member knows a leader.
     pub fn has_leader(self) -> bool {
         self.context.member_status.leader.read() != 0

@@ -115,7 +115,7 @@ impl Cost {
             return Some(format!("it may use {limit}, and this write adds {added}; {remedy}"));
         }
         // Without its own cost, so that even the largest value can be replaced after a compaction.
-        let limit = human_bytes(exceeded(used.history_bytes, limits.history_bytes)?);
+        let limit = human_bytes(exceeded(used.history_bytes, limits.history_room(used))?);
         Some(format!(
             "its old versions may use {limit}; compact the store, or shorten its retention"
         ))
@@ -145,11 +145,12 @@ mod tests {
             ([9, 900, 100], [1, 100, 0], true),
             ([10, 0, 0], [1, 1, 0], false),
             ([0, 1000, 0], [1, 1, 0], false),
-            ([0, 0, 101], [1, 1, 0], false),
+            ([0, 0, 1100], [1, 1, 0], true),
+            ([0, 0, 1101], [1, 1, 0], false),
             ([99, 1000, 110], [0, 100, 500], true),
             ([1, 1000, 0], [0, 101, 0], false),
             ([99, 9000, 0], [0, 0, 50], true),
-            ([1, 1, 111], [0, 0, 1], false),
+            ([1, 1000, 111], [0, 0, 1], false),
         ] {
             let cost = Cost { prefix: Bytes::new(), limits: LIMITS, added: usage(added) };
             assert_eq!(cost.find_excess(usage(used)).is_none(), is_allowed, "{used:?} {added:?}");

@@ -22,12 +22,19 @@ impl QuotaLimits {
         self.keys.or(self.bytes).or(self.history_bytes).is_none()
     }
 
+    /// Returns the room for old versions. They may take the place that current keys leave free, so
+    /// that a deletion, which turns keys into old versions, does not stop a prefix.
+    pub(super) fn history_room(&self, used: Usage) -> Option<u64> {
+        let unused = self.bytes.map_or(0, |limit| limit.saturating_sub(used.bytes));
+        Some(self.history_bytes?.saturating_add(unused))
+    }
+
     /// Returns the highest share of a limit that is used, in percent.
     pub(super) fn percent(&self, used: Usage) -> u64 {
         let pairs = [
             (used.keys, self.keys),
             (used.bytes, self.bytes),
-            (used.history_bytes, self.history_bytes),
+            (used.history_bytes, self.history_room(used)),
         ];
         let shares =
             pairs.map(|(used, limit)| limit.map_or(0, |it| used.saturating_mul(100) / it.max(1)));
@@ -93,13 +100,27 @@ impl QuotaRules {
     /// Returns the length of the longest prefix of a key that has a rule, and that rule. Of two
     /// rules for the same prefix, the one whose `*` comes later counts.
     pub(super) fn find(&self, key: &[u8]) -> Option<(usize, QuotaLimits)> {
+        self.find_where(key, |_| true)
+    }
+
+    /// Returns whether a prefix would have an enforced limit without the rules that are on trial.
+    pub(super) fn has_enforced_limit(&self, prefix: &[u8]) -> bool {
+        let found = self.find_where(prefix, |limits| limits.is_enforced);
+        found.is_some_and(|(_, limits)| !limits.is_unlimited())
+    }
+
+    fn find_where(
+        &self,
+        key: &[u8],
+        counts: fn(&QuotaLimits) -> bool,
+    ) -> Option<(usize, QuotaLimits)> {
         let (mut node, mut best) = (self, None);
         for at in 0.. {
             let by_name = node.after_name.as_ref().and_then(|rules| {
                 let end = end_of_name(key, at)?;
-                rules.find(&key[end..]).map(|(len, limits)| (end + len, limits))
+                rules.find_where(&key[end..], counts).map(|(len, limits)| (end + len, limits))
             });
-            if let Some(found) = by_name.or(node.limits.map(|limits| (at, limits)))
+            if let Some(found) = by_name.or(node.limits.filter(counts).map(|limits| (at, limits)))
                 && best.is_none_or(|(len, _)| len <= found.0)
             {
                 best = Some(found);
