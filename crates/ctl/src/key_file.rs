@@ -130,5 +130,7 @@ fn bytes_of(name: &str, text: Option<String>, base64: Option<String>) -> Result<
 }
 
 fn from_base64(name: &str, text: &str) -> Result<Bytes, String> {
+    // The program base64 breaks its lines, and Go ignores that.
+    let text = text.replace(['\r', '\n'], "");
     STANDARD.decode(text).map(Bytes::from).map_err(|_| format!("the {name} is not valid base64"))
 }

@@ -9,30 +9,52 @@ use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess,
     Visitor,
 };
+use serde_json::Value;
 
 use super::{Item, from_base64};
 
 /// The receiver of the parts of a file, and of their errors.
 type Take<'a> = dyn FnMut(Result<Item, String>) -> Result<(), String> + 'a;
 
+/// An element as `consul kv import` takes it: names are in any case, only the key is needed, and
+/// unknown fields are ignored.
 #[derive(Deserialize)]
-#[serde(expecting = "an object with a key and a value")]
-pub(super) struct ConsulKey {
-    key: String,
-    /// It is required, because a list of other objects would be misread.
-    flags: u64,
-    value: String,
-    namespace: Option<String>,
-    partition: Option<String>,
-}
+pub(super) struct ConsulKey(serde_json::Map<String, Value>);
 
 impl ConsulKey {
+    fn field(&self, name: &str) -> Option<&Value> {
+        let (_, value) = self.0.iter().find(|(field, _)| field.eq_ignore_ascii_case(name))?;
+        Some(value).filter(|value| !value.is_null())
+    }
+
+    fn text(&self, name: &str) -> Result<&str, String> {
+        let text = self.field(name).map_or(Some(""), Value::as_str);
+        text.ok_or_else(|| format!("the {name} must be in quotes"))
+    }
+
+    fn to_put(&self) -> Result<PutRequest, String> {
+        // In these, the key is base64 too.
+        if ["mod_revision", "key_base64", "value_base64"]
+            .iter()
+            .any(|name| self.field(name).is_some())
+        {
+            return Err(
+                "this list is not from Consul: import the original output instead".to_owned()
+            );
+        }
+        let value = from_base64("value", self.text("value")?)?;
+        Ok(PutRequest { key: self.text("key")?.to_owned().into(), value, ..PutRequest::default() })
+    }
+
     pub(super) fn pass(self, take: &mut Take<'_>) -> Result<(), String> {
-        if self.flags != 0 || self.namespace.is_some() || self.partition.is_some() {
+        let is_set = |name| self.field(name).is_some_and(|value| value != 0 && value != "");
+        if ["flags", "namespace", "partition"].into_iter().any(is_set) {
             take(Ok(Item::Flags))?;
         }
-        let put = |value| PutRequest { key: self.key.into(), value, ..PutRequest::default() };
-        take(from_base64("value", &self.value).map(put).map(Item::Key))
+        if self.field("value").is_none() {
+            take(Ok(Item::NoValue))?;
+        }
+        take(self.to_put().map(Item::Key))
     }
 }
 

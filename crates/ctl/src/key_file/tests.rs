@@ -45,6 +45,9 @@ fn the_files_of_etcdctl_and_consul_are_read() {
     let consul =
         "[\n\t{\n\t\t\"key\": \"a/b\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"MQ==\"\n\t}\n]\n";
     assert_eq!(keys(consul).unwrap(), [("a/b".into(), "1".into(), 0)]);
+    let by_hand = r#"[{"Key":"a","Value":"MQ\n==","note":1},{"key":"b/","value":null}]"#;
+    assert_eq!(keys(by_hand).unwrap(), [("a".into(), "1".into(), 0), ("b/".into(), "".into(), 0)]);
+    assert!(keys(r#"[{"key":"YQ==","mod_revision":2}]"#).unwrap_err().contains("not from Consul"));
     assert!(keys(etcdctl.replace("\"count\":1", "\"more\":true")).unwrap_err().contains("--limit"));
     assert_eq!(
         keys(consul.replace("MQ==", "1")).unwrap_err(),
