@@ -216,6 +216,15 @@ impl Channel {
         }
     }
 
+    pub(crate) fn reconnect(&self) {
+        for subchannel in self.inner.subchannels().iter() {
+            let mut state = subchannel.state();
+            if matches!(*state, SubchannelState::Ready(_)) {
+                *state = SubchannelState::Idle { failures: 0 };
+            }
+        }
+    }
+
     fn picks_first(&self) -> bool {
         matches!(self.inner.policy, Policy::PickFirst)
     }

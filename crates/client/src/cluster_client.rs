@@ -116,6 +116,24 @@ impl ClusterClient {
         Ok(ClusterClient { channel: self.channel.with_own_connections()?, ..self.clone() })
     }
 
+    /// Returns a client with the same user, which does not wait for a login of this one.
+    pub fn with_own_login(&self) -> ClusterClient {
+        if self.login.has_fixed_token {
+            return self.clone();
+        }
+        let login = Login {
+            user: self.login.user.clone(),
+            has_fixed_token: false,
+            metadata: Mutex::default(),
+        };
+        ClusterClient { login: Arc::new(login), ..self.clone() }
+    }
+
+    /// Ends the connections with their calls. New ones leave out frozen members.
+    pub fn reconnect(&self) {
+        self.channel.reconnect();
+    }
+
     /// Reads one key with a linearizable read.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<RangeResponse, Error> {
         self.read(&RangeRequest { key: key.into(), ..RangeRequest::default() }).await

@@ -219,8 +219,7 @@ async fn renew(client: ClusterClient, lease: i64, ttl: Duration, expiry: watch::
         // The cluster counts from a moment between request and reply.
         let sent = Instant::now();
         // A member that stops answering must leave time to ask another one.
-        let limit = if stream.is_some() { ttl / 3 } else { ttl };
-        match timeout(limit, keep_alive::exchange(&client, &mut stream, lease)).await {
+        match timeout(ttl, keep_alive::renew(&client, &mut stream, lease, ttl / 3)).await {
             Ok(Ok(reply)) if reply.ttl <= 0 => return,
             Ok(Ok(_)) => {
                 expiry.send_replace(sent + ttl);

@@ -37,9 +37,10 @@ impl KeepAlive {
     pub(super) async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, String> {
         let mut reason = "no reply in time".to_owned();
         loop {
+            let patience = (self.end - self.next_request) / 2;
             let reply = timeout_at(self.end, async {
                 sleep_until(self.next_request).await;
-                exchange(&self.client, &mut self.stream, self.id).await
+                renew(&self.client, &mut self.stream, self.id, patience).await
             });
             match reply.await.map_err(|_| reason)? {
                 Ok(reply) => {
@@ -82,8 +83,30 @@ pub(super) async fn once(
     }
 }
 
+/// Like [`exchange`], but turns to the members that answer if there is no reply within `patience`.
+pub(in crate::commands) async fn renew(
+    client: &ClusterClient,
+    stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
+    id: i64,
+    patience: Duration,
+) -> Result<LeaseKeepAliveResponse, CallError> {
+    let elsewhere = async {
+        sleep(patience).await;
+        exchange(&client.with_own_connections()?.with_own_login(), &mut None, id).await
+    };
+    // The first member may only be slow, so it is left only for one that is quicker.
+    let reply = tokio::select! {
+        biased;
+        reply = exchange(client, stream, id) => return reply,
+        Ok(reply) = elsewhere => reply,
+    };
+    *stream = None;
+    client.reconnect();
+    Ok(reply)
+}
+
 /// Sends a request, on a new stream if there is none, and returns the reply.
-pub(in crate::commands) async fn exchange(
+async fn exchange(
     client: &ClusterClient,
     stream: &mut Option<Stream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>>,
     id: i64,
